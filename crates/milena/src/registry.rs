@@ -193,7 +193,7 @@ fn parse(args: &[String]) -> Result<Keys, String> {
     while let Some(arg) = args.next() {
         let (flag, inline) = arg
             .split_once('=')
-            .map_or((&**arg, None), |it| (it.0, Some(it.1)));
+            .map_or((&**arg, None), |(flag, value)| (flag, Some(value)));
         let value = inline.or_else(|| args.next().map(String::as_str));
         let value = value.ok_or_else(|| format!("{flag} needs a value"));
         match flag {

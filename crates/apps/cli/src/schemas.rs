@@ -166,13 +166,13 @@ impl Encoder {
                 notation: resolver.notation(),
             })
         };
-        let value = load("value").await.map_err(|it| it.1)?;
+        let value = load("value").await.map_err(|(_, reason)| reason)?;
         let is_named = ["key.subject", "key.version", "key.message"]
             .iter()
             .any(|it| properties.contains_key(*it));
         let key = match load("key").await {
             Err((404, _)) if !is_named => None,
-            other => Some(other.map_err(|it| it.1)?),
+            other => Some(other.map_err(|(_, reason)| reason)?),
         };
         Ok(Encoder { key, value })
     }

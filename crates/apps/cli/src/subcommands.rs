@@ -353,15 +353,15 @@ impl Tool {
         for (at, arg) in args.iter().enumerate() {
             let next_group = args.get(at + 1).and_then(|next| next.group);
             let joined = arg.group.is_some() && arg.group == last_group;
-            let open = if arg.required { ("(", ")") } else { ("[", "]") };
+            let (open, close) = if arg.required { ("(", ")") } else { ("[", "]") };
             let lead = if joined { " | " } else { " " };
             let first = if arg.group.is_some() && !joined {
-                open.0
+                open
             } else {
                 ""
             };
             let last = if arg.group.is_some() && next_group != arg.group {
-                open.1
+                close
             } else {
                 ""
             };

@@ -287,7 +287,10 @@ impl Client {
         while let Some((id, address)) = candidates.next() {
             let label = self.name_of(id);
             // A node that accepts and never responds must leave time for the others.
-            let has_others = candidates.as_slice().iter().any(|it| it.1 != address);
+            let has_others = candidates
+                .as_slice()
+                .iter()
+                .any(|(_, other)| *other != address);
             let limit = (self.config.api_timeout / 3).max(OPEN_TIME_MIN);
             let limit = if has_others { limit } else { Duration::MAX };
             let opened = timeout(limit, self.open((false, id), &address, &label)).await;
@@ -303,7 +306,7 @@ impl Client {
         if let Some(connection) = self.connections.get(&key) {
             return Ok(connection.clone());
         }
-        let id = key.1;
+        let (_, id) = key;
         let Some(node) = self.nodes.get(&id).cloned() else {
             return Err(Error::NotKnown(format!(
                 "node {id} is not in the current cluster metadata"
@@ -337,8 +340,9 @@ impl Client {
         // The caller may stop waiting before the attempt fails.
         self.unresponsive.insert(address.clone());
         let config = &self.config;
-        let expected = self.expected_peer(key.1);
-        let name = (label, key.1.0 >= 0);
+        let (_, id) = key;
+        let expected = self.expected_peer(id);
+        let name = (label, id.0 >= 0);
         let open = Connection::open_with(address, name, config, &config.security, expected);
         let connection = match open.await {
             Ok(connection) => Arc::new(connection),

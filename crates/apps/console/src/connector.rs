@@ -30,15 +30,17 @@ pub struct NodeListener {
 impl NodeListener {
     /// Takes a listener's name, its advertised address and its bound address.
     pub fn new(name: &str, advertised: &(String, u16), bound: (&str, u16)) -> NodeListener {
-        let host = match bound.0 {
+        let (advertised_host, advertised_port) = advertised;
+        let (bound_host, bound_port) = bound;
+        let host = match bound_host {
             "" | "0.0.0.0" => "127.0.0.1",
             "::" => "::1",
             host => host,
         };
         NodeListener {
             name: name.to_uppercase(),
-            advertised: Address::new(advertised.0.clone(), advertised.1),
-            local: Address::new(host, bound.1),
+            advertised: Address::new(advertised_host.clone(), *advertised_port),
+            local: Address::new(host, bound_port),
         }
     }
 }

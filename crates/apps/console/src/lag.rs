@@ -259,14 +259,13 @@ impl LagLookup {
         let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
             .unwrap_or_default();
-        let start = |position: PartitionOffset| {
+        let start = |(partition, committed): PartitionOffset| {
+            let log_start = start_offsets.get(&partition).copied().unwrap_or(0);
             let search = NextRecordSearch {
-                offset: position
-                    .1
-                    .max(start_offsets.get(&position.0).copied().unwrap_or(0)),
+                offset: committed.max(log_start),
                 is_read_committed: true,
             };
-            (position, search)
+            ((partition, committed), search)
         };
         let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> =
             positions.into_iter().map(start).collect();
@@ -277,7 +276,7 @@ impl LagLookup {
                 // A request names a partition only once.
                 let matching = searches
                     .iter()
-                    .filter(|it| it.1.is_read_committed == is_read_committed);
+                    .filter(|(_, search)| search.is_read_committed == is_read_committed);
                 let round_positions: CommittedOffsets =
                     matching.map(|(position, _)| position.clone()).collect();
                 let offset = |(p, committed): (&TopicPartition, &i64)| {

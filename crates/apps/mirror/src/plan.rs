@@ -42,7 +42,8 @@ impl Session<'_> {
         // Another mirror may have created or marked a topic since `catalog` was read, which fails the validation.
         let current = self.discover().await?;
         let has_changed = |name: &Str| {
-            let [before, now] = [catalog, &current].map(|it| Some(&it.topics.get(name)?.1));
+            let [before, now] =
+                [catalog, &current].map(|it| it.topics.get(name).map(|(_, action)| action));
             before.map(discriminant) != now.map(discriminant)
         };
         if problems.keys().any(has_changed) {

@@ -82,7 +82,7 @@ impl Resolver {
             Some(Ok((id, indexes))) => (id, [indexes, bytes].concat()),
             Some(Err(error)) => return Some(Err(error.to_string())),
             None => wire::split(bytes)
-                .map(|it| (SchemaId::Id(it.0), it.1.to_vec()))
+                .map(|(id, payload)| (SchemaId::Id(id), payload.to_vec()))
                 .ok()?,
         };
         let schema = self.schema(id, subject).await;

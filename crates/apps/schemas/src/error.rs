@@ -55,7 +55,8 @@ pub enum Limit {
 impl Limit {
     /// The highest permitted value.
     pub const fn max(self) -> usize {
-        self.row().0
+        let (max, _) = self.row();
+        max
     }
 
     const fn row(self) -> (usize, &'static str) {
@@ -89,7 +90,8 @@ impl Limit {
 
 impl fmt::Display for Limit {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}", self.max(), self.row().1)
+        let (max, unit) = self.row();
+        write!(out, "{max} {unit}")
     }
 }
 

@@ -416,7 +416,7 @@ fn without_repeated_keys(members: Vec<(String, Json)>) -> Vec<(String, Json)> {
     for (key, value) in members {
         let position = *positions.entry(key.clone()).or_insert(unique.len());
         match unique.get_mut(position) {
-            Some(member) => member.1 = value,
+            Some((_, earlier)) => *earlier = value,
             None => unique.push((key, value)),
         }
     }

@@ -339,7 +339,8 @@ pub struct Piece {
 
 impl Piece {
     pub fn is_first(&self) -> bool {
-        self.time == self.chain.1
+        let (_, chain_start) = self.chain;
+        self.time == chain_start
     }
 }
 

@@ -101,7 +101,8 @@ impl MetadataVersion {
 
     /// Whether the records have changed with this level. A downgrade below it may lose metadata.
     pub fn did_metadata_change(self) -> bool {
-        LEVELS[(self.0 - FIRST) as usize].1
+        let (_, has_changed) = LEVELS[(self.0 - FIRST) as usize];
+        has_changed
     }
 
     /// Parses the name of a level, or a release (`4.4`, `4.4.1`), which stands for its last production level.

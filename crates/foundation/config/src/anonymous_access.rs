@@ -37,8 +37,8 @@ impl NoLoginListener {
         for endpoint in list(None, keys::LISTENERS.name()) {
             let name = endpoint.split(':').next().unwrap_or_default();
             let mut pairs = protocols.iter().filter_map(|pair| pair.split_once(':'));
-            let protocol = pairs.find(|pair| pair.0.trim() == name);
-            let authenticates = match protocol.map_or(name, |pair| pair.1.trim()) {
+            let protocol = pairs.find(|(listener, _)| listener.trim() == name);
+            let authenticates = match protocol.map_or(name, |(_, protocol)| protocol.trim()) {
                 _ if controllers.iter().any(|controller| controller == name) => false,
                 "PLAINTEXT" => false,
                 "SSL" => list(Some(name), keys::SSL_CLIENT_AUTH.name())

@@ -45,7 +45,10 @@ impl Json {
     /// The member of an object by its name.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Json> {
         match self {
-            Json::Object(members) => members.iter_mut().find(|m| m.0 == *name).map(|m| &mut m.1),
+            Json::Object(members) => members
+                .iter_mut()
+                .find(|(key, _)| *key == *name)
+                .map(|(_, value)| value),
             _ => None,
         }
     }

@@ -126,7 +126,8 @@ fn plan_broker(state: &State, broker: &Broker) -> Vec<DirMove> {
     };
     let required: Vec<bool> = dirs.iter().map(|(dir, _)| needs_relief(dir)).collect();
     let dir_move = |planned: planner::DirMove| {
-        let stored = dirs[planned.from].1[planned.replica];
+        let (_, source_replicas) = &dirs[planned.from];
+        let stored = source_replicas[planned.replica];
         DirMove {
             replica: stored.replica_on(broker.id),
             to: dirs[planned.to].0.path.clone(),

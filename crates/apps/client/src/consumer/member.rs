@@ -32,7 +32,7 @@ fn user_data(assignor: Assignor, last_assignment: Option<&LastAssignment>) -> Op
         Assignor::Range | Assignor::RoundRobin => None,
         Assignor::Sticky => last_assignment.map(encode_last_assignment),
         Assignor::CooperativeSticky => {
-            let generation = last_assignment.map_or(-1, |last_assignment| last_assignment.1);
+            let generation = last_assignment.map_or(-1, |(_, generation)| *generation);
             Some(Bytes::copy_from_slice(&generation.to_be_bytes()))
         }
     }

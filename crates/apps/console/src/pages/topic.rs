@@ -174,7 +174,7 @@ fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -
     let is_tiered = details.sizes.values().any(|size| size.remote.is_some());
     let row = |partition: &MetadataResponsePartition| {
         let key = (name.clone(), partition.partition_index);
-        let size = details.sizes.get(&key.1);
+        let size = details.sizes.get(&partition.partition_index);
         let mut cells = vec![
             html! { (partition.partition_index) },
             html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(BrokerId(partition.leader_id))) } },

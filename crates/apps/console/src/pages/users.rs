@@ -51,8 +51,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-fn mechanism_names(credentials: &Credentials) -> String {
-    let Ok(infos) = &credentials.1 else {
+fn mechanism_names((_, credentials): &Credentials) -> String {
+    let Ok(infos) = credentials else {
         return "–".into();
     };
     let names = infos

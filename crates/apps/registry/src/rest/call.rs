@@ -20,8 +20,8 @@ impl Call<'_> {
     pub fn parameters<'b>(&'b self, name: &'b str) -> impl Iterator<Item = &'b str> {
         self.parameters
             .iter()
-            .filter(move |it| it.0 == name)
-            .map(|it| it.1.as_str())
+            .filter(move |(key, _)| *key == name)
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn parameter<'b>(&'b self, name: &'b str) -> Option<&'b str> {
@@ -101,7 +101,7 @@ impl Call<'_> {
         let resolved = self.state.resolve(context, references).unwrap_or_default();
         resolved
             .iter()
-            .try_for_each(|it| self.require(Operation::Describe, &it.1.subject))
+            .try_for_each(|(_, version)| self.require(Operation::Describe, &version.subject))
     }
 
     pub fn can_read(&self, subject: &str) -> bool {

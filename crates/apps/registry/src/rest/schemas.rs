@@ -127,7 +127,7 @@ pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
             .rule_set
             .members()
             .iter()
-            .flat_map(|it| it.1.items());
+            .flat_map(|(_, rules)| rules.items());
         let requested = call.parameter("ruleType").filter(|it| !it.is_empty());
         requested.is_none() || rules.any(|rule| rule.text("type") == requested)
     };

@@ -172,7 +172,7 @@ impl State {
             .contexts
             .get(context)
             .map(|it| it.ids.range((guid, i32::MIN)..=(guid, i32::MAX)));
-        ids.into_iter().flatten().map(|it| it.1)
+        ids.into_iter().flatten().map(|(_, id)| *id)
     }
 
     /// All versions with this GUID, in the order of context and id.

@@ -266,7 +266,7 @@ impl State {
             let referenced = self.resolve(version.context(), &definition.references)?;
             let referenced = referenced
                 .iter()
-                .map(|it| it.1.schema.definition.text.len());
+                .map(|(_, version)| version.schema.definition.text.len());
             budget.spend((definition.text.len() + referenced.sum::<usize>()) / 8)?;
             let mut messages = Vec::new();
             if level.is_backward() {

@@ -332,8 +332,8 @@ impl State {
         let all_subjects = name.is_empty().then(|| {
             self.subjects
                 .iter()
-                .filter(move |it| is_inside(it.0))
-                .map(|it| it.1)
+                .filter(move |&(name, _)| is_inside(name))
+                .map(|(_, subject)| subject)
         });
         let single = self.subjects.get(scope).filter(|_| !name.is_empty());
         all_subjects

@@ -30,12 +30,15 @@ const LEVELS: [(Level, &str); 7] = [
 
 impl Level {
     pub fn name(self) -> &'static str {
-        LEVELS[self as usize].1
+        let (_, name) = LEVELS[self as usize];
+        name
     }
 
     pub fn parse(name: &str) -> Result<Level> {
-        let row = LEVELS.iter().find(|row| row.1.eq_ignore_ascii_case(name));
-        row.map(|row| row.0)
+        let row = LEVELS
+            .iter()
+            .find(|(_, known)| known.eq_ignore_ascii_case(name));
+        row.map(|(level, _)| *level)
             .ok_or_else(|| Error::InvalidLevel(name.into()))
     }
 
@@ -87,12 +90,15 @@ const MODES: [(Mode, &str); 5] = [
 
 impl Mode {
     pub fn name(self) -> &'static str {
-        MODES[self as usize].1
+        let (_, name) = MODES[self as usize];
+        name
     }
 
     pub fn parse(name: &str) -> Result<Mode> {
-        let row = MODES.iter().find(|row| row.1.eq_ignore_ascii_case(name));
-        row.map(|row| row.0)
+        let row = MODES
+            .iter()
+            .find(|(_, known)| known.eq_ignore_ascii_case(name));
+        row.map(|(mode, _)| *mode)
             .ok_or_else(|| Error::InvalidMode(name.into()))
     }
 

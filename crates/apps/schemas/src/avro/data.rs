@@ -326,9 +326,11 @@ impl Encoder<'_> {
             (Type::Array(inner, _), Json::Array(items)) => {
                 self.block(inner, items.iter().map(|it| (None, it)), depth)
             }
-            (Type::Map(inner, _), Json::Object(members)) => {
-                self.block(inner, members.iter().map(|it| (Some(&it.0), &it.1)), depth)
-            }
+            (Type::Map(inner, _), Json::Object(members)) => self.block(
+                inner,
+                members.iter().map(|(key, value)| (Some(key), value)),
+                depth,
+            ),
             (Type::Union(branches), _) => self.union(branches, value, depth),
             (Type::Named(index), _) => self.named(&self.named[*index], value, depth),
             _ => Err(expected(branch_name(self.named, schema))),

@@ -29,7 +29,10 @@ pub enum Binary {
 }
 
 fn property<'a>(properties: &'a Properties, key: &str) -> Option<&'a Json> {
-    properties.iter().find(|it| it.0 == key).map(|it| &it.1)
+    properties
+        .iter()
+        .find(|(name, _)| name == key)
+        .map(|(_, value)| value)
 }
 
 impl Logical {

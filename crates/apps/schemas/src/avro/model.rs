@@ -61,11 +61,15 @@ const PRIMITIVES: [(Primitive, &str); 8] = [
 
 impl Primitive {
     pub fn name(self) -> &'static str {
-        PRIMITIVES[self as usize].1
+        let (_, name) = PRIMITIVES[self as usize];
+        name
     }
 
     pub fn from_name(name: &str) -> Option<Primitive> {
-        PRIMITIVES.iter().find(|row| row.1 == name).map(|row| row.0)
+        PRIMITIVES
+            .iter()
+            .find(|(_, known)| *known == name)
+            .map(|(primitive, _)| *primitive)
     }
 }
 

@@ -400,9 +400,10 @@ impl<'a> Defaults<'a> {
             (Type::Array(inner, _), Json::Array(items)) => {
                 items.iter().map(|it| (&**inner, Some(it))).collect()
             }
-            (Type::Map(inner, _), Json::Object(members)) => {
-                members.iter().map(|it| (&**inner, Some(&it.1))).collect()
-            }
+            (Type::Map(inner, _), Json::Object(members)) => members
+                .iter()
+                .map(|(_, value)| (&**inner, Some(value)))
+                .collect(),
             (Type::Named(index), _) => match (&self.named[*index].body, value) {
                 (Body::Record { fields, .. }, Json::Object(members)) => {
                     self.budget.spend(fields.len() * members.len() / 16)?;

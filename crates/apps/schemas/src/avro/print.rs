@@ -206,8 +206,8 @@ impl Printer<'_> {
             // A logical type and a decimal's parameters come before the other properties.
             let logical = properties
                 .iter()
-                .find(|it| it.0 == "logicalType")
-                .and_then(|it| it.1.as_str());
+                .find(|(name, _)| name == "logicalType")
+                .and_then(|(_, value)| value.as_str());
             let first: &[&str] = match logical {
                 Some("decimal") => &["logicalType", "precision", "scale"],
                 Some(name) if is_logical_type(name) => &["logicalType"],

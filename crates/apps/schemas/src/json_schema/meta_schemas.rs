@@ -49,5 +49,8 @@ pub fn path(uri: &str) -> Option<&str> {
 
 pub fn find(uri: &str) -> Option<&'static Json> {
     let path = path(uri)?;
-    META_SCHEMAS.iter().find(|it| it.0 == path).map(|it| &it.1)
+    META_SCHEMAS
+        .iter()
+        .find(|(known, _)| *known == path)
+        .map(|(_, schema)| schema)
 }

@@ -98,7 +98,8 @@ fn parameter(entry: &mut Constant) {
         let member = members.iter().find(|it| it.0 == name).cloned();
         member.unwrap_or((name.into(), Constant::Text(String::new())))
     });
-    if matches!(&complete[0].1, Constant::Text(key) if key == "precision" || key == "scale") {
+    let [(_, key), _] = &complete;
+    if matches!(key, Constant::Text(key) if key == "precision" || key == "scale") {
         complete.reverse();
     }
     *members = complete.into();

@@ -77,8 +77,8 @@ fn check_message(message: &DynamicMessage, depth: usize, budget: &mut Budget) ->
     }
     let mut values = message
         .fields()
-        .map(|it| it.1)
-        .chain(message.extensions().map(|it| it.1));
+        .map(|(_, value)| value)
+        .chain(message.extensions().map(|(_, value)| value));
     values.try_for_each(|value| check_value(value, depth + 1, budget))
 }
 

@@ -174,8 +174,8 @@ fn escape(chars: &mut std::str::Chars) -> Option<char> {
             return Some(
                 ESCAPES
                     .iter()
-                    .find(|it| it.0 == letter)
-                    .map_or(letter, |it| it.1),
+                    .find(|(known, _)| *known == letter)
+                    .map_or(letter, |(_, escaped)| *escaped),
             );
         }
     };
@@ -205,7 +205,7 @@ const ESCAPES: [(char, char); 10] = [
 pub fn quote(text: &str) -> String {
     let mut out = String::from('"');
     for c in text.chars() {
-        match ESCAPES.iter().find(|it| it.1 == c) {
+        match ESCAPES.iter().find(|(_, escaped)| *escaped == c) {
             Some((letter, _)) => out.extend(['\\', *letter]),
             None => out.push(c),
         }

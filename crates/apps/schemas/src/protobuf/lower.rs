@@ -311,14 +311,14 @@ fn enumeration(parsed: &Enum) -> Result<EnumDescriptorProto> {
 fn service(service: &Service) -> ServiceDescriptorProto {
     let method = |Method {
                       name,
-                      message_types: [request, response],
+                      message_types: [(streams_requests, request), (streams_responses, response)],
                       ..
                   }: &Method| MethodDescriptorProto {
         name: Some(name.clone()),
-        input_type: Some(request.1.clone()),
-        output_type: Some(response.1.clone()),
-        client_streaming: request.0.then_some(true),
-        server_streaming: response.0.then_some(true),
+        input_type: Some(request.clone()),
+        output_type: Some(response.clone()),
+        client_streaming: streams_requests.then_some(true),
+        server_streaming: streams_responses.then_some(true),
         options: None,
     };
     ServiceDescriptorProto {

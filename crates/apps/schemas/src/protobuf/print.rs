@@ -364,7 +364,7 @@ impl Printer<'_> {
             Constant::Message(members) => {
                 let shown = members
                     .iter()
-                    .filter(|it| !normalize || it.1 != Constant::List(Vec::new()));
+                    .filter(|(_, value)| !normalize || *value != Constant::List(Vec::new()));
                 let members = self.sorted(shown, |it| &it.0).into_iter();
                 let members: Vec<String> = members
                     .map(|(key, value)| format!("{key}: {}", self.constant(value)))

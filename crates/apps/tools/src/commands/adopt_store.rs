@@ -250,7 +250,8 @@ fn find_gap(
 ) -> Option<(TopicPartition, (i64, i64))> {
     let (name, start) = starts.get(&id)?;
     let ranges = present.get(&id).cloned().unwrap_or_default();
-    let end = end_of_last_gap(ranges, local_starts.get(&id)?.1);
+    let (_, local_start) = local_starts.get(&id)?;
+    let end = end_of_last_gap(ranges, *local_start);
     (end > *start).then(|| (name.clone(), (*start, end)))
 }
 

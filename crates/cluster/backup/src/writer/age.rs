@@ -47,7 +47,9 @@ impl Age {
                     .insert(component, (time, at.unwrap_or(listed_at)));
             }
         }
-        let times = required.iter().map(|it| Some(self.latest.get(it)?.1));
+        let times = required
+            .iter()
+            .map(|it| self.latest.get(it).map(|(_, at)| *at));
         let found = times.min().flatten().unwrap_or(started_at);
         self.complete_at = self.complete_at.max(Some(found));
     }

@@ -174,7 +174,10 @@ impl Claims {
     /// Saves and returns the next number of a claim. While the disk is full, a saved claim keeps its number.
     fn advance(&mut self, this_process: Process) -> Result<u64, Error> {
         let mut known = self.known.clone().unwrap_or_else(|| self.listed.clone());
-        let saved = known.iter().find(|it| it.0 == this_process).map(|it| it.1);
+        let saved = known
+            .iter()
+            .find(|(process, _)| *process == this_process)
+            .map(|(_, number)| *number);
         let recent = known.split_off(known.len().saturating_sub(RECENT_CLAIMS));
         known.retain(|(process, _)| self.listed.iter().any(|it| it.0 == *process));
         known.extend(recent);

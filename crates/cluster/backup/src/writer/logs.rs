@@ -249,7 +249,10 @@ fn older_chains(
 ) -> Vec<(Outdated, Timestamp)> {
     let older = pieces.iter().map(|it| it.chain).filter(|it| *it < current);
     let chains = Vec::from_iter(BTreeSet::from_iter(older.chain([current])));
-    let replaced = |pair: &[Chain]| (Outdated::Chain(id, pair[0]), pair[1].1);
+    let replaced = |pair: &[Chain]| {
+        let (_, replaced_at) = pair[1];
+        (Outdated::Chain(id, pair[0]), replaced_at)
+    };
     chains.windows(2).map(replaced).collect()
 }
 

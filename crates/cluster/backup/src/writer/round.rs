@@ -208,9 +208,9 @@ impl<H: Host> Round<'_, H> {
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
         let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
         outdated.extend(older.windows(2).take(count).map(|pair| {
-            let key = pair[0].0.clone();
-            let next = pair[1].0.clone();
-            (Outdated::Metadata { key, next }, pair[1].1)
+            let (key, _) = pair[0].clone();
+            let (next, replaced_at) = pair[1].clone();
+            (Outdated::Metadata { key, next }, replaced_at)
         }));
         self.supersede(&stored, outdated);
         Ok(())

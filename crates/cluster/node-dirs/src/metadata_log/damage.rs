@@ -96,7 +96,8 @@ impl Damage {
             last = (*base, end);
         }
         // All batches are valid, but a file may have lost its end.
-        Ok(Some(damage_at(&last.0, last.1, &[])).filter(|it| it.flushed_end.is_some()))
+        let (base, end) = last;
+        Ok(Some(damage_at(&base, end, &[])).filter(|it| it.flushed_end.is_some()))
     }
 
     /// Copies the invalid bytes and everything after them, durably.

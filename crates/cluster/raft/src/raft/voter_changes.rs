@@ -251,12 +251,11 @@ impl Raft {
         }
         let mut features = response.supported_features.iter();
         let feature = features.find(|feature| &*feature.name == KRAFT_VERSION);
-        let range = feature.map_or((0, 0), |f| (f.min_version, f.max_version));
+        let (min, max) = feature.map_or((0, 0), |f| (f.min_version, f.max_version));
         let version = self.control.kraft_version();
-        if version < range.0 || version > range.1 {
+        if version < min || version > max {
             let reason = format!(
-                "Aborted add voter operation for {key} since the {KRAFT_VERSION} range (min: {}, max: {}) doesn't support the finalized version {version}",
-                range.0, range.1
+                "Aborted add voter operation for {key} since the {KRAFT_VERSION} range (min: {min}, max: {max}) doesn't support the finalized version {version}"
             );
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         }
@@ -266,7 +265,7 @@ impl Raft {
             return Err(voter_error(ErrorCode::RequestTimedOut, reason));
         }
         let mut voter = voter.clone();
-        voter.kraft_versions = range;
+        voter.kraft_versions = (min, max);
         let added = self.control.voters().with_added(voter);
         added.ok_or((ErrorCode::DuplicateVoter, None))
     }
@@ -352,7 +351,8 @@ impl Raft {
                     "The directory id of voter {id} is not known yet: its node is not running, or has not reported it."
                 ));
             };
-            if voter.kraft_versions.1 < 1 {
+            let (_, version_max) = voter.kraft_versions;
+            if version_max < 1 {
                 return Err(format!("Voter {id} does not support {KRAFT_VERSION} 1."));
             }
             voters.push(voter.clone());

@@ -99,8 +99,8 @@ fn token_node(token: &DelegationTokenRecord) -> Value {
 
 fn quota_path(entity: &[(Str, Option<Str>)]) -> Option<String> {
     let name = |kind: &str| {
-        let part = entity.iter().find(|(part_kind, _)| *part_kind == *kind)?;
-        let name = part.1.as_deref();
+        let (_, name) = entity.iter().find(|(part_kind, _)| *part_kind == *kind)?;
+        let name = name.as_deref();
         Some(name.map_or_else(|| DEFAULT.to_owned(), percent::encode))
     };
     match (name("user"), name("client-id"), name("ip")) {

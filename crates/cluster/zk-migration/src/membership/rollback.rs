@@ -40,7 +40,8 @@ impl TreeMetadata {
 
     fn text(&self) -> String {
         let brokers: String = self.brokers.iter().map(|id| format!(" {id}")).collect();
-        format!("{} {}{brokers}", self.position.0, self.position.1)
+        let (epoch, offset) = self.position;
+        format!("{epoch} {offset}{brokers}")
     }
 
     fn read(tree: &mut dyn Tree) -> Result<Option<TreeMetadata>, Code> {

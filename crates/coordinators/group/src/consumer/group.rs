@@ -203,9 +203,9 @@ impl ConsumerGroup {
     ) -> Option<Str> {
         let mut counts = self.assignors_in_order();
         if let Some(old) = &old.assignor
-            && let Some(index) = counts.iter().position(|(name, _)| name == old)
+            && let Some((_, count)) = counts.iter_mut().find(|(name, _)| name == old)
         {
-            counts[index].1 -= 1;
+            *count -= 1;
             counts.retain(|(_, count)| *count > 0);
         }
         if let Some(new) = &new.assignor {

@@ -355,8 +355,8 @@ pub(crate) fn with_initializing_partitions(
     for (id, (name, partitions)) in new {
         topics.deleting.remove(&id);
         let topic = topics.initializing.entry(id);
-        let topic = topic.or_insert_with(|| (name, BTreeSet::new()));
-        topic.1.extend(partitions);
+        let (_, initializing) = topic.or_insert_with(|| (name, BTreeSet::new()));
+        initializing.extend(partitions);
     }
     topics
 }
@@ -382,8 +382,8 @@ fn with_initialized(
         let is_initialized = result.is_ok() && is_complete(partition.topic_id);
         if partitions.remove(&partition.partition) && is_initialized {
             let topic = topics.initialized.entry(partition.topic_id);
-            let topic = topic.or_insert_with(|| (name.clone(), BTreeSet::new()));
-            topic.1.insert(partition.partition);
+            let (_, initialized) = topic.or_insert_with(|| (name.clone(), BTreeSet::new()));
+            initialized.insert(partition.partition);
         }
     }
     topics

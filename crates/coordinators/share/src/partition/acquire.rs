@@ -301,7 +301,7 @@ impl Deliveries {
                 .last_mut()
                 .filter(|(_, end, count)| (*end + 1, *count) == (range_start, 0))
             {
-                Some(before) => before.1 = range_end,
+                Some((_, end, _)) => *end = range_end,
                 None => ready.push((range_start, range_end, 0)),
             }
         }

@@ -230,12 +230,12 @@ impl Tree {
             NameChange::Unlink(dir, name) => {
                 self.dir_mut(dir).durable.remove(&name);
             }
-            NameChange::Rename(from, to, id) => {
-                let source = &mut self.dir_mut(from.0).durable;
-                if source.get(&from.1) == Some(&id) {
-                    source.remove(&from.1);
+            NameChange::Rename((from_dir, from_name), (to_dir, to_name), id) => {
+                let source = &mut self.dir_mut(from_dir).durable;
+                if source.get(&from_name) == Some(&id) {
+                    source.remove(&from_name);
                 }
-                self.dir_mut(to.0).durable.insert(to.1, id);
+                self.dir_mut(to_dir).durable.insert(to_name, id);
             }
         }
     }

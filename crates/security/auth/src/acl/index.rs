@@ -110,9 +110,12 @@ impl AclIndex {
             match difference {
                 DiffItem::Add(_, acl) => index.add(acl),
                 DiffItem::Remove(_, acl) => index.remove(acl),
-                DiffItem::Update { old, new } => {
-                    index.remove(old.1);
-                    index.add(new.1);
+                DiffItem::Update {
+                    old: (_, old),
+                    new: (_, new),
+                } => {
+                    index.remove(old);
+                    index.add(new);
                 }
             }
         }

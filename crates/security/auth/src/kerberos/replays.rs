@@ -51,9 +51,10 @@ fn proof(token: &[u8]) -> Option<&[u8]> {
     let (_, framed) = element(token, 0x60)?;
     let (remainder, _) = element(framed, 0x06)?;
     let (_, request) = element(remainder.strip_prefix(&[1, 0])?, 0x6e)?;
-    let fields = element(request, SEQUENCE)?.1;
-    let encrypted = element(field(fields, 4)?, SEQUENCE)?.1;
-    Some(element(field(encrypted, 2)?, 0x04)?.1)
+    let (_, fields) = element(request, SEQUENCE)?;
+    let (_, encrypted) = element(field(fields, 4)?, SEQUENCE)?;
+    let (_, cipher) = element(field(encrypted, 2)?, 0x04)?;
+    Some(cipher)
 }
 
 /// The field of a sequence with this tag number.
@@ -73,12 +74,11 @@ fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[first, length], mut rest) = bytes.split_first_chunk()?;
     let mut length = usize::from(length);
     if length >= 0x80 {
-        let digits = rest
+        let (digits, after_digits) = rest
             .split_at_checked(length - 0x80)
             .filter(|_| length <= 0x84)?;
-        rest = digits.1;
+        rest = after_digits;
         length = digits
-            .0
             .iter()
             .fold(0, |sum, digit| sum << 8 | usize::from(*digit));
     }

@@ -114,13 +114,15 @@ impl DelayedRemoteListOffsets {
         out: &mut Outbox,
     ) -> bool {
         let (response, unfinished_searches) = &mut *self.state.lock().expect("no panic while held");
-        let topic = &mut response.topics[position.0];
-        let index = topic.partitions[position.1].partition_index;
+        let (topic_position, partition_position) = position;
+        let topic = &mut response.topics[topic_position];
+        let index = topic.partitions[partition_position].partition_index;
         // The ACL may have been removed during the search.
         let allowed = self.caller.authorize_describe(&topic.name);
         let found = allowed
             .and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
-        topic.partitions[position.1] = found.unwrap_or_else(|code| error_response(index, code));
+        topic.partitions[partition_position] =
+            found.unwrap_or_else(|code| error_response(index, code));
         *unfinished_searches -= 1;
         *unfinished_searches == 0
     }

@@ -82,8 +82,9 @@ impl LeaderQueries {
                 && let Some(next) = snapshot.next_records.get_mut(&position)
             {
                 next.attempts = next.attempts.saturating_add(1);
-                fetch_offsets.insert(position.0.clone(), next.offset);
-                group_offsets.insert(position.0, position.1);
+                let (partition, committed) = position;
+                fetch_offsets.insert(partition.clone(), next.offset);
+                group_offsets.insert(partition, committed);
             }
         }
         let call = LeaderQuery::Lookups(lookup, group_offsets);

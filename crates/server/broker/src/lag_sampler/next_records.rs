@@ -44,8 +44,9 @@ fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(PartitionOffset, Ne
     let mut due = BTreeMap::new();
     for position in snapshot.positions() {
         let previous = snapshot.next_records.get(&position).copied();
-        let next = previous.unwrap_or(NextRecordSearch::starting_at(position.1));
-        let Some(end_history) = snapshot.partitions.get(&position.0) else {
+        let (partition, committed) = &position;
+        let next = previous.unwrap_or(NextRecordSearch::starting_at(*committed));
+        let Some(end_history) = snapshot.partitions.get(partition) else {
             continue;
         };
         if let Some(appended) = end_history.append_time(next.offset, now.wall.0) {

@@ -179,7 +179,8 @@ impl View {
         partition: &Partition,
     ) -> LeaderAndEpoch {
         let published = (partition.leader, partition.leader_epoch);
-        self.leader_after(id, published.1).unwrap_or(published)
+        self.leader_after(id, partition.leader_epoch)
+            .unwrap_or(published)
     }
 
     /// Whether a replica has the role of leader, although a peer has named its successor.

@@ -205,7 +205,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         for stripe in self.stripes.iter().filter(|s| s.earliest_deadline() <= now) {
             let table = lock(&stripe.table);
             let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
-            all.extend(due.map(|key| (*key, table.parked[&key.1].waiter.clone())));
+            all.extend(due.map(|&(at, id)| ((at, id), table.parked[&id].waiter.clone())));
         }
         all.into_iter().map(|((_, id), w)| (id, w)).collect()
     }

@@ -118,7 +118,7 @@ impl SeriesStore {
         });
         match slot {
             Some((series, Ok(at))) => {
-                let value = &mut series[at].1;
+                let (_, value) = &mut series[at];
                 *value = match point.number {
                     Number::Absolute(now) => now,
                     Number::Delta(extra) => *value + extra,

@@ -282,11 +282,13 @@ impl Segment {
     }
 
     pub(crate) fn next_offset(&self) -> Offset {
-        self.end().0
+        let (next_offset, _) = self.end();
+        next_offset
     }
 
     pub(crate) fn size(&self) -> u32 {
-        self.end().1
+        let (_, size) = self.end();
+        size
     }
 
     /// Sets the end in any other way than by an append.

@@ -310,7 +310,7 @@ impl Cache {
         };
         entry.cost = size + ENTRY_BYTES;
         entry.found = Lookup::Ready(value.clone());
-        if let Part::Records(_) = download.key.1 {
+        if let (_, Part::Records(_)) = download.key {
             self.rank(download.key, Class::Leased, self.now + LEASE);
         } else {
             self.rank(download.key, Class::Metadata, self.now);
@@ -477,8 +477,8 @@ impl Cache {
     }
 
     fn oldest(&self, class: Class) -> Option<(Instant, Key)> {
-        let (rank, key) = self.ranks.range((class, Instant::ZERO, 0)..).next()?;
-        (rank.0 == class).then_some((rank.1, *key))
+        let (&(found_class, at, _), key) = self.ranks.range((class, Instant::ZERO, 0)..).next()?;
+        (found_class == class).then_some((at, *key))
     }
 
     /// The extents that start in `starts`.
@@ -490,7 +490,7 @@ impl Cache {
         let keys = (segment, Part::Records(starts.start))..(segment, Part::Records(starts.end));
         self.entries
             .range(keys)
-            .filter_map(|(key, entry)| match key.1 {
+            .filter_map(|(&(_, part), entry)| match part {
                 Part::Records(start) => Some(start..entry.end),
                 _ => None,
             })

@@ -51,7 +51,9 @@ impl EvenAssignment<'_> {
     fn keep_owned(&mut self, index: usize) {
         let claimed_once = self.input.owned[index].difference(&self.input.claimed_by_several);
         let mut owned: Vec<TopicPartition> = claimed_once.cloned().collect();
-        owned.sort_by(|a, b| (a.1, &a.0).cmp(&(b.1, &b.0)));
+        owned.sort_by(|(topic_a, index_a), (topic_b, index_b)| {
+            (index_a, topic_a).cmp(&(index_b, topic_b))
+        });
         let retained = if owned.len() < self.quota {
             self.members_below_quota.push(index);
             owned.len()

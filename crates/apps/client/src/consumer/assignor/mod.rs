@@ -90,7 +90,8 @@ type Claim<'a> = (&'a BTreeSet<TopicPartition>, i32);
 
 impl Member {
     fn previous_claim(&self) -> Claim<'_> {
-        (&self.previous.0, self.previous.1)
+        let (partitions, generation) = &self.previous;
+        (partitions, *generation)
     }
 
     fn current_claim(&self) -> Claim<'_> {

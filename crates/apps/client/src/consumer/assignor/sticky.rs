@@ -38,7 +38,11 @@ impl<'a> AssignorInput<'a> {
         };
         let mut owners = BTreeMap::new();
         let claims: Vec<Claim> = input.members.iter().map(|member| claim(member)).collect();
-        let newest = claims.iter().map(|claim| claim.1).max().unwrap_or(-1);
+        let newest = claims
+            .iter()
+            .map(|(_, generation)| *generation)
+            .max()
+            .unwrap_or(-1);
         for (index, (topic_partitions, generation)) in claims.into_iter().enumerate() {
             let exists =
                 |(topic, p): &&TopicPartition| partitions.get(topic).is_some_and(|count| p < count);

@@ -196,7 +196,7 @@ fn extract_reason(message: &str) -> Option<String> {
     }
     let description = message
         .split_once("description:'")
-        .and_then(|it| it.1.split_once("', additionalInfo:'"));
+        .and_then(|(_, rest)| rest.split_once("', additionalInfo:'"));
     Some(description.map_or(message.to_owned(), |(text, details)| {
         format!("{text} ({}).", details.trim_end_matches("'}"))
     }))

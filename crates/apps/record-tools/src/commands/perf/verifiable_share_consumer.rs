@@ -110,10 +110,11 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     let words = parsed.value("ack-pattern").unwrap_or_default();
     let word = |text: &str| {
         let mut known = ACK_TYPES.iter();
-        known.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()))
+        let (_, ack_type) = known.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()))?;
+        Some(*ack_type)
     };
     let words = words.split(',').filter(|word| !word.is_empty()).map(word);
-    let Some(pattern) = words.map(|word| Some(word?.1)).collect::<Option<Vec<_>>>() else {
+    let Some(pattern) = words.collect::<Option<Vec<_>>>() else {
         return invalid("--ack-pattern accepts only accept, release, reject and renew");
     };
     if !pattern.is_empty() {

@@ -47,7 +47,11 @@ pub fn parse(source: &str) -> Option<Parsed> {
 }
 
 fn class(ranges: &[(char, char)]) -> ClassUnicode {
-    ClassUnicode::new(ranges.iter().map(|it| ClassUnicodeRange::new(it.0, it.1)))
+    ClassUnicode::new(
+        ranges
+            .iter()
+            .map(|&(first, last)| ClassUnicodeRange::new(first, last)),
+    )
 }
 
 /// Surrogates cannot occur in a text, so they are left out.
@@ -140,7 +144,10 @@ impl<'a> Parser<'a> {
 
     fn repeated(&mut self, atom: Expression) -> Option<Expression> {
         let simple = [("*", (0, None)), ("+", (1, None)), ("?", (0, Some(1)))];
-        let bounds = simple.into_iter().find(|it| self.eat(it.0)).map(|it| it.1);
+        let bounds = simple
+            .into_iter()
+            .find(|&(symbol, _)| self.eat(symbol))
+            .map(|(_, bounds)| bounds);
         let Some((min, max)) = bounds.or_else(|| self.counts()) else {
             return Some(atom);
         };

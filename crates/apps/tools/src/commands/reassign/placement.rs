@@ -79,14 +79,15 @@ fn pick(order: &[Candidate], partition: usize, replicas: usize, start: Start) ->
     let shift = (start.shift + partition / count) * step;
     let first = (partition + start.first) % count;
     let mut picked = vec![first];
-    let mut used = BTreeSet::from([&order[first].1]);
+    let (_, first_rack) = &order[first];
+    let mut used = BTreeSet::from([first_rack]);
     // This terminates, since every other broker is considered within two rounds.
     for k in 0.. {
         if picked.len() >= replicas {
             break;
         }
         let next = (first + 1 + (shift + k) % (count - 1)) % count;
-        let rack = &order[next].1;
+        let (_, rack) = &order[next];
         let rack_fits = !by_rack || !used.contains(rack) || used.len() == racks.len();
         if rack_fits && !picked.contains(&next) {
             picked.push(next);

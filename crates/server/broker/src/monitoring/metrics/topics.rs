@@ -28,7 +28,7 @@ static PARTITION_GAUGES: [PartitionGauge; 7] = [
             "kafka_topic_partition_current_offset",
             "End offset of a partition as seen by consumers.",
         ),
-        |exported| Some(exported.offsets?.1 as f64),
+        |exported| exported.offsets.map(|(_, end)| end as f64),
     ),
     (
         Family::without_bean(
@@ -36,7 +36,7 @@ static PARTITION_GAUGES: [PartitionGauge; 7] = [
             "kafka_topic_partition_oldest_offset",
             "Log start offset of a partition.",
         ),
-        |exported| Some(exported.offsets?.0 as f64),
+        |exported| exported.offsets.map(|(start, _)| start as f64),
     ),
     (
         Family::without_bean(

@@ -191,7 +191,8 @@ impl MetadataTopic {
     pub fn write(&mut self, job: Option<u64>, values: Vec<(usize, Bytes)>) {
         for values in values.chunk_by(|a, b| a.0 == b.0) {
             let pending_writes = &mut self.readers[values[0].0].pending_writes;
-            pending_writes.push_back((job, values.iter().map(|it| it.1.clone()).collect()));
+            pending_writes
+                .push_back((job, values.iter().map(|(_, value)| value.clone()).collect()));
         }
     }
 
