@@ -27,7 +27,9 @@ pub fn with_state_name(mut data: Json) -> Json {
     };
     members.retain(|(name, _)| name != "lastProducerEpoch");
     for (name, value) in members {
-        if let (true, Json::Int(id)) = (name == "transactionStatus", &*value) {
+        if name == "transactionStatus"
+            && let Json::Int(id) = &*value
+        {
             let state = usize::try_from(*id).map(|id| NAMES.get(id));
             let state = state.ok().flatten().map(|state| state.to_string());
             *value = Json::Text(state.unwrap_or_else(|| id.to_string()).into());

@@ -203,7 +203,10 @@ pub fn has_volume(data: &Path, mounts: &str) -> bool {
 /// # Errors
 /// There are several such directories, so the user must choose.
 pub fn find_earlier_data(data: &Path) -> Result<Option<PathBuf>, String> {
-    let (Some(parent), false) = (data.parent(), is_formatted(data)) else {
+    if is_formatted(data) {
+        return Ok(None);
+    }
+    let Some(parent) = data.parent() else {
         return Ok(None);
     };
     let prefix = "kafka-logs-";

@@ -28,7 +28,9 @@ pub fn back_to_zookeeper(binary: Binary, args: &[&str], file: &Path) -> Result<i
     let (config, _) = configure::node_config(&settings::load(file)?)?;
     let status = storage(binary, args, file);
     // wurstmeister's image would look for the data under the name of its next container.
-    if let (0, [dir]) = (status, config.log_dirs()) {
+    if status == 0
+        && let [dir] = config.log_dirs()
+    {
         let dir = dir.display();
         milena_tools::err(format_args!(
             "The old image finds its data with KAFKA_LOG_DIRS={dir}\n"

@@ -394,7 +394,8 @@ impl<'a> OffsetCopier<'a> {
 
     /// Commits the pending cut if its records are copied, and otherwise reports what holds it up.
     async fn advance(&mut self) {
-        let (shared, Some(mut pending)) = (self.shared, self.pending.take()) else {
+        let shared = self.shared;
+        let Some(mut pending) = self.pending.take() else {
             return;
         };
         let waiting = shared

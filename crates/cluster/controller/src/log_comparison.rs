@@ -609,7 +609,8 @@ impl Controller {
         for (broker, partitions) in std::mem::take(&mut round.to_query) {
             let history = self.log_comparison.brokers.entry(broker).or_default();
             let epoch = self.state.broker(broker).map(|b| b.epoch);
-            let (true, Some(broker_epoch)) = (history.query_at <= round.now, epoch) else {
+            let is_due = history.query_at <= round.now;
+            let Some(broker_epoch) = epoch.filter(|_| is_due) else {
                 round.next = round.next.min(history.query_at);
                 continue;
             };

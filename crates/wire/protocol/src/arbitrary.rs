@@ -170,7 +170,9 @@ fn recode<M: Message>(bytes: Bytes, from: i16, to: i16) -> Result<Recoded, Decod
     let message = M::decode(&mut r, from)?;
     assert_eq!(r.remaining(), 0, "{} {from}: bytes are left", M::NAME);
     let encoded = message.to_bytes(to);
-    if let (true, Ok(bytes)) = (from == to, &encoded) {
+    if from == to
+        && let Ok(bytes) = &encoded
+    {
         let again = M::from_bytes(bytes.clone(), to)?;
         assert_eq!(again, message, "{} {from}", M::NAME);
     }

@@ -398,10 +398,10 @@ impl Consumer {
     pub(super) async fn leave_classic(&mut self) -> Result<(), Error> {
         let static_member = self.config.instance_id.is_some();
         let group = self.group();
-        let (Some(coordinator), false) = (
-            group.coordinator,
-            group.member_id.is_empty() || static_member,
-        ) else {
+        if group.member_id.is_empty() || static_member {
+            return Ok(());
+        }
+        let Some(coordinator) = group.coordinator else {
             return Ok(());
         };
         let connection = self

@@ -259,7 +259,10 @@ impl Consumer {
     pub(super) async fn leave_by_heartbeat(&mut self) -> Result<(), Error> {
         let instance_id = self.config.instance_id.clone();
         let group = self.group();
-        let (Some(coordinator), 1..) = (group.coordinator, group.generation) else {
+        if group.generation < 1 {
+            return Ok(());
+        }
+        let Some(coordinator) = group.coordinator else {
             return Ok(());
         };
         let request = ConsumerGroupHeartbeatRequest {

@@ -143,7 +143,10 @@ impl ShareConsumer {
 
     /// Leaves the group immediately instead of waiting for the session timeout.
     pub(super) async fn leave(&mut self) -> Result<(), Error> {
-        let (Some(coordinator), 1..) = (self.member.coordinator, self.member.epoch) else {
+        if self.member.epoch < 1 {
+            return Ok(());
+        }
+        let Some(coordinator) = self.member.coordinator else {
             return Ok(());
         };
         let request = self.heartbeat(LEAVE_EPOCH);

@@ -79,7 +79,9 @@ fn options(options: &mut Vec<Opt>) {
     options.retain_mut(|option| match &mut option.value {
         Constant::Message(members) if option.is_custom => {
             for (key, value) in members.iter_mut() {
-                if let ("params", Constant::List(entries)) = (key.as_str(), value) {
+                if key == "params"
+                    && let Constant::List(entries) = value
+                {
                     entries.iter_mut().for_each(parameter);
                 }
             }

@@ -121,7 +121,7 @@ impl Normalizer<'_> {
             all
         });
         let mut joined = joined.unwrap_or(Constant::List(Vec::new()));
-        if let (true, Constant::List(items)) = (removes_duplicates, &mut joined) {
+        if removes_duplicates && let Constant::List(items) = &mut joined {
             let mut seen = BTreeSet::new();
             items.retain(|item| seen.insert(item.clone()));
         }

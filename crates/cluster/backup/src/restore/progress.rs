@@ -54,7 +54,10 @@ impl Progress {
 
     /// The total grows if a log has to be read again.
     pub(super) fn advance(&self) {
-        self.update(|it| (it.done, it.total) = (it.done + 1, it.total.max(it.done + 1)));
+        self.update(|it| {
+            it.done += 1;
+            it.total = it.total.max(it.done);
+        });
     }
 
     pub(super) fn add_bytes(&self, bytes: usize) {

@@ -204,7 +204,9 @@ pub fn format(
         let is_old_broker = |(_, meta): &mut (PathBuf, MetaProperties)| meta.version == 0;
         old.extend(ensemble.formatted.extract_if(.., is_old_broker));
     }
-    if let (Some((dir, _)), false) = (ensemble.formatted.first(), request.ignore_formatted) {
+    if !request.ignore_formatted
+        && let Some((dir, _)) = ensemble.formatted.first()
+    {
         return FormatError::reject(format!(
             "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the others.",
             dir.display()

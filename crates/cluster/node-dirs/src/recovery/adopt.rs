@@ -109,7 +109,7 @@ impl Adoption<'_> {
 
     fn topic(&mut self, name: &str, ids: &BTreeMap<Uuid, Holders>) -> Result<(), RecoveryError> {
         // A broker that was down while the topic was recreated has the old id. The lists do not show which is newer.
-        let (Some((id, holders)), 1) = (ids.first_key_value(), ids.len()) else {
+        let Some((id, holders)) = ids.first_key_value().filter(|_| ids.len() == 1) else {
             let ids: Vec<String> = ids.keys().map(Uuid::to_string).collect();
             return reject(format!(
                 "the logs of topic {name} have different topic ids ({}): delete the lines of the outdated id from the lists",

@@ -84,7 +84,10 @@ fn convert_entity(
     let is_user = parent.is_empty() && kind == "user";
     for (key, value) in values(path, node)? {
         let mechanism = ScramMechanism::from_name(&key);
-        if let (true, Some(mechanism), Some(user)) = (is_user, mechanism, &name) {
+        if is_user
+            && let Some(mechanism) = mechanism
+            && let Some(user) = &name
+        {
             let credential = credential(user, mechanism, &value);
             let credential = credential.ok_or_else(|| invalid_znode(path))?;
             conversion.records.push(credential.into());

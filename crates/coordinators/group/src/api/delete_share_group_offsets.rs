@@ -56,10 +56,9 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
             let name = topic.topic_name.detached();
             let id = shard.topics.id(&name);
             let initialized = id.and_then(|id| topics.initialized.remove(&id));
-            let (Some(id), true) = (
-                id,
-                initialized.is_some() || id.is_some_and(|id| topics.deleting.contains_key(&id)),
-            ) else {
+            let has_state =
+                initialized.is_some() || id.is_some_and(|id| topics.deleting.contains_key(&id));
+            let Some(id) = id.filter(|_| has_state) else {
                 response.responses.push(unknown_topic(name, id.is_some()));
                 continue;
             };

@@ -203,7 +203,7 @@ impl SimFileData {
         let unsynced = std::mem::take(&mut self.never_written);
         let cut = self.truncated_to.take();
         let cut_is_lost = cut.is_some() && !survival.survives(prng);
-        if let (Some(len), false) = (cut, cut_is_lost) {
+        if !cut_is_lost && let Some(len) = cut {
             self.durable.set_len(self.durable.len.min(len));
         }
         let bound = cut.filter(|_| cut_is_lost).map(|len| len / PAGE);

@@ -23,7 +23,7 @@ pub(super) fn handle(
     let is_authorized = caller
         .authorize(Operation::Alter, Resource::Cluster)
         .is_ok();
-    if let (true, Some(feature)) = (is_authorized, blocked_feature(broker, &request)) {
+    if is_authorized && let Some(feature) = blocked_feature(broker, &request) {
         let reason = format!(
             "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \
              finalize-migration"

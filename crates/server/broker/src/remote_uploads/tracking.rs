@@ -422,10 +422,10 @@ impl RemoteLogManager {
     }
 
     fn publish_tier_stats(&self, id: TopicIdPartition, copy_lag: Backlog) {
-        let (Some(tracked), remote) = (self.tracked_partitions.get(&id), self.remote_log(id))
-        else {
+        let Some(tracked) = self.tracked_partitions.get(&id) else {
             return;
         };
+        let remote = self.remote_log(id);
         let backlog = |segments: usize, bytes| Backlog {
             segments: segments as u64,
             bytes,

@@ -101,7 +101,9 @@ impl Log {
                 let text = self.epochs_text();
                 small_files.push((LEADER_EPOCH_CHECKPOINT, text));
             }
-            if let (Some(id), false) = (self.topic_id, self.is_id_written) {
+            if !self.is_id_written
+                && let Some(id) = self.topic_id
+            {
                 small_files.push((PARTITION_METADATA, partition_metadata::format(id)));
             }
             self.set_recovery_point(self.log_end());

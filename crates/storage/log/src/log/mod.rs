@@ -255,7 +255,9 @@ impl Log {
 
     /// Writes `partition.metadata` durably, unless it is there.
     pub fn write_topic_id(&mut self) -> Result<(), Fault> {
-        if let (Some(id), false) = (self.topic_id, self.is_id_written) {
+        if !self.is_id_written
+            && let Some(id) = self.topic_id
+        {
             let path = self.dir().join(PARTITION_METADATA);
             let text = partition_metadata::format(id);
             let written = replace(&*self.shared.env.disk, &path, text.as_bytes());
@@ -268,7 +270,10 @@ impl Log {
     /// Does one step of writing `partition.metadata` for many new logs together. The caller syncs the file system after
     /// each step. A log that has written its file meanwhile does nothing.
     pub fn write_topic_id_step(&mut self, step: TopicIdStep) -> Result<(), Fault> {
-        let (Some(id), false) = (self.topic_id, self.is_id_written) else {
+        if self.is_id_written {
+            return Ok(());
+        }
+        let Some(id) = self.topic_id else {
             return Ok(());
         };
         let path = self.dir().join(PARTITION_METADATA);

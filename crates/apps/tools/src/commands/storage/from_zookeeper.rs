@@ -39,7 +39,9 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let (config, _) = config.map_err(|error| error.to_string())?;
     let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
     let mut request = storage::request(parsed, &config)?;
-    if let (true, Some(node)) = (is_old_file, storage::known_node(&request)?) {
+    if let Some(node) = storage::known_node(&request)?
+        && is_old_file
+    {
         request.node = node;
     }
     let connect = start.connect.clone();
