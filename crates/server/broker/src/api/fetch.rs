@@ -357,15 +357,17 @@ impl Fetch {
             let (id, permit) = self
                 .client
                 .authorize(&self.caller, &image, &requested.key)?;
-            let hosted = waiting.partitions.find(id)?;
+            let hosted = waiting.partitions.find_again(id, &requested.key.hosted)?;
+            let is_follower = matches!(self.client, FetchClient::Follower(..));
+            waiting
+                .sessions
+                .watch(&self.context, is_follower, requested, id);
             Ok(HostedPartition { id, hosted, permit })
         };
-        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> =
-            requested.iter().map(find).collect();
-        self.watch_partitions(waiting, &requested, &found);
         attempt.results.reserve(requested.len());
         let retry_delay = Cell::new(attempt.retry_delay);
-        for (requested, found) in requested.into_iter().zip(found) {
+        for requested in requested {
+            let found = find(&requested);
             let reader = PartitionReader {
                 fetch: self,
                 waiting,
@@ -408,20 +410,6 @@ impl Fetch {
             });
         }
         attempt.retry_delay = retry_delay.get();
-    }
-
-    /// Makes changes of the hosted partitions mark them in the session.
-    fn watch_partitions(
-        &self,
-        waiting: &Waiting,
-        requested: &[RequestedPartition],
-        found: &[Result<HostedPartition<'_>, ErrorCode>],
-    ) {
-        let partitions = requested.iter().zip(found);
-        let hosted =
-            partitions.filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
-        let is_follower = matches!(self.client, FetchClient::Follower(..));
-        waiting.sessions.watch(&self.context, is_follower, hosted);
     }
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
@@ -476,7 +464,7 @@ impl Fetch {
             requested, data, ..
         } in results
         {
-            let key = &*requested.key;
+            let key: &FetchKey = &requested.key;
             let is_same_topic = |topic: &FetchableTopicResponse| {
                 topic.topic_id == key.topic_id && topic.topic == key.topic
             };

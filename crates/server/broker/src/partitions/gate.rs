@@ -1,7 +1,7 @@
 //! The gate through which handlers get their partitions. A replica's role can be out of date: a peer may have named its
 //! successor, or this broker may have given up its leaderships while its metadata log hangs.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition};
 
@@ -11,7 +11,25 @@ use super::hosted::Hosted;
 impl Partitions {
     /// A replica in any role, except a leader that was replaced. The caller checks the role and the leader epoch.
     pub(crate) fn find(&self, id: TopicIdPartition) -> Result<Arc<Hosted>, ErrorCode> {
-        let hosted = self.find_for_inspection(id)?;
+        self.unless_replaced(self.find_for_inspection(id)?)
+    }
+
+    /// Like [`Partitions::find`], but without a search while the replica that `cache` has recorded is still hosted.
+    pub(crate) fn find_again(
+        &self,
+        id: TopicIdPartition,
+        cache: &OnceLock<Weak<Hosted>>,
+    ) -> Result<Arc<Hosted>, ErrorCode> {
+        let cached = cache.get().and_then(Weak::upgrade);
+        match cached.filter(|hosted| !hosted.is_removed() && hosted.partition.id == id) {
+            Some(hosted) => self.unless_replaced(hosted),
+            None => self.find(id).inspect(|hosted| {
+                cache.get_or_init(|| Arc::downgrade(hosted));
+            }),
+        }
+    }
+
+    fn unless_replaced(&self, hosted: Arc<Hosted>) -> Result<Arc<Hosted>, ErrorCode> {
         if self.view.is_replaced(&hosted.partition) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }

@@ -77,7 +77,11 @@ impl Hosted {
             self.future_replica()
                 .is_some_and(|future| future.dir == dir)
         };
-        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || has_future_in_dir())
+        !self.is_removed() && (self.dir() == dir || has_future_in_dir())
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_removed.load(Ordering::Acquire)
     }
 
     pub(super) fn set_removed(&self) {

@@ -136,7 +136,9 @@ impl Partitions {
 
     pub(crate) fn add_hosted(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
         let mut hosted = self.hosted.write().expect("no panic while held");
-        hosted.insert(id, partition.clone());
+        if let Some(replaced) = hosted.insert(id, partition.clone()) {
+            replaced.set_removed();
+        }
         self.lookup_stripe_mut(id).insert(id, partition.clone());
         drop(hosted);
         // From now on, checkpoints take their values from the open log.

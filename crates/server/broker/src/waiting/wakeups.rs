@@ -30,10 +30,8 @@ impl Waiting {
         change: PartitionChange,
         wakeups: &mut Wakeups,
     ) {
-        let sessions = self.sessions.mark_changed(partition, change);
-        wakeups
-            .0
-            .extend(sessions.into_iter().map(WatchKey::Session));
+        let wake = |session| wakeups.0.push(WatchKey::Session(session));
+        self.sessions.mark_changed(partition, change, wake);
         if change != PartitionChange::HighWatermark {
             wakeups.0.push(WatchKey::LogEnd(partition));
         }
@@ -44,12 +42,15 @@ impl Waiting {
 
     /// Rechecks each request once, however many of the events it watches.
     pub(crate) fn wake_all(&self, Wakeups(mut keys): Wakeups, out: &mut Outbox) {
+        if keys.is_empty() {
+            return;
+        }
         keys.sort_unstable();
         keys.dedup();
-        let watchers = keys
-            .into_iter()
-            .flat_map(|key| self.waiters.watchers_of(key));
-        let mut watchers: Vec<_> = watchers.collect();
+        let mut watchers = Vec::new();
+        for key in keys {
+            self.waiters.add_watchers(key, &mut watchers);
+        }
         watchers.sort_unstable_by_key(|(id, _)| *id);
         watchers.dedup_by_key(|(id, _)| *id);
         for (id, parked) in watchers {

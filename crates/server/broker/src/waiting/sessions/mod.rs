@@ -25,6 +25,7 @@
 //! - All partitions become ready again when the ACLs or the client change, and every quarter of
 //!   `replica.lag.time.max.ms`, because the leader must also record that a follower is caught up on partitions at rest.
 
+mod keys;
 mod session;
 mod table;
 
@@ -37,13 +38,12 @@ use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
 use crate::stripes::{STRIPE_COUNT, Stripes, stripe_key};
-use session::{EPOCH_INITIAL, Session, forgotten_partitions, requested_partitions};
+use keys::{ResolvedKey, forgotten_partitions, listed_partitions, requested_partitions};
+use session::{EPOCH_INITIAL, Session};
 use table::{OwnedSession, SessionCache, SessionIndex};
 
-pub use session::{
-    FetchAuthState, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
-    RequestedPartition,
-};
+pub use keys::{FetchKey, FetchParameters, RequestedPartition};
+pub use session::{FetchAuthState, NextRead, PageCursor, PartitionResult};
 pub use table::SessionOwner;
 
 /// Session epoch of a request outside of any session, or one that closes its session.
@@ -158,7 +158,7 @@ struct SessionWatch {
     session_id: i32,
     is_follower: bool,
     session: Weak<Mutex<Session>>,
-    key: Weak<FetchKey>,
+    key: Weak<ResolvedKey>,
 }
 
 impl SessionWatch {
@@ -189,10 +189,7 @@ impl WatchTable {
         let watches = self.by_partition.entry(id).or_default();
         let before = watches.len();
         watches.retain(SessionWatch::is_live);
-        match watches
-            .iter_mut()
-            .find(|w| w.session_id == watch.session_id)
-        {
+        match watches.iter_mut().find(|w| w.key.ptr_eq(&watch.key)) {
             Some(existing) => existing.is_follower = watch.is_follower,
             None => watches.push(watch),
         }
@@ -253,29 +250,28 @@ impl FetchSessions {
         }
     }
 
-    /// Subscribes the fetch's session to the next change of these partitions. Call it before reading them. A partition
-    /// that is not hosted here is not watched, so every fetch reads it again.
-    pub fn watch<'a>(
+    /// Subscribes the fetch's session to the next change of a partition. Call it before reading the partition. One that
+    /// is not hosted here is not watched, so every fetch reads it again.
+    pub fn watch(
         &self,
         context: &FetchContext,
         is_follower: bool,
-        partitions: impl Iterator<Item = (&'a RequestedPartition, TopicIdPartition)>,
+        requested: &RequestedPartition,
+        id: TopicIdPartition,
     ) {
         let Some((session_id, session)) = &context.session else {
             return;
         };
-        for (requested, id) in partitions {
-            let watch = SessionWatch {
-                session_id: *session_id,
-                is_follower,
-                session: Arc::downgrade(session),
-                key: Arc::downgrade(&requested.key),
-            };
-            let mut watch_table = lock(self.watch_tables.get(stripe_key(id)));
-            watch_table.add(id, watch);
-            if watch_table.count > watch_table.sweep_threshold {
-                watch_table.remove_stale_watches();
-            }
+        let watch = SessionWatch {
+            session_id: *session_id,
+            is_follower,
+            session: Arc::downgrade(session),
+            key: Arc::downgrade(&requested.key),
+        };
+        let mut watch_table = lock(self.watch_tables.get(stripe_key(id)));
+        watch_table.add(id, watch);
+        if watch_table.count > watch_table.sweep_threshold {
+            watch_table.remove_stale_watches();
         }
     }
 
@@ -283,19 +279,25 @@ impl FetchSessions {
         lock(&self.table).statistics()
     }
 
-    /// Marks a partition as ready in the sessions that watch it, and returns the ids of those to wake.
-    pub fn mark_changed(&self, id: TopicIdPartition, change: PartitionChange) -> Vec<i32> {
+    /// Marks a partition as ready in the sessions that watch it, and passes the ids of those to wake to `wake`.
+    pub fn mark_changed(
+        &self,
+        id: TopicIdPartition,
+        change: PartitionChange,
+        mut wake: impl FnMut(i32),
+    ) {
         let watches = lock(self.watch_tables.get(stripe_key(id))).take(id, change);
-        let session_ids = watches.iter().filter_map(|watch| {
-            let session = watch.session.upgrade()?;
-            let key = watch.key.upgrade()?;
+        for watch in watches {
+            let (Some(session), Some(key)) = (watch.session.upgrade(), watch.key.upgrade()) else {
+                continue;
+            };
             let mut session = lock(&*session);
-            let is_woken = watch.is_woken_by(change);
             session.mark_changed(&key);
-            session.wake_count += u64::from(is_woken);
-            is_woken.then_some(watch.session_id)
-        });
-        session_ids.collect()
+            if watch.is_woken_by(change) {
+                session.wake_count += 1;
+                wake(watch.session_id);
+            }
+        }
     }
 
     /// The session id for an empty response. A session that this fetch would have opened is closed.
@@ -344,11 +346,11 @@ impl FetchSessions {
         owner: SessionOwner<'_>,
         now: Instant,
     ) -> FetchContext {
-        let requested = requested_partitions(request, uses_topic_ids);
         let mut session = Session::new(uses_topic_ids, now, now + self.full_scan_interval);
-        for partition in &requested {
-            session.upsert(partition.key.clone(), partition.parameters);
+        for (key, parameters) in listed_partitions(request, uses_topic_ids) {
+            session.upsert(key, parameters);
         }
+        let requested = session.all_partitions();
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
         let owned = OwnedSession {
@@ -390,8 +392,8 @@ impl FetchSessions {
                 session.epoch + 1
             };
             let len_before = session.len();
-            for requested in requested_partitions(request, uses_topic_ids) {
-                session.upsert(requested.key, requested.parameters);
+            for (key, parameters) in listed_partitions(request, uses_topic_ids) {
+                session.upsert(key, parameters);
             }
             for key in forgotten_partitions(request, uses_topic_ids) {
                 session.remove(&key);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_auth::Groups;
-use milena_base::{ErrorCode, Instant, TopicIdPartition, Uuid};
-use milena_metadata::Image;
+use milena_base::Instant;
 use milena_protocol::fetch_response::PartitionData;
-use milena_protocol::{FetchRequest, Str};
+
+use super::keys::{FetchKey, FetchParameters, RequestedPartition, ResolvedKey};
 
 /// Session epoch of a request that opens a session.
 pub(super) const EPOCH_INITIAL: i32 = 0;
@@ -17,61 +17,6 @@ pub(super) const EPOCH_INITIAL: i32 = 0;
 const THROTTLED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of partitions that a fetch takes from its session at a time.
 const PAGE_PARTITIONS: usize = 32;
-
-/// A partition as a fetch request names it: by id from version 13 on, by name before.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FetchKey {
-    pub topic_id: Uuid,
-    pub topic: Str,
-    pub partition: i32,
-}
-
-impl FetchKey {
-    /// The partition that it names.
-    pub(crate) fn resolve(&self, image: &Image) -> Result<TopicIdPartition, ErrorCode> {
-        self.resolve_with_name(image).map(|(id, _)| id)
-    }
-
-    /// The partition that it names, and the name of its topic.
-    pub(crate) fn resolve_with_name<'a>(
-        &self,
-        image: &'a Image,
-    ) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
-        let by_name = !self.topic.is_empty();
-        let found = if by_name {
-            image.topics.named(&self.topic)
-        } else {
-            image.topics.get(self.topic_id)
-        };
-        match found {
-            Some(topic) => Ok((
-                TopicIdPartition::new(topic.id, self.partition),
-                topic.name.as_str(),
-            )),
-            None if by_name => Err(ErrorCode::UnknownTopicOrPartition),
-            None => Err(ErrorCode::UnknownTopicId),
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchParameters {
-    pub offset: i64,
-    pub max_bytes: i32,
-    pub current_leader_epoch: i32,
-    pub last_fetched_epoch: i32,
-    pub log_start: i64,
-}
-
-/// A partition that a fetch must read.
-#[derive(Clone, Debug)]
-pub struct RequestedPartition {
-    /// Shared with the session. Its watch becomes stale when the last reference is dropped.
-    pub key: Arc<FetchKey>,
-    pub parameters: FetchParameters,
-    /// Its change count before the read.
-    change_count: u64,
-}
 
 /// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at
 /// rest too, so that the client gets the error without waiting for new records.
@@ -117,11 +62,16 @@ pub struct PageCursor {
 #[derive(Default)]
 struct ReadQueues([Queue; NextRead::OnChange as usize]);
 
-type Queue = BTreeMap<u64, Arc<FetchKey>>;
+type Queue = BTreeMap<u64, Arc<ResolvedKey>>;
 
 impl ReadQueues {
     fn get(&self, queue: NextRead) -> &Queue {
         &self.0[queue as usize]
+    }
+
+    fn mark_changed(&mut self, entry: &mut CachedPartition) {
+        entry.change_count += 1;
+        self.set_next_read(entry, NextRead::Always);
     }
 
     fn set_next_read(&mut self, entry: &mut CachedPartition, next_read: NextRead) {
@@ -162,14 +112,32 @@ impl SentOffsets {
 }
 
 struct CachedPartition {
-    /// The watched key. A later request may refer to the partition by an equal key.
-    key: Arc<FetchKey>,
+    key: Arc<ResolvedKey>,
     /// The position in the read order. Partitions that returned data move to the end.
     position: u64,
     next_read: NextRead,
     parameters: FetchParameters,
     sent_offsets: SentOffsets,
     change_count: u64,
+}
+
+impl CachedPartition {
+    fn to_requested(&self) -> RequestedPartition {
+        RequestedPartition {
+            key: self.key.clone(),
+            parameters: self.parameters,
+            change_count: self.change_count,
+        }
+    }
+}
+
+/// The entry of a key, unless the partition has left the session since. If it has joined again, it has another key.
+fn entry_of<'a>(
+    entries: &'a mut [CachedPartition],
+    key: &Arc<ResolvedKey>,
+) -> Option<&'a mut CachedPartition> {
+    let entry = entries.get_mut(key.index())?;
+    Arc::ptr_eq(&entry.key, key).then_some(entry)
 }
 
 pub(super) struct Session {
@@ -182,7 +150,9 @@ pub(super) struct Session {
     pub auth_state: Option<FetchAuthState>,
     /// The number of changes that would have woken a parked fetch.
     pub wake_count: u64,
-    partitions: BTreeMap<Arc<FetchKey>, CachedPartition>,
+    partitions: Vec<CachedPartition>,
+    /// The index in `partitions`, for the keys of a request.
+    indexes: BTreeMap<FetchKey, usize>,
     queues: ReadQueues,
     /// When throttled partitions are read again.
     throttled_until: Instant,
@@ -198,20 +168,23 @@ impl Session {
             uses_topic_ids,
             auth_state: None,
             wake_count: 0,
-            partitions: BTreeMap::new(),
+            partitions: Vec::new(),
+            indexes: BTreeMap::new(),
             queues: ReadQueues::default(),
             throttled_until: now,
             next_position: 0,
         }
     }
 
-    pub fn upsert(&mut self, key: Arc<FetchKey>, parameters: FetchParameters) {
-        if let Some(entry) = self.partitions.get_mut(&key) {
+    pub fn upsert(&mut self, key: FetchKey, parameters: FetchParameters) {
+        if let Some(index) = self.indexes.get(&key) {
+            let entry = &mut self.partitions[*index];
             entry.parameters = parameters;
-            return self.mark_changed(&key);
+            return self.queues.mark_changed(entry);
         }
+        let index = self.partitions.len();
         let mut entry = CachedPartition {
-            key: key.clone(),
+            key: ResolvedKey::new(key.clone(), index),
             position: self.next_position,
             next_read: NextRead::OnChange,
             parameters,
@@ -220,24 +193,40 @@ impl Session {
         };
         self.next_position += 1;
         self.queues.set_next_read(&mut entry, NextRead::Always);
-        self.partitions.insert(key, entry);
+        self.partitions.push(entry);
+        self.indexes.insert(key, index);
     }
 
     pub fn remove(&mut self, key: &FetchKey) {
-        if let Some(mut entry) = self.partitions.remove(key) {
-            self.queues.set_next_read(&mut entry, NextRead::OnChange);
+        let Some(index) = self.indexes.remove(key) else {
+            return;
+        };
+        let mut entry = self.partitions.swap_remove(index);
+        self.queues.set_next_read(&mut entry, NextRead::OnChange);
+        if let Some(moved) = self.partitions.get(index) {
+            moved.key.set_index(index);
+            self.indexes.insert(FetchKey::clone(&moved.key), index);
+        }
+        // The cache bounds the number of partitions, so a session must not keep the memory of those that have left.
+        if self.partitions.len() < self.partitions.capacity() / 3 {
+            self.partitions.shrink_to_fit();
         }
     }
 
-    pub fn mark_changed(&mut self, key: &FetchKey) {
-        if let Some(entry) = self.partitions.get_mut(key) {
-            entry.change_count += 1;
-            self.queues.set_next_read(entry, NextRead::Always);
+    /// All partitions. As long as none was removed, they are in the order in which they were added.
+    pub fn all_partitions(&self) -> Vec<RequestedPartition> {
+        let entries = self.partitions.iter();
+        entries.map(CachedPartition::to_requested).collect()
+    }
+
+    pub fn mark_changed(&mut self, key: &Arc<ResolvedKey>) {
+        if let Some(entry) = entry_of(&mut self.partitions, key) {
+            self.queues.mark_changed(entry);
         }
     }
 
     pub fn mark_all_changed(&mut self) {
-        for entry in self.partitions.values_mut() {
+        for entry in &mut self.partitions {
             self.queues.set_next_read(entry, NextRead::Always);
         }
     }
@@ -252,8 +241,11 @@ impl Session {
     }
 
     fn requeue(&mut self, from: NextRead, to: NextRead) {
+        if self.queues.get(from).is_empty() {
+            return;
+        }
         for key in std::mem::take(&mut self.queues.0[from as usize]).into_values() {
-            if let Some(entry) = self.partitions.get_mut(&key) {
+            if let Some(entry) = entry_of(&mut self.partitions, &key) {
                 self.queues.set_next_read(entry, to);
             }
         }
@@ -265,38 +257,31 @@ impl Session {
 
     /// The next ready partitions in the read order, merged with the backlog unless the response is full.
     pub fn next_page(&self, cursor: &mut PageCursor, is_full: bool) -> Vec<RequestedPartition> {
-        let first_in_queue = |queue, count| {
-            self.queues
-                .get(queue)
-                .range(cursor.next_position..)
-                .take(count)
-        };
-        let backlog = first_in_queue(NextRead::Backlog, if is_full { 0 } else { PAGE_PARTITIONS });
-        let mut page: Vec<_> = first_in_queue(NextRead::Always, PAGE_PARTITIONS)
-            .chain(backlog)
-            .collect();
-        page.sort_by_key(|(position, _)| **position);
-        page.truncate(PAGE_PARTITIONS);
+        let remaining = |queue| self.queues.get(queue).range(cursor.next_position..);
+        let backlog_max = if is_full { 0 } else { PAGE_PARTITIONS };
+        let ready = remaining(NextRead::Always).take(PAGE_PARTITIONS);
+        let backlog = remaining(NextRead::Backlog).take(backlog_max);
+        let to_requested =
+            |(_, key): (_, &Arc<ResolvedKey>)| self.partitions[key.index()].to_requested();
+        let mut page: Vec<_> = ready.chain(backlog).map(to_requested).collect();
+        let position =
+            |requested: &RequestedPartition| self.partitions[requested.key.index()].position;
+        if !self.queues.get(NextRead::Backlog).is_empty() {
+            page.sort_by_key(position);
+            page.truncate(PAGE_PARTITIONS);
+        }
         cursor.is_finished = page.len() < PAGE_PARTITIONS;
-        cursor.next_position = page
-            .last()
-            .map_or(cursor.next_position, |(position, _)| **position + 1);
-        let partitions = page.into_iter().map(|(_, key)| {
-            let entry = &self.partitions[&**key];
-            RequestedPartition {
-                key: key.clone(),
-                parameters: entry.parameters,
-                change_count: entry.change_count,
-            }
-        });
-        partitions.collect()
+        if let Some(last) = page.last() {
+            cursor.next_position = position(last) + 1;
+        }
+        page
     }
 
     pub fn record_read(&mut self, result: &PartitionResult) {
         let RequestedPartition {
             key, change_count, ..
         } = &result.requested;
-        let Some(entry) = self.partitions.get_mut(key) else {
+        let Some(entry) = entry_of(&mut self.partitions, key) else {
             return;
         };
         if entry.change_count == *change_count && !entry.sent_offsets.differs_from(&result.data) {
@@ -310,7 +295,7 @@ impl Session {
     pub fn record_sent(&mut self, result: &PartitionResult) -> bool {
         let requested = &result.requested;
         let data = &result.data;
-        let Some(entry) = self.partitions.get_mut(&requested.key) else {
+        let Some(entry) = entry_of(&mut self.partitions, &requested.key) else {
             return true;
         };
         let is_changed = entry.sent_offsets.differs_from(data);
@@ -334,79 +319,4 @@ impl Session {
         }
         is_changed
     }
-}
-
-/// Makes the keys of a topic's partitions. They share one copy of its name.
-fn key_factory(
-    uses_topic_ids: bool,
-    topic_id: Uuid,
-    topic: &Str,
-) -> impl Fn(i32) -> FetchKey + use<> {
-    // Copied, because a session outlives the request's buffer.
-    let (topic_id, topic) = if uses_topic_ids {
-        (topic_id, Str::default())
-    } else {
-        (Uuid::ZERO, topic.detached())
-    };
-    move |partition| FetchKey {
-        topic_id,
-        topic: topic.clone(),
-        partition,
-    }
-}
-
-pub(super) fn requested_partitions(
-    request: &FetchRequest,
-    uses_topic_ids: bool,
-) -> Vec<RequestedPartition> {
-    let mut all = Vec::new();
-    for topic in &request.topics {
-        let key = key_factory(uses_topic_ids, topic.topic_id, &topic.topic);
-        for partition in &topic.partitions {
-            let parameters = FetchParameters {
-                offset: partition.fetch_offset,
-                max_bytes: partition.partition_max_bytes,
-                current_leader_epoch: partition.current_leader_epoch.max(-1),
-                last_fetched_epoch: partition.last_fetched_epoch,
-                log_start: partition.log_start_offset,
-            };
-            all.push(RequestedPartition {
-                key: Arc::new(key(partition.partition)),
-                parameters,
-                change_count: 0,
-            });
-        }
-    }
-    without_duplicates(all)
-}
-
-/// A partition that is named twice keeps its first position and its last parameters.
-fn without_duplicates(all: Vec<RequestedPartition>) -> Vec<RequestedPartition> {
-    if all.is_sorted_by(|earlier, later| earlier.key < later.key) {
-        return all;
-    }
-    let mut positions = BTreeMap::new();
-    let mut distinct: Vec<RequestedPartition> = Vec::with_capacity(all.len());
-    for requested in all {
-        let position = *positions
-            .entry(requested.key.clone())
-            .or_insert(distinct.len());
-        match distinct.get_mut(position) {
-            Some(first) => first.parameters = requested.parameters,
-            None => distinct.push(requested),
-        }
-    }
-    distinct
-}
-
-pub(super) fn forgotten_partitions(request: &FetchRequest, uses_topic_ids: bool) -> Vec<FetchKey> {
-    let topics = request.forgotten_topics_data.iter();
-    topics
-        .flat_map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions
-                .copied()
-                .map(key_factory(uses_topic_ids, topic.topic_id, &topic.topic))
-        })
-        .collect()
 }

@@ -45,6 +45,33 @@ fn sessions() -> FetchSessions {
     FetchSessions::new(1, Duration::from_secs(5), Prng::new(1))
 }
 
+fn watch_all(
+    sessions: &FetchSessions,
+    context: &FetchContext,
+    is_follower: bool,
+    partitions: &[RequestedPartition],
+) {
+    for requested in partitions {
+        sessions.watch(context, is_follower, requested, id(requested.key.partition));
+    }
+}
+
+/// Returns the sessions that the change wakes.
+fn change_partition(sessions: &FetchSessions, partition: i32, change: PartitionChange) -> Vec<i32> {
+    let mut woken = Vec::new();
+    sessions.mark_changed(id(partition), change, |session| woken.push(session));
+    woken
+}
+
+fn forgetting(mut request: FetchRequest, partitions: &[i32]) -> FetchRequest {
+    request.forgotten_topics_data = vec![ForgottenTopic {
+        topic_id: Uuid::ONE,
+        partitions: partitions.to_vec(),
+        ..ForgottenTopic::default()
+    }];
+    request
+}
+
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
 fn simulate_read(
     sessions: &FetchSessions,
@@ -52,10 +79,7 @@ fn simulate_read(
     high_watermark: i64,
 ) -> Vec<PartitionResult> {
     let requested = first_page(context);
-    let ids = requested
-        .iter()
-        .map(|requested| (requested, id(requested.key.partition)));
-    sessions.watch(context, false, ids);
+    watch_all(sessions, context, false, &requested);
     let results = requested.into_iter().map(|requested| PartitionResult {
         requested,
         data: PartitionData {
@@ -91,23 +115,18 @@ fn a_session_returns_only_what_changed() {
         [0, 1]
     );
 
-    let mut next = request(session, 1, &[]);
-    next.forgotten_topics_data = vec![ForgottenTopic {
-        topic_id: Uuid::ONE,
-        partitions: vec![1],
-        ..ForgottenTopic::default()
-    }];
-    sessions.mark_changed(id(0), PartitionChange::Any);
-    sessions.mark_changed(id(1), PartitionChange::Any);
+    let next = forgetting(request(session, 1, &[]), &[1]);
+    change_partition(&sessions, 0, PartitionChange::Any);
+    change_partition(&sessions, 1, PartitionChange::Any);
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
     assert_eq!(
         simulate_read(&sessions, &second, 5).len(),
         1,
         "1 was forgotten"
     );
-    sessions.mark_changed(id(0), PartitionChange::Any);
+    change_partition(&sessions, 0, PartitionChange::Any);
     assert!(sent_partitions(&second, simulate_read(&sessions, &second, 5)).is_empty());
-    sessions.mark_changed(id(0), PartitionChange::Any);
+    change_partition(&sessions, 0, PartitionChange::Any);
     assert_eq!(
         sent_partitions(&second, simulate_read(&sessions, &second, 6)),
         [0]
@@ -142,25 +161,19 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let idle = next_fetch(2, &[], Instant(2));
     assert!(read_partitions(&idle).is_empty());
     assert_eq!(
-        sessions.mark_changed(id(1), PartitionChange::Any),
+        change_partition(&sessions, 1, PartitionChange::Any),
         [session]
     );
     assert!(
-        sessions
-            .mark_changed(id(1), PartitionChange::Any)
-            .is_empty(),
+        change_partition(&sessions, 1, PartitionChange::Any).is_empty(),
         "it is ready already"
     );
     assert_eq!(read_partitions(&idle), [1]);
     // A partition that changes during a read is read again.
-    sessions.mark_changed(id(1), PartitionChange::Any);
+    change_partition(&sessions, 1, PartitionChange::Any);
     let before = first_page(&idle);
-    sessions.watch(
-        &idle,
-        false,
-        before.iter().map(|requested| (requested, id(1))),
-    );
-    sessions.mark_changed(id(1), PartitionChange::Any);
+    watch_all(&sessions, &idle, false, &before);
+    change_partition(&sessions, 1, PartitionChange::Any);
     let data = PartitionData {
         high_watermark: 5,
         log_start_offset: 0,
@@ -188,22 +201,14 @@ fn a_new_high_watermark_wakes_no_follower_but_is_in_its_next_response() {
         .unwrap();
     let session = first.session_id();
     sent_partitions(&first, simulate_read(&sessions, &first, 5));
-    let watched = first
-        .requested()
-        .iter()
-        .map(|requested| (requested, id(requested.key.partition)));
-    sessions.watch(&first, true, watched);
+    watch_all(&sessions, &first, true, first.requested());
     let parked = sessions
         .open(&request(session, 1, &[]), 13, owner(), Instant(1))
         .unwrap();
-    assert!(
-        sessions
-            .mark_changed(id(1), PartitionChange::HighWatermark)
-            .is_empty()
-    );
+    assert!(change_partition(&sessions, 1, PartitionChange::HighWatermark).is_empty());
     assert_eq!(first_page(&parked).len(), 1);
     assert_eq!(
-        sessions.mark_changed(id(1), PartitionChange::LogEnd),
+        change_partition(&sessions, 1, PartitionChange::LogEnd),
         [session],
         "the session still watches the partition"
     );
@@ -256,9 +261,34 @@ fn only_the_changes_that_wake_a_session_are_counted() {
         (PartitionChange::Any, 2),
     ] {
         simulate_read(&sessions, &context, 5);
-        sessions.mark_changed(id(0), change);
+        change_partition(&sessions, 0, change);
         assert_eq!(context.wake_count(), Some(count), "{change:?}");
     }
     let sessionless = sessions.open(&request(0, -1, &[0]), 13, owner(), Instant(0));
     assert_eq!(sessionless.unwrap().wake_count(), None);
+}
+
+#[test]
+fn a_read_that_outlasts_a_removal_affects_no_other_entry() {
+    let sessions = sessions();
+    let open = |request: FetchRequest| sessions.open(&request, 13, owner(), Instant(0)).unwrap();
+    let first = open(request(0, 0, &[0, 1, 2]));
+    let session = first.session_id();
+    let late_results = simulate_read(&sessions, &first, 5);
+    // Partition 2 takes the index of partition 0, which then returns with that of partition 2.
+    open(forgetting(request(session, 1, &[]), &[0]));
+    let third = open(request(session, 2, &[0]));
+    sent_partitions(&first, late_results);
+    assert_eq!(
+        sent_partitions(&third, simulate_read(&sessions, &third, 5)),
+        [0]
+    );
+    assert!(first_page(&third).is_empty());
+    for partition in [0, 2] {
+        change_partition(&sessions, partition, PartitionChange::Any);
+        let results = simulate_read(&sessions, &third, 6);
+        assert_eq!(sent_partitions(&third, results), [partition]);
+    }
+    let fourth = open(request(session, 3, &[2]));
+    assert_eq!(first_page(&fourth)[0].key.partition, 2);
 }
