@@ -39,6 +39,12 @@ pub enum FollowersEvent {
     Stop,
 }
 
+impl From<PeerResponse> for FollowersEvent {
+    fn from(response: PeerResponse) -> FollowersEvent {
+        FollowersEvent::Response(response)
+    }
+}
+
 /// An event for the mailbox of replicas that are catching up. The followers mailbox assigns and reconfigures it.
 #[derive(Debug)]
 pub enum CatchUpEvent {
@@ -53,6 +59,12 @@ pub enum CatchUpEvent {
     Reconfigured,
     Response(PeerResponse),
     Stop,
+}
+
+impl From<PeerResponse> for CatchUpEvent {
+    fn from(response: PeerResponse) -> CatchUpEvent {
+        CatchUpEvent::Response(response)
+    }
 }
 
 #[derive(Debug)]

@@ -499,7 +499,7 @@ impl ConnectionTask {
         }
         let supports = |api, version| {
             is_served_on_listener(&node.broker.view, client.listener, api, version)
-                && client.session.accepts(api, || node.clock.now().mono)
+                && client.session.accepts(api, || node.clock.mono())
         };
         self.connection
             .set_has_reservation(self.memory.has_reservation());
@@ -562,7 +562,7 @@ impl ConnectionTask {
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
             let has_response = self.connection.has_response(sequence);
-            let now = self.peer.node.clock.now().mono;
+            let now = self.peer.node.clock.mono();
             self.request_times
                 .on_executed(sequence, kind, has_response, now);
         }

@@ -91,7 +91,7 @@ impl RequestTimes {
     /// Records that a response arrived from another thread.
     pub fn on_response(&mut self, sequence: u64, clock: &Clock) {
         if let Some(timing) = self.timer_mut(sequence) {
-            timing.responded_at = Some(clock.now().mono);
+            timing.responded_at = Some(clock.mono());
         }
     }
 
@@ -100,7 +100,7 @@ impl RequestTimes {
         let mut now = None;
         for timed in &mut self.timers {
             if timed.sequence < end_sequence && timed.timer.dequeued_at.is_none() {
-                timed.timer.dequeued_at = Some(*now.get_or_insert_with(|| clock.now().mono));
+                timed.timer.dequeued_at = Some(*now.get_or_insert_with(|| clock.mono()));
                 if timed.sequence + 1 == end_sequence {
                     timed.timer.throttled = frame.throttle_time;
                     if let Some(logged) = &mut timed.logged {
@@ -120,9 +120,7 @@ impl RequestTimes {
         let mut now = None;
         let mut finished = Vec::new();
         while let Some(timed) = self.timers.pop_front_if(|it| it.sequence < end_sequence) {
-            let timings = timed
-                .timer
-                .finish(*now.get_or_insert_with(|| clock.now().mono));
+            let timings = timed.timer.finish(*now.get_or_insert_with(|| clock.mono()));
             finished.push((timed, timings));
         }
         finished

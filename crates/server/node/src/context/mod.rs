@@ -291,9 +291,9 @@ impl NodeContext {
         let Some(quota) = quotas.time_quota(caller, &incoming) else {
             return self.execute_request(caller, incoming, out);
         };
-        let started_at = self.clock.now().mono;
+        let started_at = self.clock.mono();
         let reply = self.execute_request(caller, incoming, out);
-        let ended_at = self.clock.now().mono;
+        let ended_at = self.clock.mono();
         quotas.record_time(&quota, ended_at.since(started_at), ended_at);
         reply
     }
@@ -328,7 +328,7 @@ impl NodeContext {
     /// address.
     pub fn client_error_count_to_log(&self, address: IpAddr) -> Option<u64> {
         self.client_error_log_limit
-            .count(address, self.clock.now().mono)
+            .count(address, self.clock.mono())
     }
 
     /// Delivers a reply to its connection.

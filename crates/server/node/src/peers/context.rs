@@ -40,6 +40,16 @@ pub trait PeerContext: Send + Sync + 'static {
     fn record_link_event(&self, _channel: PeerChannel, _event: LinkEvent) {}
 }
 
+/// A mailbox that makes all calls of a thread's connections, and that these step on that thread.
+pub trait LocalMailbox: Send + Sync {
+    /// Handles a response. Returns the next call if `may_send` accepts it, and posts all others.
+    fn on_response(
+        &self,
+        response: PeerResponse,
+        may_send: &dyn Fn(&PeerCall) -> bool,
+    ) -> Option<Box<PeerCall>>;
+}
+
 /// The connection events that metrics count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
@@ -59,6 +69,19 @@ pub struct LinkTarget {
     pub channel: PeerChannel,
     /// The node that the connection must reach.
     pub node: Option<BrokerId>,
+}
+
+impl LinkTarget {
+    /// The connection for a call, unless its peer is unknown.
+    pub fn of(call: &PeerCall, context: &dyn PeerContext) -> Option<LinkTarget> {
+        let (host, port) = context.resolve(&call.to)?;
+        Some(LinkTarget {
+            host,
+            port,
+            channel: call.channel,
+            node: call.to.node(),
+        })
+    }
 }
 
 /// The channel for calls to other nodes. Sending `None` closes all connections.

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use milena_broker::peers::{CallError, PeerCall, ReturnAddress};
+use milena_broker::peers::{CallError, PeerCall, PeerResponse, ReturnAddress};
 use milena_connection::{Action, BlockingLoginWork, Closed, Link, LoginStep};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info, warn};
 
-use super::context::{CallSender, LinkEvent, LinkTarget, PeerContext};
+use super::context::{CallSender, LinkEvent, LinkTarget, LocalMailbox, PeerContext};
 use crate::os::clock::{Alarm, Clock};
 use crate::os::thread::try_spawn;
 use crate::tls::TlsSession;
@@ -28,6 +28,7 @@ use crate::tls::handshake::describe_handshake_error;
 pub async fn serve(
     context: Arc<dyn PeerContext>,
     requeued_calls: CallSender,
+    mailbox: Option<Arc<dyn LocalMailbox>>,
     target: LinkTarget,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
@@ -45,6 +46,7 @@ pub async fn serve(
         has_logged_wrong_peer: false,
         is_open: false,
         context,
+        mailbox,
         target,
     };
     task.run(&mut calls).await;
@@ -57,6 +59,7 @@ pub async fn serve(
 
 struct LinkTask {
     context: Arc<dyn PeerContext>,
+    mailbox: Option<Arc<dyn LocalMailbox>>,
     clock: Clock,
     target: LinkTarget,
     link: Link<ReturnAddress>,
@@ -84,10 +87,7 @@ impl LinkTask {
             let deadline = self.link.deadline();
             tokio::select! {
                 call = calls.recv() => match call {
-                    Some(call) => {
-                        self.context.record_link_event(self.target.channel, LinkEvent::Request);
-                        self.link.call(call.into_call(), self.clock.now().mono);
-                    }
+                    Some(call) => self.submit(call),
                     None => return,
                 },
                 transferred = self.socket.transfer(&mut self.link, self.clock) => if let Err(error) = transferred {
@@ -95,7 +95,7 @@ impl LinkTask {
                 },
                 step = login_result(&mut self.pending_login_step) => {
                     self.pending_login_step = None;
-                    self.link.resume_login(step, self.clock.now().mono);
+                    self.link.resume_login(step, self.clock.mono());
                 }
                 () = alarm.sleep_until(deadline) => {}
             }
@@ -104,7 +104,7 @@ impl LinkTask {
 
     /// Executes the link's effects. Returns false if the connection has been idle for too long.
     fn run_actions(&mut self) -> bool {
-        while let Some(action) = self.link.poll(self.clock.now().mono) {
+        while let Some(action) = self.link.poll(self.clock.mono()) {
             match action {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
@@ -116,11 +116,7 @@ impl LinkTask {
                 }
                 Action::RunLoginStep(work) => self.spawn_login_step(work),
                 Action::Response(requester, result) => {
-                    if result.is_ok() {
-                        self.context
-                            .record_link_event(self.target.channel, LinkEvent::Response);
-                    }
-                    self.context.on_response(requester.into_response(result));
+                    self.deliver(requester.into_response(result))
                 }
                 Action::Close(Closed::Idle) => return false,
                 Action::Close(reason @ Closed::WrongPeer(_)) if !self.has_logged_wrong_peer => {
@@ -141,6 +137,31 @@ impl LinkTask {
             }
         }
         true
+    }
+
+    fn submit(&mut self, call: PeerCall) {
+        self.context
+            .record_link_event(self.target.channel, LinkEvent::Request);
+        self.link.call(call.into_call(), self.clock.mono());
+    }
+
+    fn deliver(&mut self, response: PeerResponse) {
+        if response.result.is_err() {
+            // It is queued, because a call that fails at once could be repeated forever without a yield.
+            return self.context.on_response(response);
+        }
+        self.context
+            .record_link_event(self.target.channel, LinkEvent::Response);
+        let Some(mailbox) = &self.mailbox else {
+            return self.context.on_response(response);
+        };
+        // The peer's address may have changed since this connection was opened.
+        let has_same_target = |call: &PeerCall| {
+            LinkTarget::of(call, &*self.context).is_some_and(|target| target == self.target)
+        };
+        if let Some(call) = mailbox.on_response(response, &has_same_target) {
+            self.submit(*call);
+        }
     }
 
     fn connect(&mut self) {
@@ -201,7 +222,7 @@ impl LinkTask {
             io::ErrorKind::ConnectionRefused => CallError::Refused,
             _ => CallError::Unreachable,
         };
-        self.link.on_disconnected(reason, self.clock.now().mono);
+        self.link.on_disconnected(reason, self.clock.mono());
     }
 
     fn log_disconnect(&mut self, reason: &dyn std::fmt::Display) {
@@ -264,7 +285,7 @@ impl Socket {
                     unsent,
                     transferred: (0, 0),
                 });
-                link.on_connected(clock.now().mono);
+                link.on_connected(clock.mono());
                 Ok(())
             }
             Socket::Open(open) => open.transfer(link, clock).await,
@@ -292,7 +313,7 @@ impl OpenSocket {
                         let reason = "the peer closed the connection";
                         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
                     }
-                    link.on_bytes_received(clock.now().mono);
+                    link.on_bytes_received(clock.mono());
                     return Ok(());
                 }
                 ready = writer.writable(), if is_socket_full => ready?,

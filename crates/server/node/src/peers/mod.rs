@@ -13,36 +13,33 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use context::LinkTarget;
 
-pub use context::{CallSender, LinkEvent, PeerContext};
+pub use context::{CallSender, LinkEvent, LocalMailbox, PeerContext};
 
 /// Routes each call to its connection's task, starting the task if necessary.
 pub async fn dispatch(
     context: Arc<dyn PeerContext>,
     mut calls: UnboundedReceiver<Option<PeerCall>>,
     requeued_calls: CallSender,
+    mailbox: Option<Arc<dyn LocalMailbox>>,
 ) {
+    let spawn =
+        |target, first| spawn_link_task(&context, &requeued_calls, mailbox.clone(), target, first);
     let mut links: HashMap<LinkTarget, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
-        let Some((host, port)) = context.resolve(&call.to) else {
+        let Some(target) = LinkTarget::of(&call, &*context) else {
             context.on_response(call.complete(Err(CallError::Unknown)));
             continue;
-        };
-        let target = LinkTarget {
-            host,
-            port,
-            channel: call.channel,
-            node: call.to.node(),
         };
         match links.entry(target) {
             Entry::Occupied(mut entry) => {
                 if let Err(unsent) = entry.get().send(call) {
                     let target = entry.key().clone();
-                    entry.insert(spawn_link_task(&context, &requeued_calls, target, unsent.0));
+                    entry.insert(spawn(target, unsent.0));
                 }
             }
             Entry::Vacant(entry) => {
                 let target = entry.key().clone();
-                entry.insert(spawn_link_task(&context, &requeued_calls, target, call));
+                entry.insert(spawn(target, call));
                 if links.len() > LINK_CLEANUP_THRESHOLD {
                     links.retain(|_, link| !link.is_closed());
                 }
@@ -57,13 +54,20 @@ const LINK_CLEANUP_THRESHOLD: usize = 256;
 fn spawn_link_task(
     context: &Arc<dyn PeerContext>,
     requeued_calls: &CallSender,
+    mailbox: Option<Arc<dyn LocalMailbox>>,
     target: LinkTarget,
     first: PeerCall,
 ) -> UnboundedSender<PeerCall> {
     let (sender, calls) = unbounded_channel();
     // This cannot fail, because the receiver moves into the task.
     sender.send(first).ok();
-    let serve = link::serve(context.clone(), requeued_calls.clone(), target, calls);
+    let serve = link::serve(
+        context.clone(),
+        requeued_calls.clone(),
+        mailbox,
+        target,
+        calls,
+    );
     let context = context.clone();
     tokio::spawn(crate::os::thread::guard_task(serve, move || {
         context.on_panic()
@@ -157,7 +161,7 @@ mod tests {
             let thread = crate::os::thread::spawn_runtime(
                 "peers",
                 no_tasks,
-                dispatch(context, receiver, calls.clone()),
+                dispatch(context, receiver, calls.clone(), None),
             );
             TestDispatcher {
                 clock,

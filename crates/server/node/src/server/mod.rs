@@ -313,7 +313,12 @@ impl Node {
             }
         }
         let calls = self.calls.take().expect("a node serves once");
-        let dispatch = peers::dispatch(self.context.clone(), calls, self.requeued_calls.clone());
+        let dispatch = peers::dispatch(
+            self.context.clone(),
+            calls,
+            self.requeued_calls.clone(),
+            None,
+        );
         let dispatch = self.context.guarded("peers", dispatch);
         thread::spawn_runtime("peers", controllers, dispatch).map_err(ServerError::Threads)
     }

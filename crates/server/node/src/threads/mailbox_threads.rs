@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 
 use milena_broker::mailbox::{Action, Mailbox, Sharded};
 use milena_broker::monitoring::Activity;
+use milena_broker::peers::PeerResponse;
 use milena_broker::start::Parts;
 use milena_broker::{Broker, View};
 use tokio::sync::mpsc::unbounded_channel;
@@ -17,7 +18,8 @@ use crate::context::shared_mailbox::SharedMailbox;
 use crate::context::{NodeContext, Senders};
 use crate::os::clock::Clock;
 use crate::os::thread;
-use crate::peers;
+use crate::peers::{self, LocalMailbox};
+use crate::threads::fetcher_task::FetcherTask;
 use crate::threads::{OwnedMailbox, run_shared_mailbox};
 
 type ThreadStarter = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<()>>>;
@@ -105,7 +107,7 @@ impl MailboxThreads {
     fn fetcher<M>(&mut self, name: &str, mailbox: M, is_low_priority: bool) -> Fetcher<M>
     where
         M: Mailbox + Send + 'static,
-        M::Event: Send,
+        M::Event: Send + From<PeerResponse>,
     {
         let (sender, events) = unbounded_channel();
         let monitor = self.monitor(name, &mailbox);
@@ -114,8 +116,11 @@ impl MailboxThreads {
         let requeued_calls = calls.clone();
         let name = name.to_owned();
         let start = move |node: Arc<NodeContext>| {
-            let dispatch = peers::dispatch(node.clone(), call_receiver, requeued_calls);
-            let task = node.guarded(&name, owned.run_as_task(node.clone(), events));
+            let fetcher = FetcherTask::new(node.clone(), owned);
+            let local: Arc<dyn LocalMailbox> = fetcher.clone();
+            let dispatch =
+                peers::dispatch(node.clone(), call_receiver, requeued_calls, Some(local));
+            let task = node.guarded(&name, fetcher.run(events));
             let main = async move {
                 if is_low_priority {
                     thread::lower_priority();

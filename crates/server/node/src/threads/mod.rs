@@ -4,6 +4,7 @@
 pub mod disk_threads;
 pub mod dump;
 pub mod expiration;
+mod fetcher_task;
 mod hung_reads;
 pub mod mailbox_threads;
 mod memory_waits;
@@ -20,13 +21,11 @@ use milena_base::Instant;
 use milena_broker::mailbox::{Mailbox, Outbox, TickOrder};
 use milena_broker::monitoring::{DiskUse, WorkLabel};
 use milena_broker::storage::{IoWatchdog, WATCHDOG_INTERVAL_MAX, Workers};
-use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{info, warn};
 
 use crate::context::NodeContext;
 use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 use crate::context::shared_mailbox::SharedMailbox;
-use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::hung_reads::HungReads;
 use crate::threads::memory_waits::MemoryWaits;
@@ -75,11 +74,22 @@ impl<M: Mailbox> OwnedMailbox<M> {
 
     /// Steps it with an event, or ticks it on `None`. Returns false if it is finished or has panicked.
     fn step(&mut self, node: &NodeContext, event: Option<Queued<M::Event>>) -> bool {
+        self.step_and(node, event, |_| {})
+    }
+
+    /// Like [`OwnedMailbox::step`]. `intercept` may take effects out of the outbox before they are delivered.
+    fn step_and(
+        &mut self,
+        node: &NodeContext,
+        event: Option<Queued<M::Event>>,
+        intercept: impl FnOnce(&mut Outbox),
+    ) -> bool {
         let mut continues = false;
         node.guard(&self.name, || {
             let counts = node.broker.view.counts.mailbox(&self.name);
             let timed = counts.map(|counts| (counts, node.clock.mono()));
             self.deadline = self.monitor.step(&mut self.mailbox, event, &mut self.out);
+            intercept(&mut self.out);
             node.deliver_outbox(&mut self.out);
             if let Some((counts, start)) = timed {
                 let end = node.clock.mono();
@@ -99,28 +109,6 @@ impl<M: Mailbox> OwnedMailbox<M> {
                 next_event(node, events, self.deadline)
             };
             if !next.is_some_and(|event| self.step(node, event)) {
-                return;
-            }
-        }
-    }
-
-    /// Runs it as a task.
-    pub async fn run_as_task(
-        mut self,
-        node: Arc<NodeContext>,
-        mut events: UnboundedReceiver<Queued<M::Event>>,
-    ) {
-        loop {
-            let next = if self.must_tick() {
-                Some(None)
-            } else {
-                tokio::select! {
-                    biased;
-                    event = events.recv() => event.map(Some),
-                    () = sleep_until(node.clock, self.deadline) => Some(None),
-                }
-            };
-            if !next.is_some_and(|event| self.step(&node, event)) {
                 return;
             }
         }
