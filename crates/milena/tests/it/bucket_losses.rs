@@ -97,6 +97,15 @@ fn lost_logs_stay_offline_without_the_bucket_and_then_continue_after_it() {
     let node = node_dir.start();
     wait_for_doctor(&node, "tiered-0 (offsets 28 to 29)");
     wait_for_doctor(&node, "plain-0 (offsets 0 to 29)");
+
+    node.stop();
+    let list = node_dir.data().join("lost-records-checkpoint");
+    let damaged = fs::read_to_string(&list).unwrap().replace("table ", "?");
+    fs::write(&list, damaged).unwrap();
+    let node = node_dir.start();
+    node_dir.wait_for_log("cannot list all lost records");
+    wait_for_doctor(&node, "plain-0 (offsets 0 to 29)");
+    wait_for_doctor(&node, "lost-records-checkpoint.damaged");
 }
 
 #[test]

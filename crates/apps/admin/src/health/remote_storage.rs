@@ -66,6 +66,9 @@ fn remedy(error: &str) -> &'static str {
     if error.contains("cannot read the local segment") {
         "The store is not at fault: check that broker's disk. Move the partition's leadership to another replica, which \
          uploads its own copy. Without one, delete the damaged records with kafka-delete-records."
+    } else if error.contains("cannot list all lost records") {
+        "The store is not at fault, but the losses of the last 30 days may be listed incompletely. Read that file, and \
+         search the broker's log for \"are lost\". Then remove the file, which ends this report within a minute."
     } else if error.contains("had an empty log") {
         "The replica that was elected had lost its disk. See \"If all replicas lose their disks\" in \
          docs/operations/backup.md. This is reported for 15 minutes."

@@ -57,6 +57,8 @@ pub(crate) enum TieringActivity {
     CompareLogs,
     /// Uploading the rest of a deleted topic.
     FinalUpload,
+    /// Having a complete list of lost records. It has no metric, because nothing else depends on it.
+    ListLosses,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -172,6 +172,7 @@ fn describe_activity(activity: TieringActivity) -> &'static str {
         TieringActivity::ResumeLog => "continue an empty log",
         TieringActivity::CompareLogs => "compare logs with their backup",
         TieringActivity::RecoverRecords => "recover lost records",
+        TieringActivity::ListLosses => "list all lost records",
         TieringActivity::Delete => "delete remote segments",
         TieringActivity::VerifyStore => "verify its store",
         TieringActivity::FindSegments => "find remote records",

@@ -2,6 +2,9 @@
 //!
 //! The file has the version, the cluster id, and one line for each loss: the topic, its id, the partition, the first
 //! offset, the end offset, and the time.
+//!
+//! A damaged file is renamed, and its readable lines stay in the list. The list is reported as incomplete until an
+//! operator removes that file.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +17,7 @@ use milena_replica::Partition;
 use tracing::warn;
 
 use super::RemoteLogManager;
-use crate::counters::tiering::LostRecords;
+use crate::counters::tiering::{LostRecords, TieringActivity};
 
 pub(super) const CHECKPOINT_FILE_NAME: &str = "lost-records-checkpoint";
 const FORMAT_VERSION: u32 = 0;
@@ -29,6 +32,8 @@ pub(super) struct LossCheckpoint {
     path: PathBuf,
     header: String,
     is_stale: bool,
+    /// Whether the file at `path` could not be read completely, so that it must not be overwritten.
+    is_damaged: bool,
     /// When the list is next pruned and saved.
     pub due_at: Instant,
 }
@@ -39,23 +44,62 @@ impl LossCheckpoint {
             path,
             header: format!("{FORMAT_VERSION}\n{cluster_id}\n"),
             is_stale: false,
+            is_damaged: false,
             due_at: Instant::NEVER,
         }
     }
 
-    fn read(&self, disk: &dyn Disk) -> io::Result<Vec<LostRecords>> {
-        let Some(bytes) = read_all(disk, &self.path, FILE_BYTES_MAX)? else {
-            return Ok(Vec::new());
-        };
-        let text = String::from_utf8_lossy(&bytes);
-        let lines = text.strip_prefix(&self.header).map(str::lines);
-        let stored = lines.and_then(|lines| lines.map(parse_line).collect());
-        stored.ok_or_else(|| io::Error::other("it is damaged or belongs to another cluster"))
+    fn damaged_path(&self) -> PathBuf {
+        self.path.with_extension("damaged")
     }
 
-    fn write(&self, disk: &dyn Disk, losses: &[LostRecords]) -> io::Result<()> {
-        let text = self.header.clone() + &losses.iter().map(format_line).collect::<String>();
-        replace(disk, &self.path, text.as_bytes())
+    /// Returns the losses that can be read.
+    fn read(&mut self, disk: &dyn Disk) -> Vec<LostRecords> {
+        let bytes = match read_all(disk, &self.path, FILE_BYTES_MAX) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Vec::new(),
+            Err(error) => {
+                warn!("Cannot read the list of lost records: {error}");
+                Vec::new()
+            }
+        };
+        let text = String::from_utf8_lossy(&bytes);
+        // A line without its end may have lost digits.
+        let lines = text.split_inclusive('\n');
+        let lines = lines.filter_map(|line| line.strip_suffix('\n'));
+        let losses = Vec::from_iter(lines.filter_map(parse_line));
+        self.is_damaged = self.format(&losses).as_bytes() != bytes.as_slice();
+        self.is_stale = self.is_damaged;
+        losses
+    }
+
+    fn format(&self, losses: &[LostRecords]) -> String {
+        self.header.clone() + &losses.iter().map(format_line).collect::<String>()
+    }
+
+    fn write(&mut self, disk: &dyn Disk, losses: &[LostRecords]) -> io::Result<()> {
+        if self.is_damaged {
+            let kept = self.damaged_path();
+            if disk.stat(&kept)?.is_some() {
+                let reason = format!("it is damaged again, and {} still exists", kept.display());
+                return Err(io::Error::other(reason));
+            }
+            // An operator may have removed it meanwhile.
+            if disk.stat(&self.path)?.is_some() {
+                disk.rename(&self.path, &kept)?;
+            }
+            self.is_damaged = false;
+        }
+        replace(disk, &self.path, self.format(losses).as_bytes())
+    }
+
+    /// Returns the file that may have losses which the list lacks.
+    fn damaged_file(&self, disk: &dyn Disk) -> Option<PathBuf> {
+        let kept = self.damaged_path();
+        if matches!(disk.stat(&kept), Ok(Some(_))) {
+            return Some(kept);
+        }
+        self.is_damaged.then(|| self.path.clone())
     }
 }
 
@@ -88,16 +132,11 @@ impl RemoteLogManager {
     /// Reads the list. If it has a recent loss, the alert fires again, because the restart may have hidden it.
     pub(super) fn load_losses(&mut self, now: Now) {
         let checkpoint = &mut self.loss_checkpoint;
-        let losses = checkpoint
-            .read(&*self.broker.partitions.dirs.disk)
-            .unwrap_or_else(|error| {
-                warn!(file = %checkpoint.path.display(), "Ignoring the list of lost records: {error}");
-                Vec::new()
-            });
+        let losses = checkpoint.read(&*self.broker.partitions.dirs.disk);
+        checkpoint.due_at = now.mono;
         let Some(last) = losses.last() else {
             return;
         };
-        checkpoint.due_at = now.mono + UPKEEP_INTERVAL;
         if last.is_recent(now) {
             let message = format!(
                 "The leader of {}-{} found lost records shortly before this restart",
@@ -145,7 +184,7 @@ impl RemoteLogManager {
         self.health.record_loss(message, now);
     }
 
-    /// Removes the old losses, and saves the list if it has changed.
+    /// Removes the old losses, saves the list if it has changed, and reports a damaged file.
     pub(super) fn save_losses_if_due(&mut self, now: Now) {
         if now.mono < self.loss_checkpoint.due_at {
             return;
@@ -165,10 +204,83 @@ impl RemoteLogManager {
                 Err(error) => warn!("Cannot save the list of lost records: {error}"),
             }
         }
-        checkpoint.due_at = if losses.is_empty() && !checkpoint.is_stale {
+        let damaged = checkpoint.damaged_file(&*self.broker.partitions.dirs.disk);
+        checkpoint.due_at = if losses.is_empty() && !checkpoint.is_stale && damaged.is_none() {
             Instant::NEVER
         } else {
             now.mono + UPKEEP_INTERVAL
         };
+        let activity = TieringActivity::ListLosses;
+        match damaged {
+            Some(path) => {
+                let error = format!(
+                    "{} is damaged or belongs to another cluster",
+                    path.display()
+                );
+                self.health.record_failure(activity, &error, now.mono);
+            }
+            None => self.health.record_success(activity, now.mono),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use milena_base::Uuid;
+    use milena_disk::OsDisk;
+
+    use super::*;
+
+    fn loss(partition: i32) -> LostRecords {
+        LostRecords {
+            topic: "orders".into(),
+            id: TopicIdPartition::new(Uuid::ZERO, partition),
+            offsets: Offset(4)..Offset(10),
+            found_at: Timestamp(1000),
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_is_kept_and_reported_and_its_other_lines_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(CHECKPOINT_FILE_NAME);
+        let open = || LossCheckpoint::new(path.clone(), "cluster");
+        let kept = open().damaged_path();
+        let intact = open().format(&[loss(0), loss(1), loss(2)]);
+        for (damaged, readable) in [
+            (intact.replace(" 1 4 10", " 1 ? 10"), vec![0, 2]),
+            (intact.replace("cluster", "clutter"), vec![0, 1, 2]),
+            (intact[..intact.len() - 2].to_owned(), vec![0, 1]),
+            (String::new(), vec![]),
+        ] {
+            fs::write(&path, &damaged).unwrap();
+            let mut checkpoint = open();
+            let losses = checkpoint.read(&OsDisk);
+            assert_eq!(losses, Vec::from_iter(readable.into_iter().map(loss)));
+            assert_eq!(checkpoint.damaged_file(&OsDisk), Some(path.clone()));
+            checkpoint.write(&OsDisk, &losses).unwrap();
+            assert_eq!(fs::read_to_string(&kept).unwrap(), damaged);
+
+            let mut restarted = open();
+            assert_eq!(restarted.read(&OsDisk), losses);
+            assert_eq!(restarted.damaged_file(&OsDisk), Some(kept.clone()));
+            fs::remove_file(&kept).unwrap();
+            assert_eq!(restarted.damaged_file(&OsDisk), None);
+        }
+    }
+
+    #[test]
+    fn a_second_damaged_file_does_not_replace_the_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut checkpoint = LossCheckpoint::new(dir.path().join(CHECKPOINT_FILE_NAME), "cluster");
+        let files = [checkpoint.damaged_path(), checkpoint.path.clone()];
+        fs::write(&files[0], "first").unwrap();
+        fs::write(&files[1], "second").unwrap();
+        assert!(checkpoint.read(&OsDisk).is_empty());
+        assert!(checkpoint.write(&OsDisk, &[loss(0)]).is_err());
+        let contents = files.map(|file| fs::read_to_string(file).unwrap());
+        assert_eq!(contents, ["first", "second"]);
     }
 }
