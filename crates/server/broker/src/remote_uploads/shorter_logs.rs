@@ -146,7 +146,8 @@ impl RemoteLogManager {
         }
         let uncompared = std::mem::take(&mut self.counts().uncompared_logs);
         for (id, log) in uncompared {
-            self.report_reused_offsets(id, log, end_of(&id), now);
+            let circumstance = "continued while the store failed";
+            self.report_reused_offsets(id, log, end_of(&id), circumstance, now);
         }
     }
 
@@ -170,18 +171,15 @@ impl RemoteLogManager {
             log_end: offsets.log_end,
         };
         let name = &hosted.partition.name;
+        let backed_up_end = waiting.backed_up_end.unwrap_or(Offset::ZERO);
+        let known_end = self.known_end(leader.id, log, backed_up_end);
         let loss = Loss {
             cause: Cause::UncleanLeader,
             surviving: offsets.log_start..offsets.log_end,
-            known_end: self.known_end(
-                leader.id,
-                log,
-                waiting.backed_up_end.unwrap_or(Offset::ZERO),
-            ),
+            known_end,
             is_mirror: is_mirror(&self.broker.view.image(), &name.topic),
         };
-        if loss.known_end > offsets.log_end {
-            log.log_end = loss.known_end;
+        if known_end > offsets.log_end {
             let resumption = Resumption {
                 epoch: leader.epoch,
                 loss,
@@ -191,19 +189,23 @@ impl RemoteLogManager {
                 warn!(
                     "{name} cannot continue after its lost offsets, so they may be assigned again: {reason}"
                 );
+                let circumstance = "could not continue after it";
+                self.report_reused_offsets(leader.id, log, backed_up_end, circumstance, now);
             }
+            log.log_end = known_end;
         }
         if waiting.backed_up_end.is_none() {
             self.counts().uncompared_logs.insert(leader.id, log);
         }
     }
 
-    /// Compares a log that has continued while the store failed.
+    /// Compares a log that has continued at its own end, and lists the offsets that it lacks.
     fn report_reused_offsets(
         &mut self,
         id: TopicIdPartition,
         log: UncomparedLog,
         backed_up_end: Offset,
+        circumstance: &str,
         now: Now,
     ) {
         let image = self.broker.view.image();
@@ -218,8 +220,8 @@ impl RemoteLogManager {
             return;
         }
         let message = format!(
-            "The leader of {}-{} had a shorter log than its predecessor, and continued while the store failed. The \
-             offsets {} to {} are lost, and are assigned again",
+            "The leader of {}-{} had a shorter log than its predecessor, and {circumstance}. The offsets {} to {} are \
+             lost, and are assigned again",
             topic.name,
             id.partition,
             offsets.start,
