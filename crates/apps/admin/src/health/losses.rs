@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Report;
 use crate::Snapshot;
+use crate::snapshot::{Broker, RemoteFailure};
 
 const CHECK: &str = "remote storage";
 
@@ -14,8 +15,13 @@ struct TopicLosses {
     is_problem: bool,
 }
 
-/// A loss cannot be repaired in place, so it is a problem only while its broker reports a failure of remote storage. It
-/// does so for 15 minutes after each loss.
+/// Whether the broker's failure of remote storage is a loss. It reports one for 15 minutes.
+pub(super) fn has_recent_loss(broker: &Broker) -> bool {
+    let is_loss = |it: &RemoteFailure| it.last_error.starts_with("The leader of ");
+    !broker.backup.lost_logs.is_empty() && broker.remote_failure.as_ref().is_some_and(is_loss)
+}
+
+/// A loss cannot be repaired in place, so it is a problem only while its broker reports a recent one.
 pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     let mut topics: BTreeMap<&str, TopicLosses> = BTreeMap::new();
     for broker in snapshot.live_brokers() {
@@ -24,7 +30,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
             losses
                 .ranges
                 .insert((name.partition, offsets.start, offsets.end));
-            losses.is_problem |= broker.remote_failure.is_some();
+            losses.is_problem |= has_recent_loss(broker);
         }
     }
     for (topic, losses) in topics {

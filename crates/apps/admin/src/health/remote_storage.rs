@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::TopicPartition;
 
+use super::losses::has_recent_loss;
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated};
 use crate::Snapshot;
 use crate::configs::{Configs, Level};
-use crate::snapshot::{Broker, RemoteFailure};
+use crate::snapshot::Broker;
 
 const CHECK: &str = "remote storage";
 const DELETION: &str = "remote.storage.deletion.enable";
@@ -33,17 +34,11 @@ fn has_remote_storage(broker: &Broker) -> bool {
         || setting(broker, "remote.log.storage.system.enable") == Some(true)
 }
 
-/// A broker also reports its last loss as a failure, for doctors of earlier releases.
-fn has_only_listed_losses(broker: &Broker) -> bool {
-    let is_loss = |it: &RemoteFailure| it.last_error.starts_with("The leader of ");
-    !broker.backup.lost_logs.is_empty() && broker.remote_failure.as_ref().is_some_and(is_loss)
-}
-
-/// Brokers usually fail for one reason, so only the longest failure is quoted.
+/// Brokers usually fail for one reason, so only the longest failure is quoted. Losses have their own check.
 fn failures(snapshot: &Snapshot, report: &mut Report) {
     let failing: BTreeMap<_, _> = snapshot
         .live_brokers()
-        .filter(|broker| !has_only_listed_losses(broker))
+        .filter(|broker| !has_recent_loss(broker))
         .filter_map(|broker| Some((broker.id, broker.remote_failure.as_ref()?)))
         .collect();
     let Some(longest) = failing.values().max_by_key(|failure| failure.duration_ms) else {

@@ -355,6 +355,14 @@ fn every_loss_is_listed_and_only_a_recent_one_is_a_problem() {
         last_error: "The leader of orders-29 had an empty log".into(),
     });
     assert_eq!(run_checks(&snapshot).count(Level::Problem), 1);
+    broker(&mut snapshot, 2).remote_failure = Some(RemoteFailure {
+        duration_ms: 0,
+        last_error: "The object store failed: timed out".into(),
+    });
+    let report = run_checks(&snapshot);
+    assert_eq!(report.count(Level::Problem), 1);
+    let problem = &report.by_level()[0].message;
+    assert!(problem.starts_with("Remote storage has been"), "{problem}");
 }
 
 #[test]
