@@ -3,7 +3,7 @@
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
 //! or the disk is full. The segments get no record in `__remote_log_metadata`; a [`Deletion`] stands for them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -141,6 +141,20 @@ struct Upload {
 
 type Outcome = Result<(), Error>;
 
+/// The logs of both queues for which the last attempt has failed. The success of another log does not end their outage.
+#[derive(Default)]
+struct FailingLogs(Mutex<BTreeSet<TopicIdPartition>>);
+
+impl FailingLogs {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<TopicIdPartition>> {
+        self.0.lock().expect("no panic while held")
+    }
+
+    fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+}
+
 /// The logs that wait for their turn.
 #[derive(Default)]
 struct Queue(Mutex<VecDeque<Upload>>);
@@ -176,16 +190,22 @@ impl Queue {
         &self,
         batch: Vec<Upload>,
         results: Vec<Outcome>,
+        failing: &FailingLogs,
     ) -> (Vec<(Upload, Outcome)>, Option<Error>) {
         let mut ended = Vec::new();
         let mut failure = None;
         for (upload, result) in batch.into_iter().zip(results) {
+            let id = upload.log.deletion.id;
             match result {
                 Err(error @ Error::Remote(RemoteError::Store(_))) => {
                     failure = Some(error);
+                    failing.lock().insert(id);
                     self.push(upload);
                 }
-                result => ended.push((upload, result)),
+                result => {
+                    failing.lock().remove(&id);
+                    ended.push((upload, result));
+                }
             }
         }
         (ended, failure)
@@ -196,10 +216,11 @@ impl Queue {
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let notes = Queue::default();
     let uploads = Queue::default();
+    let failing = FailingLogs::default();
     join3(
         accept_logs(&writer, &notes),
-        announce_logs(&writer, &notes, &uploads),
-        upload_logs(&writer, &uploads),
+        announce_logs(&writer, &notes, &uploads, &failing),
+        upload_logs(&writer, &uploads, &failing),
     )
     .await;
 }
@@ -219,12 +240,17 @@ async fn accept_logs<H: Host>(writer: &Writer<H>, notes: &Queue) {
     }
 }
 
-async fn announce_logs<H: Host>(writer: &Writer<H>, notes: &Queue, uploads: &Queue) {
+async fn announce_logs<H: Host>(
+    writer: &Writer<H>,
+    notes: &Queue,
+    uploads: &Queue,
+    failing: &FailingLogs,
+) {
     loop {
         let batch = notes.next_batch(writer, CONCURRENT_NOTES).await;
         let attempts = Vec::from_iter(batch.iter().map(|it| it.write_note(writer)));
         let results = join_all(attempts).await;
-        let (ended, failure) = notes.requeue_failures(batch, results);
+        let (ended, failure) = notes.requeue_failures(batch, results, failing);
         for (upload, result) in ended {
             if result.is_ok() && !upload.is_complete() {
                 uploads.push(upload);
@@ -232,29 +258,31 @@ async fn announce_logs<H: Host>(writer: &Writer<H>, notes: &Queue, uploads: &Que
                 upload.finish(writer, result);
             }
         }
-        report(writer, failure).await;
+        report(writer, failure, failing).await;
     }
 }
 
-async fn upload_logs<H: Host>(writer: &Writer<H>, uploads: &Queue) {
+async fn upload_logs<H: Host>(writer: &Writer<H>, uploads: &Queue, failing: &FailingLogs) {
     loop {
         let mut batch = uploads.next_batch(writer, CONCURRENT_LOGS).await;
         let attempts = Vec::from_iter(batch.iter_mut().map(|it| it.attempt(writer)));
         let results = join_all(attempts).await;
-        let (ended, failure) = uploads.requeue_failures(batch, results);
+        let (ended, failure) = uploads.requeue_failures(batch, results, failing);
         for (upload, result) in ended {
             upload.finish(writer, result);
         }
-        report(writer, failure).await;
+        report(writer, failure, failing).await;
     }
 }
 
 /// Reports the result of a batch, and pauses after a failure of the store.
-async fn report<H: Host>(writer: &Writer<H>, failure: Option<Error>) {
+async fn report<H: Host>(writer: &Writer<H>, failure: Option<Error>, failing: &FailingLogs) {
     let has_failed = failure.is_some();
-    writer
-        .host
-        .report(Task::FinalUpload, failure.map_or(Ok(()), Err));
+    if has_failed || failing.is_empty() {
+        writer
+            .host
+            .report(Task::FinalUpload, failure.map_or(Ok(()), Err));
+    }
     if has_failed {
         writer.storage.runtime().sleep(RETRY_PAUSE).await;
     }
@@ -360,5 +388,46 @@ impl Upload {
             drop(writer.identity.disk.remove_file(&self.log.path.join(FILE)));
         }
         writer.host.release(&self.log);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_tiered::store::StoreError;
+
+    use super::*;
+
+    fn upload(partition: i32) -> Upload {
+        let deletion = Deletion {
+            topic: "orders".into(),
+            id: TopicIdPartition::new(Uuid::ZERO, partition),
+            log_start: Offset::ZERO,
+            first_upload: Offset::ZERO,
+            high_watermark: Offset(10),
+            time: Timestamp(0),
+        };
+        let log = DeletedLog {
+            deletion,
+            path: PathBuf::new(),
+            dir: 0,
+            recovery_point: Offset::ZERO,
+        };
+        Upload {
+            log,
+            next: Offset::ZERO,
+        }
+    }
+
+    #[test]
+    fn the_note_of_another_log_does_not_end_the_outage_of_an_upload() {
+        let notes = Queue::default();
+        let uploads = Queue::default();
+        let failing = FailingLogs::default();
+        let refused = RemoteError::Store(StoreError::Refused("too large".into()));
+        uploads.requeue_failures(vec![upload(0)], vec![Err(Error::Remote(refused))], &failing);
+        notes.requeue_failures(vec![upload(1)], vec![Ok(())], &failing);
+        assert!(!failing.is_empty());
+        uploads.requeue_failures(uploads.take(1), vec![Ok(())], &failing);
+        assert!(failing.is_empty());
     }
 }
