@@ -55,6 +55,7 @@ def delete_topic(site: Site, name: str) -> None:
     site.model.topics.pop(name, None)
     site.model.offsets = {key: offset for key, offset in site.model.offsets.items() if key[1] != name}
     site.model.shares = {key: offset for key, offset in site.model.shares.items() if key[1] != name}
+    site.model.accepted = {key: offset for key, offset in site.model.accepted.items() if key[1] != name}
     site.remember()
 
 

@@ -207,6 +207,7 @@ def lose_data_disks(world: World, random: Random) -> str:
     rest(cluster, "/mode/lost", {"mode": "IMPORT"}, "PUT")
     rest(cluster, "/subjects/lost/versions", {"schema": '"string"', "id": highest, "version": 1})
     site.model.offsets, site.model.shares, site.model.schemas = {}, {}, {highest: "lost"}
+    site.model.accepted = {}
     site.orphans |= set(cluster.bucket.keys())  # Only the segments that a log needs are recorded again.
     accept_lost_logs(site, set(cluster.nodes), backed_up, "the loss of all data disks")
     return "and continued"
