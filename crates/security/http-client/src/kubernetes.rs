@@ -78,7 +78,9 @@ impl ApiServer {
         }
         let message = object["message"].as_str().unwrap_or_default();
         let reason = format!("{status} {message}").trim_end().to_owned();
-        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        // The kubelet may be replacing a rejected token, and the next attempt reads it again.
+        let retriable = [StatusCode::UNAUTHORIZED, StatusCode::TOO_MANY_REQUESTS];
+        if status.is_server_error() || retriable.contains(&status) {
             Err(Failure::Transient(reason))
         } else {
             Err(Failure::Permanent(reason))
@@ -110,7 +112,7 @@ pub fn namespace() -> Result<String, String> {
 }
 
 /// Gets a Secret by its name, which is all that Strimzi's service account may do. An empty namespace is the pod's own.
-/// An unreachable API server is tried again for two minutes. An error never contains a value.
+/// An unreachable API server and a rejected token are retried for two minutes. An error never contains a value.
 ///
 /// A process reads each Secret once. A key thus matches its certificate, and a new CA applies only when the operator
 /// restarts the pod, which it does in a safe order.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use base64::Engine;
@@ -21,6 +21,9 @@ const SECRETS: &str = "GET /api/v1/namespaces/kafka/secrets/";
 #[derive(Default)]
 pub struct State {
     secrets: BTreeMap<String, Value>,
+    /// The valid token. Its file is replaced only when a request has another one.
+    pub token: String,
+    token_file: PathBuf,
     /// How many of the next requests fail, alternately with a closed connection and with status 503.
     pub outages: usize,
     /// The names of the Secrets that were returned.
@@ -56,7 +59,11 @@ impl ApiServer {
             ),
             ("KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN", file("token", TOKEN)),
         ];
-        let state = Arc::new(Mutex::new(State::default()));
+        let state = Arc::new(Mutex::new(State {
+            token: TOKEN.into(),
+            token_file: dir.join("token"),
+            ..State::default()
+        }));
         let shared = state.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -106,15 +113,19 @@ fn respond(head: &[String], state: &mut State) -> Option<(u16, Value)> {
         .first()?
         .strip_prefix(SECRETS)
         .and_then(|rest| rest.split(' ').next());
-    let authorization = format!("authorization: Bearer {TOKEN}");
+    let authorization = format!("authorization: Bearer {}", state.token);
     let has_token = head
         .iter()
         .any(|line| line.eq_ignore_ascii_case(&authorization));
+    if !has_token {
+        fs::write(&state.token_file, &state.token).unwrap();
+        return Some((401, json!({})));
+    }
     match name.and_then(|name| state.secrets.get_key_value(name)) {
-        Some((name, secret)) if has_token => {
+        Some((name, secret)) => {
             state.served.push(name.clone());
             Some((200, secret.clone()))
         }
-        _ => Some((403, json!({"message": "secrets is forbidden"}))),
+        None => Some((403, json!({"message": "secrets is forbidden"}))),
     }
 }

@@ -85,10 +85,12 @@ fn secrets_are_read_once_despite_an_outage_and_never_shown() {
     );
     cluster.api.state.lock().unwrap().served.clear();
     cluster.api.state.lock().unwrap().outages = 2;
+    cluster.api.state.lock().unwrap().token = "the-next-token".into();
     let node = pod.dir.start();
     pod.wait_until_ready();
     pod.dir
         .wait_for_log("secrets/rack: 503 Service Unavailable; retrying");
+    pod.dir.wait_for_log("401 Unauthorized; retrying");
     let shown = describe(&node, "brokers") + &pod.dir.log();
     assert!(shown.contains("sasl.kerberos.service.name=null sensitive=true"));
     assert!(!shown.contains("hunter2") && !shown.contains("-----BEGIN"));
