@@ -84,19 +84,30 @@ fn a_transaction_that_ends_between_two_requests_is_not_hanging() {
     });
 }
 
-#[test]
-fn a_transaction_that_the_user_may_not_describe_is_not_hanging() {
+/// Adds an ACL that hides the transactional id from the doctor.
+fn assert_not_checked_with(acl: &str) {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let node_dir = single_node()
         .with("authorizer.class.name", authorizer)
         .with("allow.everyone.if.no.acl.found", "true");
     let node = node_dir.start();
     let _producer = begin_backlog(&node);
-    let acl = "--add --deny-principal User:* --operation Describe --transactional-id *";
+    let acl = format!("--add --operation Describe {acl}");
     let (status, _, errors) = tool(&node, "kafka-acls", &Vec::from_iter(acl.split(' ')));
     assert_eq!(status, 0, "{errors}");
     until("the missing permission is named", || {
         let reason = "a transaction is open in t-0, and the user needs DESCRIBE";
         diagnose(&node).contains(reason).then_some(())
     });
+}
+
+#[test]
+fn a_transaction_that_the_user_may_not_describe_is_not_hanging() {
+    for acl in [
+        "--deny-principal User:* --transactional-id *",
+        "--deny-principal User:* --transactional-id job",
+        "--allow-principal User:other --transactional-id jo --resource-pattern-type prefixed",
+    ] {
+        assert_not_checked_with(acl);
+    }
 }

@@ -4,15 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
-use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
+use milena_client::{Connection, Error};
+use milena_protocol::{
+    DescribeAclsRequest, DescribeTransactionsRequest, ListTransactionsRequest, Str,
+};
 use tokio::time::Instant;
 
 use crate::commands::doctor::cluster::{Cluster, Probed, call, describe_transactions};
 use crate::commands::doctor::probe::{LeaderPartitions, Probe, open_transactions};
 
 const SUBJECT: &str = "transactions";
+/// A transactional id, or the end of one, that no ACL is expected to name.
+const UNUSED_ID: &str = "milena-doctor";
+/// The values of `authorizer.class.name` with which only ACLs can hide a transactional id.
+const KNOWN_AUTHORIZERS: [&str; 3] = [
+    "",
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+];
 
 /// Returns the old transactions that no coordinator knows. It fails unless every coordinator responds, because
 /// aborting a transaction that is still alive would break its atomicity.
@@ -57,7 +69,7 @@ pub async fn confirm(
         let later = still_open(snapshot, probes, deadline).await?;
         suspects.retain(|open| later.iter().any(|it| it.is_same(open)));
     }
-    if !suspects.is_empty() && !may_describe_any_id(probes, deadline).await? {
+    if !suspects.is_empty() && !may_describe_all_ids(probes, deadline).await? {
         return Err(format!(
             "a transaction is open in {}, and the user needs DESCRIBE on all transactional ids to find its coordinator",
             abbreviated(suspects.iter().map(|open| &open.topic_partition))
@@ -86,23 +98,50 @@ async fn still_open(
 }
 
 /// ListTransactions silently omits the ids that the user may not describe. Their transactions would seem to hang.
-async fn may_describe_any_id(
+async fn may_describe_all_ids(
     probes: &BTreeMap<BrokerId, Probe>,
     deadline: Instant,
 ) -> Probed<bool> {
     let connection = probes.values().find_map(|it| it.connection.as_ref());
+    let connection = connection.ok_or("no broker is reachable")?;
+    let ids = representative_ids(connection, deadline).await;
+    let ids = ids.map_err(|reason| {
+        format!("a transaction is open, and the ACLs that may hide its id cannot be read: {reason}")
+    })?;
     let request = DescribeTransactionsRequest {
-        transactional_ids: vec!["milena-doctor".into()],
+        transactional_ids: Vec::from_iter(ids),
     };
-    let response = call(
-        connection.ok_or("no broker is reachable")?,
-        &request,
-        deadline,
-    )
-    .await?;
+    let response = call(connection, &request, deadline).await?;
     let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
     let mut states = response.transaction_states.iter();
     Ok(states.all(|state| state.error_code != denied))
+}
+
+/// One id for each pattern of the ACLs, and one that matches none. Every id has the same ACLs as one of these.
+async fn representative_ids(connection: &Connection, deadline: Instant) -> Probed<BTreeSet<Str>> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ResourceType::TransactionalId.code(),
+        resource_name_filter: None,
+        pattern_type_filter: PatternType::Any.code(),
+        principal_filter: None,
+        host_filter: None,
+        operation: AclOperation::Any.code(),
+        permission_type: Permission::Any.code(),
+    };
+    let response = call(connection, &request, deadline).await?;
+    if response.error_code != ErrorCode::SecurityDisabled.code() {
+        Error::check(response.error_code, None).map_err(|error| error.to_string())?;
+    }
+    let mut ids = BTreeSet::from([Str::from(UNUSED_ID)]);
+    for resource in response.resources {
+        let name = resource.resource_name;
+        if resource.pattern_type == PatternType::Prefixed.code() {
+            ids.insert(Str::from(format!("{name}~{UNUSED_ID}")));
+        } else {
+            ids.insert(name);
+        }
+    }
+    Ok(ids)
 }
 
 pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
@@ -120,10 +159,10 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     let start = first.producer.current_txn_start_offset;
     let abort = format!("abort --topic {topic} --partition {partition} --start-offset {start}");
     let abort = command("kafka-transactions", &abort);
-    let remedy = if may_have_acls(&cluster.snapshot) {
+    let remedy = if may_have_other_authorizer(&cluster.snapshot) {
         format!(
-            "First run the doctor as a super user: an ACL on a transactional id can hide a healthy transaction, and \
-             aborting that loses records. If it is still reported, abort it with `{abort}`."
+            "First run the doctor as a super user: an authorizer plugin can hide a healthy transaction, and aborting \
+             that loses records. If it is still reported, abort it with `{abort}`."
         )
     } else {
         format!("Abort it with `{abort}`.")
@@ -139,13 +178,12 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     );
 }
 
-/// A user who may describe an arbitrary id can still be denied a particular one, for example with
-/// `allow.everyone.if.no.acl.found`.
-fn may_have_acls(snapshot: &Snapshot) -> bool {
+/// An authorizer other than Kafka's own can deny an id by rules that DescribeAcls does not return.
+fn may_have_other_authorizer(snapshot: &Snapshot) -> bool {
     snapshot.live_brokers().any(|broker| match &broker.configs {
         Ok(configs) => {
             let class = configs.value("authorizer.class.name");
-            class.is_some_and(|class| !class.is_empty())
+            class.is_some_and(|class| !KNOWN_AUTHORIZERS.contains(&class))
         }
         Err(_) => true,
     })
@@ -172,8 +210,12 @@ mod tests {
     }
 
     #[test]
-    fn with_acls_a_super_user_must_confirm_before_an_abort() {
-        assert!(remedy("").starts_with("Abort it with"));
-        assert!(remedy("StandardAuthorizer").starts_with("First run the doctor as a super user"));
+    fn with_an_authorizer_plugin_a_super_user_must_confirm_before_an_abort() {
+        for authorizer in KNOWN_AUTHORIZERS {
+            assert!(remedy(authorizer).starts_with("Abort it with"));
+        }
+        assert!(
+            remedy("com.example.Authorizer").starts_with("First run the doctor as a super user")
+        );
     }
 }
