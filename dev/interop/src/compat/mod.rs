@@ -26,7 +26,8 @@ const MISSING: &str = "## Unsupported features
 
 - **Remote storage plugins** other than Aiven's, whose format and keys are built in ([tiered storage](docs/tiered-storage.md)).
 - **Policy plugins** (`create.topic.policy.class.name`, `alter.config.policy.class.name`): the [topic policy](docs/security/topic-policy.md) replaces them.
-- **JMX**: `kafka-jmx.sh` and Prometheus read the same metrics from `metrics.listener` ([metrics](docs/metrics.md)).
+- **Config provider plugins** other than Kafka's own and Strimzi's provider for [Kubernetes Secrets](docs/strimzi.md), which are built in.
+- **JMX** and Java agents such as Jolokia. `kafka-jmx.sh` and Prometheus read the metrics from `metrics.listener` ([metrics](docs/metrics.md)). If `KAFKA_OPTS` has the JMX exporter's agent, Milena serves its address with [its rules](docs/jmx-exporter.md).
 ";
 
 /// Intentional differences from Apache Kafka.

@@ -60,7 +60,8 @@ const PARTLY: &[(&str, &str)] = &[
     ),
     (
         "kafka-jmx",
-        "queries `metrics.listener`, and supports the attributes `Count`, `Value` and percentiles",
+        "queries `metrics.listener` instead of JMX. It has `Count`, `Value`, percentiles, `Min`, `Max`, `Mean` and \
+         `StdDev`, but no rates of meters and no `java.lang` MBeans",
     ),
 ];
 
