@@ -1,5 +1,6 @@
 //! An attribute of an MBean, and the text that patterns are matched against.
 
+use milena_config::java_double;
 use milena_metrics::{BeanQuery, BeanValue};
 
 #[derive(Clone, Copy)]
@@ -24,7 +25,7 @@ impl Attribute<'_> {
         match self.value {
             BeanValue::Text(text) => text.to_owned(),
             BeanValue::Number(number) if number.fract() != 0.0 || self.is_double() => {
-                double_text(number)
+                java_double(number)
             }
             BeanValue::Number(number) => (number as i64).to_string(),
         }
@@ -50,17 +51,5 @@ impl Attribute<'_> {
                 "name" => value.contains("Idle"),
                 _ => false,
             })
-    }
-}
-
-fn double_text(number: f64) -> String {
-    if number == 0.0 || !number.is_finite() || (1e-3..1e7).contains(&number.abs()) {
-        return format!("{number:?}").replace("inf", "Infinity");
-    }
-    let scientific = format!("{number:E}");
-    if scientific.contains('.') {
-        scientific
-    } else {
-        scientific.replace('E', ".0E")
     }
 }
