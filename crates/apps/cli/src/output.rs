@@ -150,7 +150,7 @@ pub fn log(level: &str, message: impl Display, logger: &str) {
 
 /// Quotes a word of a suggested command for a POSIX shell, if necessary.
 pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "/._-:=,".contains(c);
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.to_owned()
     } else {

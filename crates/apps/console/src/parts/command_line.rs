@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use maud::{Markup, html};
+use milena_cli::output::shell_word;
 
 /// Writes command lines of Kafka's tools for this cluster.
 #[derive(Clone, Debug)]
@@ -132,11 +133,9 @@ fn placeholder_names(part: &str) -> impl Iterator<Item = &str> {
 
 /// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
 pub fn shell_quoted(value: &str, name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./:=,@%+-".contains(c);
     match value {
         "" => name.trim_end_matches('*').to_uppercase(),
-        plain if plain.chars().all(is_plain) => plain.to_owned(),
-        other => format!("'{}'", other.replace('\'', "'\\''")),
+        word => shell_word(word),
     }
 }
 
