@@ -14,37 +14,46 @@ use crate::groups::GroupListing;
 use crate::offsets::NAMED_VERSION_MAX;
 use crate::{Client, Error, Target};
 
-/// Groups without a coordinator are omitted.
-async fn by_coordinator(
-    client: &mut Client,
-    ids: Vec<Str>,
-) -> Result<BTreeMap<BrokerId, Vec<Str>>, Error> {
-    let mut groups: BTreeMap<BrokerId, Vec<Str>> = BTreeMap::new();
-    if ids.is_empty() {
-        return Ok(groups);
+/// The coordinators of some groups, by group id. Groups without one are omitted.
+#[derive(Debug, Default)]
+pub struct Coordinators(BTreeMap<Str, BrokerId>);
+
+impl Coordinators {
+    pub async fn find(client: &mut Client, groups: &[GroupListing]) -> Result<Coordinators, Error> {
+        if groups.is_empty() {
+            return Ok(Coordinators::default());
+        }
+        let request = FindCoordinatorRequest {
+            coordinator_keys: groups.iter().map(|it| Str::copy(&it.id)).collect(),
+            ..Default::default()
+        };
+        let response = client.call_once(Target::Any, &request).await?;
+        let found = response.coordinators.iter().filter(|it| it.error_code == 0);
+        let found = found.map(|it| (it.key.clone(), BrokerId(it.node_id)));
+        Ok(Coordinators(found.collect()))
     }
-    let request = FindCoordinatorRequest {
-        coordinator_keys: ids,
-        ..Default::default()
-    };
-    let found = client.call_once(Target::Any, &request).await?;
-    for coordinator in found.coordinators.iter().filter(|c| c.error_code == 0) {
-        let node = BrokerId(coordinator.node_id);
-        groups
-            .entry(node)
-            .or_default()
-            .push(coordinator.key.clone());
+
+    /// The ids of these groups, by coordinator.
+    fn split(&self, groups: &[&GroupListing]) -> BTreeMap<BrokerId, Vec<Str>> {
+        let mut ids: BTreeMap<BrokerId, Vec<Str>> = BTreeMap::new();
+        for group in groups {
+            if let Some((id, node)) = self.0.get_key_value(group.id.as_str()) {
+                ids.entry(*node).or_default().push(id.clone());
+            }
+        }
+        ids
     }
-    Ok(groups)
 }
 
 /// The committed offsets by group id. Groups that cannot be read are omitted.
 pub async fn committed_offsets(
     client: &mut Client,
-    ids: Vec<Str>,
+    groups: &[GroupListing],
+    coordinators: &Coordinators,
 ) -> Result<BTreeMap<String, BTreeMap<TopicPartition, i64>>, Error> {
     let mut offsets = BTreeMap::new();
-    for (node, ids) in by_coordinator(client, ids).await? {
+    let groups = Vec::from_iter(groups);
+    for (node, ids) in coordinators.split(&groups) {
         let group = |group_id| OffsetFetchRequestGroup {
             group_id,
             topics: None,
@@ -79,15 +88,15 @@ pub async fn committed_offsets(
 pub async fn assigned_topics(
     client: &mut Client,
     groups: &[GroupListing],
+    coordinators: &Coordinators,
 ) -> Result<BTreeMap<String, BTreeSet<Str>>, Error> {
     let active = groups
         .iter()
         .filter(|group| group.protocol == "consumer" && group.state != "Empty");
     let (consumer_protocol, classic): (Vec<_>, Vec<_>) =
         active.partition(|group| group.group_type == "Consumer");
-    let ids = |groups: Vec<&GroupListing>| groups.iter().map(|it| Str::copy(&it.id)).collect();
     let mut topics = BTreeMap::new();
-    for (node, group_ids) in by_coordinator(client, ids(consumer_protocol)).await? {
+    for (node, group_ids) in coordinators.split(&consumer_protocol) {
         let request = ConsumerGroupDescribeRequest {
             group_ids,
             ..Default::default()
@@ -100,7 +109,7 @@ pub async fn assigned_topics(
             topics.insert(group.group_id.to_string(), names.collect());
         }
     }
-    for (node, groups) in by_coordinator(client, ids(classic)).await? {
+    for (node, groups) in coordinators.split(&classic) {
         let request = DescribeGroupsRequest {
             groups,
             ..Default::default()

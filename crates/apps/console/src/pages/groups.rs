@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, group_batches};
-use milena_protocol::Str;
 use milena_web::path;
 
 use crate::lag::{GroupOffsets, LagLookup};
@@ -61,11 +60,14 @@ pub async fn fetch_group_offsets(
 ) -> BTreeMap<String, GroupOffsets> {
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
-        let Ok(mut assigned) = group_batches::assigned_topics(client, chunk).await else {
+        let Ok(coordinators) = group_batches::Coordinators::find(client, chunk).await else {
             continue;
         };
-        let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
-        let committed = group_batches::committed_offsets(client, ids).await;
+        let Ok(mut assigned) = group_batches::assigned_topics(client, chunk, &coordinators).await
+        else {
+            continue;
+        };
+        let committed = group_batches::committed_offsets(client, chunk, &coordinators).await;
         for (id, committed) in committed.unwrap_or_default() {
             let topics = assigned.remove(&id).unwrap_or_default();
             offsets.insert(id, GroupOffsets::new(committed, topics));
