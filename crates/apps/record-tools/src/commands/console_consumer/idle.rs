@@ -133,7 +133,11 @@ impl IdleNotice {
         };
         let starts = list_offsets(client, &at(EARLIEST), false).await?;
         let end_offsets = list_offsets(client, &at(LATEST), false).await?;
-        let stable = list_offsets(client, &at(LATEST), self.invocation.is_read_committed).await?;
+        let stable = if self.invocation.is_read_committed {
+            list_offsets(client, &at(LATEST), true).await?
+        } else {
+            end_offsets.clone()
+        };
         let offsets = positions.iter().map(|(tp, position)| {
             let [log_start, end, stable] = [&starts, &end_offsets, &stable]
                 .map(|found| found.get(tp).map_or(*position, |(offset, _)| *offset));
