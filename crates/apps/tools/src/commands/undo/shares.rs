@@ -59,13 +59,24 @@ enum Found {
 }
 
 async fn read_from(copy: &mut Client, key: &TopicPartition, offset: i64) -> Result<Found, Error> {
-    copy.metadata_once(Some(std::slice::from_ref(&key.0)), false)
-        .await?;
-    let starts = list_offsets(copy, &BTreeMap::from([(key.clone(), EARLIEST)]), false).await?;
-    if let Some((log_start, _)) = starts.get(key).filter(|(start, _)| *start > offset) {
-        return Ok(Found::NothingBelow(*log_start));
+    let (topic, index) = key;
+    let topics = std::slice::from_ref(topic);
+    if copy.leader(topic, *index).is_err() {
+        copy.metadata_once(Some(topics), false).await?;
     }
-    let data = fetch(copy, key, offset).await?;
+    let data = match fetch(copy, key, offset).await {
+        Ok(data) => data,
+        Err(error) => {
+            // The leader may have changed, or the offset may lie below the log start offset.
+            copy.metadata_once(Some(topics), false).await?;
+            let starts =
+                list_offsets(copy, &BTreeMap::from([(key.clone(), EARLIEST)]), false).await?;
+            return match starts.get(key) {
+                Some((log_start, _)) if *log_start > offset => Ok(Found::NothingBelow(*log_start)),
+                _ => Err(error),
+            };
+        }
+    };
     if offset >= data.high_watermark {
         return Ok(Found::NothingBelow(i64::MAX));
     }
