@@ -17,8 +17,6 @@ use super::{StartError, fail, unmounted};
 use milena_node_dirs::format::OLD_META;
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 
-pub(super) const IN_USE: &str = "is in use by another process (its .lock is held)";
-
 pub(super) struct LockedDirs {
     /// The directories of `log.dirs`, in order. A failed one has no real id.
     pub dirs: Vec<(Uuid, LogDir)>,
@@ -76,7 +74,7 @@ pub(super) fn lock_dirs(
             result.metadata_directory_id = id;
             if is_metadata_separate {
                 let repaired = dir.repair_after_failed_sync(device);
-                repaired.map_err(|fault| StartError(format!("log directory {fault}")))?;
+                repaired.map_err(|fault| StartError::Other(format!("log directory {fault}")))?;
                 result.separate_metadata_dir = Some(dir);
                 continue;
             }
@@ -108,7 +106,7 @@ fn lock_dir(disk: &Arc<dyn Disk>, path: &Path, has_metadata: bool) -> Result<Log
         Err(fault) if !has_metadata && is_disk_failure(&fault) => {
             Ok(offline_dir(disk, path, &fault))
         }
-        locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
+        locked => locked.map_err(|fault| lock_error(path, &fault)),
     }
 }
 
@@ -263,11 +261,11 @@ fn offline_dir(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
     LogDir::failed(disk.clone(), path)
 }
 
-fn lock_error(path: &Path, fault: &milena_log::Fault) -> String {
-    if fault.source.kind() == std::io::ErrorKind::WouldBlock {
-        return format!("{} {IN_USE}", path.display());
+fn lock_error(path: &Path, fault: &Fault) -> StartError {
+    if fault.source.kind() == ErrorKind::WouldBlock {
+        return StartError::DirInUse(path.display().to_string());
     }
-    format!("log directory {fault}")
+    StartError::Other(format!("log directory {fault}"))
 }
 
 /// Assigns an id to a directory that is empty (and now belongs to this node) or was formatted before Kafka 3.7
@@ -287,5 +285,5 @@ fn assign_directory_id(
     };
     info!("assigned {} the directory.id {id}", dir.path().display());
     let written = dir.write_meta(meta, now.wall);
-    written.map_err(|fault| StartError(format!("meta.properties can't be written: {fault}")))
+    written.map_err(|fault| StartError::Other(format!("meta.properties can't be written: {fault}")))
 }

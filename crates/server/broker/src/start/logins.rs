@@ -29,7 +29,7 @@ pub(super) fn listener_logins(
         );
         logins
             .map(|logins| Some(Arc::new(logins)))
-            .map_err(|error| StartError(error.to_string()))
+            .map_err(|error| StartError::Other(error.to_string()))
     });
     logins.collect()
 }

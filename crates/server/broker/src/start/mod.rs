@@ -7,7 +7,6 @@ mod missing_log;
 mod parts;
 mod unmounted;
 
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,26 +70,17 @@ const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSel
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
 /// A startup failure, as one sentence that names the key or the file.
-#[derive(Debug)]
-pub struct StartError(pub String);
-
-impl StartError {
-    /// Whether another process holds the lock of a log directory.
-    pub fn is_dir_in_use(&self) -> bool {
-        self.0.ends_with(dirs::IN_USE)
-    }
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// Another process holds the lock of this directory.
+    #[error("{0} is in use by another process (its .lock is held)")]
+    DirInUse(String),
+    #[error("{0}")]
+    Other(String),
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for StartError {}
 
 fn fail<T>(reason: impl Into<String>) -> Result<T, StartError> {
-    Err(StartError(reason.into()))
+    Err(StartError::Other(reason.into()))
 }
 
 /// Host facts that the I/O layer provides.
@@ -120,10 +110,10 @@ pub fn start(
     out: &mut Outbox,
 ) -> Result<Parts, StartError> {
     check_replica_selector(&config)?;
-    crate::remote_uploads::check(&config).map_err(StartError)?;
+    crate::remote_uploads::check(&config).map_err(StartError::Other)?;
     let listener_logins = logins::listener_logins(&config, host)?;
     let peer_logins = PeerLogins::new(&config, host.random_seed, &host.kerberos);
-    let peer_logins = peer_logins.map_err(StartError)?;
+    let peer_logins = peer_logins.map_err(StartError::Other)?;
     let mut prng = Prng::new(seed);
     let (reserving_disk, locked) = lock_dirs_with_reserves(&config, disk, &mut prng, now)?;
     let disk: Arc<dyn Disk> = reserving_disk.clone();
@@ -192,7 +182,7 @@ fn open_raft(
     now: Now,
 ) -> Result<(Raft, Vec<milena_raft::Effect>), StartError> {
     let stored = metadata_log::read_quorum_state(disk, dir)
-        .map_err(|fault| StartError(fault.to_string()))?;
+        .map_err(|fault| StartError::Other(fault.to_string()))?;
     let mut effects = Vec::new();
     let raft = Raft::open(
         config,
@@ -202,7 +192,7 @@ fn open_raft(
         now,
         &mut effects,
     )
-    .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
+    .map_err(|fault| StartError::Other(format!("the quorum can't be opened: {fault}")))?;
     Ok((raft, effects))
 }
 
@@ -213,9 +203,9 @@ fn open_metadata_log(
 ) -> Result<MetadataLog, StartError> {
     let dir = metadata_log::metadata_partition_dir(config.metadata_log_dir());
     metadata_log::check_recovery_stop(&*disk, &dir)
-        .map_err(|fault| StartError(fault.to_string()))?;
+        .map_err(|fault| StartError::Other(fault.to_string()))?;
     let (log, opened) = damaged_log::open(config, &disk, now)
-        .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
+        .map_err(|fault| StartError::Other(format!("the metadata log can't be opened: {fault}")))?;
     // Kafka's format stores the passwords of dynamic configs there in plain text.
     if let Err(error) = disk.make_private(&dir) {
         tracing::warn!(
@@ -237,7 +227,7 @@ fn open_metadata_log(
 /// none.
 fn load_scram_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
     let users = metadata_log::scram_users(log);
-    let users = users.map_err(|fault| StartError(fault.to_string()))?;
+    let users = users.map_err(|fault| StartError::Other(fault.to_string()))?;
     let has_users = !users.scram.is_empty();
     broker.view.set_bootstrap_users(users);
     Ok(has_users)
@@ -724,8 +714,9 @@ fn share_coordinator(
 
 /// The records that an empty metadata log begins with.
 fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRecord>, StartError> {
-    let read_error =
-        |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
+    let read_error = |reason: String| {
+        StartError::Other(format!("the bootstrap checkpoint can't be read: {reason}"))
+    };
     let values = metadata_log::bootstrap_records(disk, log_dir);
     let values = values.map_err(|fault| read_error(fault.to_string()))?;
     let records = values.iter().map(MetadataRecord::decode_with_version);

@@ -34,7 +34,7 @@ pub(super) fn check_empty_dirs(
         return Ok(());
     };
     let image = load_local_image(config, disk, now)
-        .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
+        .map_err(|fault| StartError::Other(format!("the metadata log can't be read: {fault}")))?;
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id()) {
@@ -64,7 +64,7 @@ pub(super) fn check_single_broker(
     now: Now,
 ) -> Result<(), StartError> {
     let image = load_local_image(config, disk, now)
-        .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
+        .map_err(|fault| StartError::Other(format!("the metadata log can't be read: {fault}")))?;
     let node_id = config.node_id();
     match image.cluster.brokers.keys().find(|id| **id != node_id) {
         None => Ok(()),

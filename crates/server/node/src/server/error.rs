@@ -47,6 +47,6 @@ impl ServerError {
     }
 
     pub fn is_dir_in_use(&self) -> bool {
-        matches!(self, ServerError::Start(error) if error.is_dir_in_use())
+        matches!(self, ServerError::Start(StartError::DirInUse(_)))
     }
 }

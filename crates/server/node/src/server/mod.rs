@@ -170,7 +170,7 @@ fn enter_zookeeper_mode(
     let controllers = membership.controllers.clone();
     parts.broker.view.set_controllers(controllers);
     let loaded = parts.quorum.authorize_by_stored_acls();
-    loaded.map_err(|fault| StartError(format!("the stored ACLs can't be read: {fault}")))
+    loaded.map_err(|fault| StartError::Other(format!("the stored ACLs can't be read: {fault}")))
 }
 
 fn bound_port(listener: &Sockets) -> u16 {
