@@ -47,7 +47,7 @@ pub struct OpenTransaction {
 
 impl OpenTransaction {
     /// Whether both are the same transaction, possibly at different times.
-    pub fn is_same(&self, other: &OpenTransaction) -> bool {
+    fn is_same(&self, other: &OpenTransaction) -> bool {
         self.topic_partition == other.topic_partition
             && self.producer.producer_id == other.producer.producer_id
             && self.producer.current_txn_start_offset == other.producer.current_txn_start_offset
@@ -57,16 +57,27 @@ impl OpenTransaction {
 /// The transactions for which no coordinator will write a marker. `expected` has the partitions of each producer's
 /// transaction.
 ///
-/// The result includes those that have ended since `open` was fetched. The caller must check that they are still open.
-pub fn hanging(
-    open: Vec<OpenTransaction>,
+/// A healthy transaction may have ended since `open` was fetched, and its coordinator forgets a partition only after the
+/// marker is written. So `describe_again` returns the open transactions of at least the suspected partitions once more.
+pub async fn hanging<E, F>(
+    mut open: Vec<OpenTransaction>,
     expected: &BTreeMap<i64, BTreeSet<TopicPartition>>,
-) -> Vec<OpenTransaction> {
-    let is_expected = |open: &OpenTransaction| {
+    describe_again: impl FnOnce(Vec<TopicPartition>) -> F,
+) -> Result<Vec<OpenTransaction>, E>
+where
+    F: Future<Output = Result<Vec<OpenTransaction>, E>>,
+{
+    open.retain(|open| {
         let partitions = expected.get(&open.producer.producer_id);
-        partitions.is_some_and(|partitions| partitions.contains(&open.topic_partition))
-    };
-    open.into_iter().filter(|open| !is_expected(open)).collect()
+        partitions.is_none_or(|partitions| !partitions.contains(&open.topic_partition))
+    });
+    if open.is_empty() {
+        return Ok(open);
+    }
+    let partitions = BTreeSet::from_iter(open.iter().map(|it| it.topic_partition.clone()));
+    let later = describe_again(Vec::from_iter(partitions)).await?;
+    open.retain(|open| later.iter().any(|it| it.is_same(open)));
+    Ok(open)
 }
 
 /// The partitions of a described transaction.

@@ -69,12 +69,10 @@ impl Search {
             let context = format!("Failed to describe {} transactions", ids.len());
             expected.insert(listed.producer_id, found.map_err(with_context(&context))?);
         }
-        let mut found = hanging(candidates, &expected);
-        let partitions = found.iter().map(|open| open.topic_partition.clone());
-        let partitions = Vec::from_iter(BTreeSet::from_iter(partitions));
-        let later = self.candidates(client, &partitions).await?;
-        found.retain(|open| later.iter().any(|it| it.is_same(open)));
-        Ok(found)
+        hanging(candidates, &expected, move |partitions| async move {
+            self.candidates(client, &partitions).await
+        })
+        .await
     }
 
     async fn partitions(&self, client: &mut Client) -> Result<Vec<TopicPartition>, String> {
@@ -178,8 +176,8 @@ pub(crate) fn table(found: &[OpenTransaction], now_ms: i64) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_transaction_known_to_its_coordinator_is_not_hanging() {
+    #[tokio::test]
+    async fn a_transaction_that_has_ended_or_is_known_to_its_coordinator_is_not_hanging() {
         let open = |partition, producer_id| OpenTransaction {
             topic_partition: TopicPartition::new("t", partition),
             producer: ProducerState {
@@ -194,8 +192,10 @@ mod tests {
             (1, BTreeSet::from([TopicPartition::new("t", 0)])),
             (2, BTreeSet::new()),
         ]);
-        let all = vec![open(0, 1), open(1, 1), open(0, 2), open(0, 3)];
-        let found = hanging(all, &expected);
+        let all = vec![open(0, 1), open(1, 1), open(0, 2), open(0, 3), open(0, 4)];
+        let later: Result<_, String> = Ok(all[..4].to_vec());
+        let found = hanging(all, &expected, |_| std::future::ready(later));
+        let found = found.await.unwrap();
         let seen: Vec<_> = found
             .iter()
             .map(|o| (o.topic_partition.partition, o.producer.producer_id))

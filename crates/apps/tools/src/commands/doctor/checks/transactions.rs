@@ -64,11 +64,7 @@ pub async fn confirm(
                 .extend(partitions_of(&state));
         }
     }
-    let mut suspects = hanging(open, &expected);
-    if !suspects.is_empty() {
-        let later = still_open(snapshot, probes, deadline).await?;
-        suspects.retain(|open| later.iter().any(|it| it.is_same(open)));
-    }
+    let suspects = hanging(open, &expected, |_| still_open(snapshot, probes, deadline)).await?;
     if !suspects.is_empty() && !may_describe_all_ids(probes, deadline).await? {
         return Err(format!(
             "a transaction is open in {}, and the user needs DESCRIBE on all transactional ids to find its coordinator",
@@ -78,8 +74,7 @@ pub async fn confirm(
     Ok(suspects)
 }
 
-/// Describes the producers again. A coordinator forgets a partition only after its marker is written, so a healthy
-/// transaction that it no longer knew has ended by now.
+/// Describes the producers again, on the brokers that had an open transaction.
 async fn still_open(
     snapshot: &Snapshot,
     probes: &BTreeMap<BrokerId, Probe>,
