@@ -1,5 +1,5 @@
-//! The evidence that a log requires before it gives up records. ARCHITECTURE.md lists every implementation under "What
-//! deletes data". Implement these traits only for a value that a positive record creates, never for an absence.
+//! The evidence that a log requires before it gives up records. `docs/internals/deletions.md` lists every
+//! implementation. Implement these traits only for a value that a positive record creates, never for an absence.
 
 use milena_base::Offset;
 

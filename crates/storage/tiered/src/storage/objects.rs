@@ -9,8 +9,7 @@ use crate::StoreError;
 use crate::store::{ObjectInfo, Store};
 
 /// Evidence that objects may be deleted or overwritten. Implement it only for a type with private fields whose
-/// constructor checks a positive record, never an absence. ARCHITECTURE.md lists every implementation under "What
-/// deletes data".
+/// constructor checks a positive record, never an absence. `docs/internals/deletions.md` lists every implementation.
 pub trait DeletionProof: Sync {
     /// Whether the evidence applies to the object with this key.
     fn covers(&self, key: &str) -> bool;
