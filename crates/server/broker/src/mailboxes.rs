@@ -111,8 +111,8 @@ macro_rules! each_mailbox {
                 stop: $crate::mailbox::CoordinatorEvent::Stop,
             }
             lag_sampler: $crate::mailbox::LagSampler {
-                action: Survey($crate::mailbox::LagSamplerEvent),
-                thread: "survey",
+                action: LagSampler($crate::mailbox::LagSamplerEvent),
+                thread: "sampler",
                 runs: Dedicated,
                 stop: $crate::mailbox::LagSamplerEvent::Stop,
                 new: |s| $crate::mailbox::LagSampler::new(s.broker.clone()),

@@ -24,7 +24,7 @@ const WORDS: &[(&[&str], &str)] = &[
     (&["standing"], "status"),
     (&["duties", "duty"], "hooks"),
     (&["amends"], "filters"),
-    (&["surveyor"], "sampler"),
+    (&["survey", "surveyor"], "sampler"),
     (&["aside"], "offload"),
     (&["chore", "chores"], "task"),
     (&["trouble", "troubles"], "error"),

@@ -204,7 +204,7 @@ pub enum TxnEvent {
     },
 }
 
-/// A response that may contain all groups or offsets of a coordinator. It is built on the `aside` thread so that it
+/// A response that may contain all groups or offsets of a coordinator. It is built on the `offload` thread so that it
 /// does not delay heartbeats.
 #[derive(Debug)]
 pub struct OffloadedReply {

@@ -142,7 +142,7 @@ impl Requester {
     pub const SHARE_END_OFFSETS: Requester = Requester::new("ShareEnds", |response| {
         GroupsEvent::EndOffsetResult(response).into()
     });
-    pub const LAG_SAMPLER: Requester = Requester::new("Survey", |response| {
+    pub const LAG_SAMPLER: Requester = Requester::new("LagSampler", |response| {
         LagSamplerEvent::Response(response).into()
     });
     pub const TIERING: Requester = Requester::new("Tiering", |response| {

@@ -88,7 +88,7 @@ pub enum PeerChannel {
     /// End offset lookups for the lag of share groups, for which a client may wait.
     ShareEndOffsets,
     /// End offset lookups for consumer lag monitoring.
-    Survey,
+    LagSampler,
     /// Fetches of `__remote_log_metadata`, which wait for records.
     RemoteMetadataFetch,
     /// Writes and offset lookups in `__remote_log_metadata`.
@@ -114,7 +114,7 @@ impl PeerChannel {
             PeerChannel::ShareState(_)
             | PeerChannel::DeadLetters
             | PeerChannel::ShareEndOffsets => format!("broker-{node}-share-state"),
-            PeerChannel::Survey => format!("broker-{node}-survey"),
+            PeerChannel::LagSampler => format!("broker-{node}-survey"),
             PeerChannel::RemoteMetadataFetch => {
                 format!("__remote_log_metadata_client_{node}_consumer")
             }

@@ -116,7 +116,7 @@ impl LeaderQueries {
         let deadline = now.mono + REQUEST_TIMEOUT;
         let call = PeerCall::new(
             to,
-            PeerChannel::Survey,
+            PeerChannel::LagSampler,
             request,
             deadline,
             Requester::LAG_SAMPLER,

@@ -432,5 +432,5 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     node.clear_results();
     node.advance_ms(200_000);
     let mut calls = node.peer_calls.iter();
-    assert!(calls.all(|(_, call)| call.channel != PeerChannel::Survey));
+    assert!(calls.all(|(_, call)| call.channel != PeerChannel::LagSampler));
 }

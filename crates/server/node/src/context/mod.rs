@@ -460,8 +460,8 @@ impl NodeContext {
         let Some(node) = self.to_arc() else {
             return false; // the node is stopping
         };
-        let work = move || node.guard("aside", || node.run_offload_thread(queue_id));
-        thread::try_spawn("aside", work).is_ok()
+        let work = move || node.guard("offload", || node.run_offload_thread(queue_id));
+        thread::try_spawn("offload", work).is_ok()
     }
 
     fn run_offload_thread(&self, queue_id: OffloadQueue) {
@@ -472,11 +472,11 @@ impl NodeContext {
         let name = match queue_id {
             OffloadQueue::Directory(dir) => {
                 let path = self.broker.partitions.dirs.get(dir).log_dir.path();
-                format!("aside {}", path.display())
+                format!("offload {}", path.display())
             }
-            OffloadQueue::Large(api) => format!("aside {api:?}"),
-            OffloadQueue::Released => "aside released".to_owned(),
-            OffloadQueue::Logins => "aside logins".to_owned(),
+            OffloadQueue::Large(api) => format!("offload {api:?}"),
+            OffloadQueue::Released => "offload released".to_owned(),
+            OffloadQueue::Logins => "offload logins".to_owned(),
         };
         let activity = activities.register_temporary(&name, DiskUse::Any);
         let mut out = Outbox::default();

@@ -80,7 +80,7 @@ impl Metrics {
         };
         let mut page = fetch().await?;
         if page.status == 200 && !page.text.contains(REBALANCES) {
-            // A node starts to survey its groups at the first request.
+            // A node starts to sample its groups at the first request.
             tokio::time::sleep(GROUPS_PAUSE).await;
             page = fetch().await.unwrap_or(page);
         }
