@@ -3,6 +3,7 @@
 mod dialect;
 pub mod disabled_tests;
 mod identifiers;
+mod packing;
 mod profiles;
 mod ratchet;
 mod source;
@@ -89,7 +90,9 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         violations.extend(machine_paths(file));
         violations.extend(dialect::check(file));
         if file.is_rust() {
-            violations.extend(banned_words(file));
+            let code = source::code(&file.text);
+            violations.extend(banned_words(file, &code));
+            violations.extend(packing::check(file, &code));
             violations.extend(identifiers::check(file));
             violations.extend(crate_header(file));
             violations.extend(unauthorized_access(file));
@@ -121,7 +124,7 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
     lines.map(describe).collect()
 }
 
-fn banned_words(file: &TextFile) -> Vec<String> {
+fn banned_words(file: &TextFile, code: &str) -> Vec<String> {
     let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
@@ -134,7 +137,6 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     let threads = if below_edge && !tests { THREADS } else { &[] };
     let is_tool = file.krate().is_some_and(|krate| TOOLS.contains(&krate));
     let print_macros = if is_tool && !tests { PRINT_MACROS } else { &[] };
-    let code = source::code(&file.text);
     let mut violations = Vec::new();
     for (at, line) in code.lines().enumerate() {
         let words = BANNED
@@ -255,13 +257,16 @@ mod tests {
             "crates/storage/log/src/lib.rs",
             "fn f() { let t = Instant::now(); }",
         );
-        assert_eq!(banned_words(&bad).len(), 1);
+        assert_eq!(banned_words(&bad, &bad.text).len(), 1);
         assert_eq!(crate_header(&bad).len(), 2);
         let edge = file(
             "crates/server/node/src/x.rs",
             "// todo!\nfn f() { Instant::now(); }",
         );
-        assert_eq!(banned_words(&edge), Vec::<String>::new());
+        assert_eq!(
+            banned_words(&edge, &source::code(&edge.text)),
+            Vec::<String>::new()
+        );
         let path = file("README.md", &MACHINE_PATHS[0].concat());
         assert_eq!(machine_paths(&path).len(), 1);
     }
