@@ -79,6 +79,10 @@ fn with_cluster(test: impl FnOnce() -> Result<(), String>) -> Result<(), String>
     if !image::is_root() {
         return Ok(());
     }
+    if !Path::new("/sys/fs/cgroup/memory").is_dir() {
+        println!("  not run: the kubelets need cgroups v1");
+        return Ok(());
+    }
     let temp_dir = milena_testkit::temp_dir();
     let _lock = java::lock("kubelet")?;
     let (binary, archive) = (milena()?, temp_dir.path().join("milena.tar"));
