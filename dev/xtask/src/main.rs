@@ -112,7 +112,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "interop",
-        "[--jobs N] [PART…]  tests against Apache Kafka; runs the named parts, or those of CI",
+        "[--jobs N] [PART…] | --list  tests against Apache Kafka; runs the named parts or those of CI, or lists the others",
         interop::run,
     ),
     (

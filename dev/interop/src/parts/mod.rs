@@ -578,9 +578,16 @@ fn missing_program(part: &str) -> Option<&'static str> {
         .find(|program| !is_installed(program))
 }
 
-/// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once.
+/// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once. `--list` only prints
+/// the parts that CI does not run.
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (jobs, names) = match arguments {
+        [flag] if flag == "--list" => {
+            for (name, _, _) in MORE_PARTS {
+                println!("{name}");
+            }
+            return Ok(());
+        }
         [flag, jobs, names @ ..] if flag == "--jobs" => {
             let jobs = jobs
                 .parse()
