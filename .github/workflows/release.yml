@@ -8,6 +8,11 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    name: Test
+    uses: ./.github/workflows/ci.yml
+
+  # The released binaries are built without a cache, so that they depend only on the tagged commit.
   binary:
     name: Binary for ${{ matrix.platform }}
     strategy:
@@ -20,7 +25,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
       - name: Compare the tag with the version
@@ -35,7 +40,7 @@ jobs:
       - run: >
           ${{ matrix.glibc && 'cargo-zigbuild' || 'cargo' }} rustc --locked --profile dist --package milena --bin milena
           --target ${{ matrix.target }}${{ matrix.glibc }} -- -C lto=fat
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.platform }}
           path: target/${{ matrix.target }}/dist/milena
@@ -43,19 +48,19 @@ jobs:
 
   dist:
     name: Build, check and attach the files
-    needs: binary
+    needs: [test, binary]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           path: binaries
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
       - name: Install the prerequisites

@@ -1,0 +1,81 @@
+name: Interop
+
+# Runs each interop part that CI leaves out. The jobs read the cache that ci.yml writes on main.
+on:
+  schedule:
+    - cron: "17 7 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  CARGO_INCREMENTAL: "0"
+
+defaults:
+  run:
+    # Unlike the default shell, this one fails if any command of a pipeline does.
+    shell: bash
+
+jobs:
+  list:
+    name: List the parts
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with:
+          persist-credentials: false
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: |
+            ~/.cargo/registry
+            target/debug
+            target/sim
+          key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+      - run: rustup toolchain install
+      - id: list
+        run: |
+          parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output '[inputs]')
+          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+
+  part:
+    name: ${{ matrix.part }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    env:
+      PART: ${{ matrix.part }}
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: |
+            ~/.cargo/registry
+            target/debug
+            target/sim
+          key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+      - name: Install the prerequisites
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes debian-archive-keyring xfsprogs
+          sudo --preserve-env env "PATH=$PATH" .ci/run packages
+      # Several parts create namespaces and mounts.
+      - name: Run the part
+        run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop "$PART" | tee "$RUNNER_TEMP/output"
+      # A part that cannot run on this machine succeeds, and prints the reason.
+      - name: Report what was not run
+        run: |
+          sed -n "s/^ *not run: /::warning::$PART was not run: /p" "$RUNNER_TEMP/output"
