@@ -388,7 +388,7 @@ impl Shared<'_> {
             }
             self.set_errors("ledger", result.err().as_ref().map(describe_failure));
             due = Instant::now() + interval;
-            turn = turn + 1;
+            turn += 1;
             announced = topics;
         }
     }

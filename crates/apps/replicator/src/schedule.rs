@@ -256,8 +256,8 @@ impl Replicator {
                 break;
             }
             let (expected_log_end_offset, batches) = partition.take_append(id);
-            count = count + 1;
-            bytes = bytes + batches.len();
+            count += 1;
+            bytes += batches.len();
             let data = MirrorPartitionData {
                 index: key.1,
                 expected_log_end_offset,

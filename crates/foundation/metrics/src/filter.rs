@@ -34,8 +34,8 @@ pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
                 at += 1;
             }
             Some(c) if *c == b'?' || *c == text[seen] => {
-                at = at + 1;
-                seen = seen + 1;
+                at += 1;
+                seen += 1;
             }
             _ => {
                 let Some((star_at, consumed)) = star else {

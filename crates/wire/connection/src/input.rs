@@ -295,7 +295,7 @@ mod tests {
             let buffer = input.buffer();
             let count = rest.len().min(buffer.capacity() - buffer.len());
             buffer.put_slice(rest.split_off(..count).unwrap());
-            reads = reads + 1;
+            reads += 1;
             largest = largest.max(buffer.capacity());
             while let Some(body) = input.next_frame().unwrap() {
                 assert!(body == frame[4..]);

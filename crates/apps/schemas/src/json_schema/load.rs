@@ -127,7 +127,7 @@ fn targets(nodes: &[Node]) -> Result<Vec<Id>> {
         let mut steps = 0;
         while let Kind::Reference(next) = nodes[target].kind {
             target = next;
-            steps = steps + 1;
+            steps += 1;
             Limit::ReferenceDepth.check(steps)?;
         }
         Ok(target)

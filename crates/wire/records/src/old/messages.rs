@@ -214,7 +214,7 @@ fn count_inner(stream: &mut StreamSource) -> Result<(u32, i64), RecordError> {
     while let Some((offset, length)) = next_head(stream)? {
         match stream.skip(length) {
             Ok(()) => {
-                count = count + 1;
+                count += 1;
                 last = offset;
             }
             Err(RecordError::Cut) => break,

@@ -89,7 +89,7 @@ pub(super) fn build_dead_letter_batch(
         if builder.append(record).is_err() {
             break; // beyond 2 GiB
         }
-        bytes = bytes + size;
+        bytes += size;
         last_added = offset;
     }
     Ok(DeadLetterBatch {

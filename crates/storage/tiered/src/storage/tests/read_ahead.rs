@@ -117,8 +117,8 @@ fn waste_beyond_a_tenth_stays_within_the_budget_which_recovers_after_a_minute() 
     let mut wasted = 0;
     for at in 0..4 {
         let measured = fixture.measure(&log[at..], 6 * MIB);
-        consumed = consumed + measured.consumed;
-        wasted = wasted + measured.wasted;
+        consumed += measured.consumed;
+        wasted += measured.wasted;
         // The leases expire, so only the budget limits the next reader.
         fixture.runtime.advance_by(Duration::from_secs(6));
     }
