@@ -68,7 +68,7 @@ impl ReadAhead {
                 is_filling &= layout
                     .filter(|_| is_filling)
                     .is_some_and(|layout| self.fill(cache, &layout, segment, base));
-                base = base + u64::from(segment.size);
+                base += u64::from(segment.size);
                 previous = Some(segment);
             }
         });

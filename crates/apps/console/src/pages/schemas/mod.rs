@@ -249,8 +249,8 @@ fn diff_lines<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
             } else {
                 ('+', b[j])
             };
-            i = i + usize::from(edit.0 != '+');
-            j = j + usize::from(edit.0 != '-');
+            i += usize::from(edit.0 != '+');
+            j += usize::from(edit.0 != '-');
             edits.push(edit);
         }
     }

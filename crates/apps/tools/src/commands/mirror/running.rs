@@ -65,8 +65,8 @@ fn bar(report: &Report) -> String {
             partition.source_start,
             partition.source_end,
         ) {
-            lag = lag + records as f64;
-            total = total + (end - start) as f64;
+            lag += records as f64;
+            total += (end - start) as f64;
         }
     }
     let share = if total > 0.0 {

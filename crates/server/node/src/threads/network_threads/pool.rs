@@ -292,7 +292,7 @@ fn call_thread(threads: &Arc<NetworkThreads>, mut state: MutexGuard<'_, State>) 
         return;
     }
     if state.sleeping > 0 {
-        state.sleeping = state.sleeping - 1;
+        state.sleeping -= 1;
         state.called = 1;
         drop(state);
         pool.called.notify_one();
