@@ -72,6 +72,30 @@ fn a_controller_is_ready_once_all_peers_reach_it_and_keeps_its_vote() {
 }
 
 #[test]
+fn a_broker_with_a_host_name_is_ready_once_the_other_brokers_have_probed_it() {
+    let cluster = Cluster::new::<1>();
+    let mut pods = vec![cluster.pod(0, "controller")];
+    for (id, port) in (1..).zip(milena_testkit::free_ports::<2>()) {
+        let mut pod = cluster.pod(id, "broker");
+        // The resolver accepts this short form of the loopback address, and the broker takes it for a host name.
+        pod.dir = pod
+            .dir
+            .with("listeners", &format!("PLAIN-9092://127.0.0.1:{port}"))
+            .with(
+                "advertised.listeners",
+                &format!("PLAIN-9092://127.1:{port}"),
+            )
+            .with("inter.broker.listener.name", "PLAIN-9092");
+        pods.push(pod);
+    }
+    let _nodes = start_all(&pods);
+    for broker in &pods[1..] {
+        broker.wait_until_ready();
+        broker.dir.wait_for_log("all other nodes reach this broker");
+    }
+}
+
+#[test]
 fn secrets_are_read_once_despite_an_outage_and_never_shown() {
     let cluster = Cluster::new::<1>();
     let mut pod = cluster.pod(0, "broker,controller");

@@ -49,7 +49,7 @@ pub(super) fn handle(
             .as_deref()
             .and_then(controller_probe_sender)
     {
-        broker.view.record_controller_probe(peer);
+        broker.view.record_probe(peer);
     }
     let image = broker.view.image();
     let response = ApiVersionsResponse {

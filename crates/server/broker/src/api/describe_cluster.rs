@@ -2,7 +2,7 @@
 
 mod health;
 
-use milena_base::ErrorCode;
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -21,11 +21,15 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let kind = broker.view.listener_kind(caller.listener);
-    if request.probing_broker_id >= 0
+    let is_probe = request.probing_broker_id >= 0
         && kind == ListenerKind::Broker
-        && (request.checks_disks || broker.view.monitors_health())
-        && caller.may(Operation::ClusterAction, Resource::Cluster)
-    {
+        && caller.may(Operation::ClusterAction, Resource::Cluster);
+    if is_probe {
+        broker
+            .view
+            .record_broker_probe(BrokerId(request.probing_broker_id));
+    }
+    if is_probe && (request.checks_disks || broker.view.monitors_health()) {
         return caller.respond(&health::probe_response(
             broker,
             &request,

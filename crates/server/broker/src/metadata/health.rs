@@ -28,8 +28,9 @@ use crate::events::metadata::HealthEvent;
 use crate::events::peers::PeerResponse;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
+use crate::view::addresses::depends_on_dns;
 use crate::view::demotions::OwnHealth;
-use peer_wait::{PeerWait, WAIT_MAX, depends_on_dns};
+use peer_wait::{PeerWait, WAIT_MAX};
 
 /// The interval of checks and probes: without writes, with writes, and after a delay. Telling packet loss from chance
 /// takes many samples.

@@ -1,11 +1,13 @@
 //! Node addresses that depend on the requesting client or come from ZooKeeper.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
 use milena_base::BrokerId;
+use milena_base::address::{is_loopback, trim_brackets};
 use milena_config::CONTAINERS;
 use milena_metadata::Broker;
 use milena_protocol::Str;
@@ -25,7 +27,19 @@ pub(super) struct Addresses {
     has_warned: AtomicBool,
 }
 
+pub(crate) fn depends_on_dns(host: &str) -> bool {
+    !is_loopback(host) && trim_brackets(host).parse::<IpAddr>().is_err()
+}
+
 impl View {
+    /// Whether other brokers have to resolve a host name in order to reach this one.
+    pub(crate) fn is_reached_through_dns(&self) -> bool {
+        let settings = &self.settings;
+        let mut listeners = settings.listeners.iter();
+        let own = listeners.find(|listener| listener.name == settings.inter_broker_listener);
+        own.is_some_and(|listener| depends_on_dns(&listener.advertised_host))
+    }
+
     /// Sets the running controllers' addresses from ZooKeeper. Those in the quorum's own records may all be stale.
     pub fn set_controllers(&self, controllers: ControllerAddresses) {
         self.addresses

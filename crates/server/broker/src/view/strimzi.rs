@@ -1,4 +1,4 @@
-//! What a node under Strimzi's operator knows about the peers that have reached its controller.
+//! What a node under Strimzi's operator knows about the peers that have reached it.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ use super::View;
 /// A request may name any node id.
 const PEERS_MAX: usize = 10_000;
 
-/// The nodes whose probes have arrived at this process's controller listener.
+/// The nodes whose probes have arrived at this process: at its controller listener, if it has one.
 #[derive(Default)]
 pub(super) struct ProbingPeers(Mutex<BTreeSet<BrokerId>>);
 
@@ -26,19 +26,33 @@ impl View {
         layers.fixed().system_properties().strimzi_agent.is_some()
     }
 
-    pub(crate) fn record_controller_probe(&self, from: BrokerId) {
+    pub(crate) fn record_probe(&self, from: BrokerId) {
         let mut peers = self.probing_peers.lock();
         if peers.len() < PEERS_MAX {
             peers.insert(from);
         }
     }
 
-    /// The other voters and the unfenced brokers that have not reached this controller since it started.
+    pub(crate) fn record_broker_probe(&self, from: BrokerId) {
+        if self.runs_under_strimzi() && !self.layers().fixed().is_controller() {
+            self.record_probe(from);
+        }
+    }
+
+    /// The unfenced brokers that have not reached this node since it started, and for a controller also the other voters.
     pub fn peers_without_contact(&self) -> BTreeSet<BrokerId> {
+        let layers = self.layers();
+        let is_controller = layers.fixed().is_controller();
+        if !is_controller && !self.is_reached_through_dns() {
+            // Its peers do not probe it, because its address cannot be stale.
+            return BTreeSet::new();
+        }
         let image = self.image();
         let unfenced = image.cluster.brokers.values().filter(|it| !it.fenced);
         let mut peers: BTreeSet<BrokerId> = unfenced.map(|it| it.id).collect();
-        peers.extend(self.layers().fixed().voters().iter().map(|it| it.id));
+        if is_controller {
+            peers.extend(layers.fixed().voters().iter().map(|it| it.id));
+        }
         peers.remove(&self.node());
         &peers - &*self.probing_peers.lock()
     }

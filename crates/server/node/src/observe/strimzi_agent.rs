@@ -22,7 +22,7 @@ use crate::context::NodeContext;
 /// The agent's file has no addresses. These keys are Milena's, for several nodes on one host.
 const READINESS_LISTENER: (&str, &str) = ("readinessListener", "localhost:8080");
 const STATE_LISTENER: (&str, &str) = ("brokerStateListener", ":8443");
-/// How long a controller waits for its peers. Apache Kafka's nodes send no probes, and they can use an old address for
+/// How long a node waits for its peers. Apache Kafka's nodes send no probes, and they can use an old address for
 /// 30 seconds in the cluster's DNS and another 30 in the JVM.
 const PEER_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -140,7 +140,7 @@ impl Routes {
     }
 
     fn readiness(&self) -> Response {
-        match self.check_broker().and_then(|()| self.check_controller()) {
+        match self.check_broker().and_then(|()| self.wait_for_peers()) {
             Ok(()) => Response::new(204, "text/plain", String::new()),
             Err(reason) => Response::text(503, format!("not ready: {reason}")),
         }
@@ -155,19 +155,22 @@ impl Routes {
 
     /// The wait is limited even without a quorum, because the operator does not restart the next pod before this one is
     /// ready, and that restart may be what restores the quorum.
-    fn check_controller(&self) -> Result<(), String> {
-        if !self.config(NodeConfig::is_controller)
-            || self.has_waited_for_peers.load(Ordering::Relaxed)
-        {
+    fn wait_for_peers(&self) -> Result<(), String> {
+        if self.has_waited_for_peers.load(Ordering::Relaxed) {
             return Ok(());
         }
+        let role = if self.config(NodeConfig::is_controller) {
+            "controller"
+        } else {
+            "broker"
+        };
         match self.check_peers() {
-            Ok(()) => info!("all other nodes reach this controller"),
+            Ok(()) => info!("all other nodes reach this {role}"),
             Err(reason) if self.node.clock.mono() < Instant::ZERO + PEER_WAIT_MAX => {
                 return Err(reason);
             }
             Err(reason) => warn!(
-                "this controller is reported as ready after a minute, although {reason}; Apache Kafka's nodes never \
+                "this {role} is reported as ready after a minute, although {reason}; Apache Kafka's nodes never \
                  confirm that"
             ),
         }

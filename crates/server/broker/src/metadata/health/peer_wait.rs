@@ -7,10 +7,8 @@
 //!
 //! A broker that advertises an IP address or `localhost` does not depend on DNS, so none of this applies to it.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use milena_base::address::{is_loopback, trim_brackets};
 use milena_base::{Instant, Now};
 use milena_protocol::BrokerHeartbeatResponse;
 use tracing::{info, warn};
@@ -19,10 +17,6 @@ use crate::view::View;
 
 /// Twice the time for which Kubernetes caches an address by default.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
-
-pub(super) fn depends_on_dns(host: &str) -> bool {
-    !is_loopback(host) && trim_brackets(host).parse::<IpAddr>().is_err()
-}
 
 #[derive(Default)]
 pub(super) struct PeerWait {
@@ -35,11 +29,7 @@ pub(super) struct PeerWait {
 impl PeerWait {
     /// Returns `None` if this broker does not depend on DNS.
     pub fn begin(view: &View) -> Option<PeerWait> {
-        let settings = &view.settings;
-        let mut listeners = settings.listeners.iter();
-        let own = listeners.find(|listener| listener.name == settings.inter_broker_listener);
-        let has_name = own.is_some_and(|listener| depends_on_dns(&listener.advertised_host));
-        has_name.then(PeerWait::default)
+        view.is_reached_through_dns().then(PeerWait::default)
     }
 
     pub fn is_unfenced(&self) -> bool {
