@@ -1,7 +1,7 @@
 """Measures Milena and Apache Kafka under the same load, and generates the published tables.
 
-`rows` defines the measurements, `runner` runs them on a `cluster` of each broker, `rounds` decides when a broker is
-warm, `results` stores the figures, and `report` and `chart` present them.
+`rows` defines the measurements, `runner` runs them on a `cluster` of each broker, `row_run` runs one row's rounds,
+`rounds` decides when a broker is warm, `results` stores the figures, and `report` and `chart` present them.
 """
 
 import sys

@@ -11,10 +11,11 @@ MEMORY_UNITS = ("KiB", "MiB")
 
 
 def is_warm(name: str, measured: dict[str, Any], metric: Metric) -> bool:
-    """Without a warm-up, a JVM is only good enough for memory, startup and failover."""
+    if name != "kafka":
+        return True
     if "warm_up" in measured:
         return bool(measured["warm_up"]["stable"])
-    return name != "kafka" or metric.is_cold or metric.unit in MEMORY_UNITS
+    return not metric.needs_warm_up or metric.unit in MEMORY_UNITS
 
 
 def busy_share(measured: dict[str, Any]) -> float | None:

@@ -16,7 +16,7 @@ HEADER = ["| Measurement | Apache Kafka | Milena | Ratio |", "|---|---|---|---|"
 NO_RESULTS = "No results are recorded. `cargo xtask bench --suite readme` measures them."
 UNSTABLE, SATURATED = "†", "‡"
 NOTES = {
-    UNSTABLE: "This broker's CPU time was not yet stable. For Apache Kafka, the ratio is omitted.",
+    UNSTABLE: "Apache Kafka was not warm, so the ratio is omitted.",
     SATURATED: f"The load had no fixed rate, or kept the cores over {fairness.BUSY_SHARE_MAX * 100:.0f} % busy, so the "
     "ratio is omitted.",
 }
@@ -91,14 +91,22 @@ def terminal(row: Row, brokers: dict[str, Any], seconds: float) -> str:
     for name, measured in brokers.items():
         if "error" in measured:
             lines.append(f"  {name}: ERROR {measured['error']}")
-        elif "warm_up" in measured:
-            warm = measured["warm_up"]
-            jit = max(figures["jit_share"] for figures in measured["rounds"])
-            busy = f"; the cores were {fairness.busy_share(measured) or 0:.0%} busy"
-            state = "stable" if warm["stable"] else "not stable"
-            note = f"; the JIT then took at most {jit:.0%} of a round's CPU" if name == "kafka" else ""
-            lines.append(f"  {name}: {state} after {warm['rounds']} warm-up rounds in {warm['seconds']} s{note}{busy}")
+        elif notes := _notes(name, measured):
+            lines.append(f"  {name}: {'; '.join(notes)}")
     return "\n".join(lines)
+
+
+def _notes(name: str, measured: dict[str, Any]) -> list[str]:
+    notes = []
+    if warm := measured.get("warm_up"):
+        state = "warm" if warm["stable"] else "not warm"
+        notes.append(f"{state} after {warm['rounds']} rounds and {warm['seconds']} s")
+    if name == "kafka" and "jit_share" in measured["rounds"][0]:
+        shares = ", ".join(f"{figures['jit_share']:.0%}" for figures in measured["rounds"])
+        notes.append(f"the JIT took {shares} of the rounds' CPU time")
+    if busy := fairness.busy_share(measured):
+        notes.append(f"the cores were {busy:.0%} busy")
+    return notes
 
 
 def limit_sentence(limit: dict[str, float]) -> str:

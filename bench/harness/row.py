@@ -27,8 +27,8 @@ class Metric:
     higher_is_better: bool = False
     # If false, the figure only explains others, and gets no ratio.
     is_compared: bool = True
-    # If true, it is the time of a start or of a failover, which is comparable without a warm-up.
-    is_cold: bool = False
+    # If false, it is the time of a start, or timeouts or round trips determine it, so the JVM need not be warm.
+    needs_warm_up: bool = True
 
 
 class Fairness(enum.Enum):
@@ -49,7 +49,7 @@ P50 = Metric("e2e_p50", "end-to-end p50", "ms")
 P99 = Metric("e2e_p99", "end-to-end p99", "ms")
 CPU = Metric("cpu", "CPU", "s")
 DURATION = Metric("secs", "duration", "s")
-READY = Metric("ready_s", "time until ready", "s", is_cold=True)
+READY = Metric("ready_s", "time until ready", "s", needs_warm_up=False)
 RESIDENT = Metric("rss_mb", "resident memory", "MiB")
 
 
@@ -58,6 +58,7 @@ class Session:
 
     def __init__(self, cluster: Cluster, scale: float) -> None:
         self.cluster, self.scale = cluster, scale
+        self.is_prepared = False
         # The topic that the row's `prepare` has created, if any.
         self.prepared = ""
         # The topics to delete. The runner deletes a round's topics after the round, and the others after the row.
@@ -198,12 +199,16 @@ class Row:
     finish: Callable[[Session], None] | None = None
     # Consecutive rows with the same fixture share one session, so `prepare` and `finish` run once for all of them.
     fixture: str = ""
-    # If true, rounds are repeated without counting until the broker's CPU time is stable.
+    # If true, rounds are repeated without counting until the broker is warm.
     warm_up: bool = True
     # A shorter round of the same load for the warm-up, if the counted round is long.
     warm_up_round: Callable[[Session], Figures] | None = None
-    # The same requests at a higher rate. It runs between the rounds of a warm-up while the JVMs compile a lot.
+    # The same requests at a higher rate. It runs after `prepare`, and during a warm-up while the JVMs compile a lot.
     intense_round: Callable[[Session], object] | None = None
+    # For this time after `prepare`, Apache Kafka runs intense rounds even if its compilers seem idle.
+    intense_s: int = 0
+    # If false, only the builds of Milena are measured. Apache Kafka may keep running for other rows.
+    measures_kafka: bool = True
     fairness: Fairness = Fairness.ALWAYS
     # The most rounds that make sense, for a row that is slow or that changes the cluster permanently.
     rounds_max: int | None = None

@@ -8,33 +8,23 @@ import math
 import os
 import re
 import shutil
-import subprocess
 import tempfile
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import secure
 
-from . import BenchError, report, rounds, tools
+from . import report, tools
 from .cluster import Broker, Cluster, Setup, free_base_port
 from .results import Build, Results
-from .row import Figures, Row, Session
+from .row import Row, Session
+from .row_run import FAILURES, RowRun, describe
 
 # The expected time to format and start one node of each broker.
 START_S = 8
-# With a time limit, Milena's part of a row's time, if it is compared with Apache Kafka. Its rounds are shorter, and it
-# needs few of them to be stable.
-MILENA_SHARE = 0.35
-# Milena has no compiler. If its rounds still differ after this time, the machine is the cause.
-MILENA_WARM_UP_S_MAX = 25
-# The figures that are stored beside a row's metrics.
-CIRCUMSTANCES = ("jit_share", "busy_share")
-# What a broker that misbehaves can cause, also by unexpected output. It fails one row instead of the whole run.
-FAILURES = (BenchError, OSError, LookupError, ValueError, ArithmeticError, StopIteration, subprocess.SubprocessError)
 
 
 @dataclass(frozen=True)
@@ -98,12 +88,12 @@ class Runner:
     def _run_row(self, row: Row, remaining: Sequence[Row]) -> bool:
         begun = time.monotonic()
         try:
-            self._start_clusters(row.setup)
+            self._start_clusters(remaining)
         except FAILURES as error:
-            print(f"{row.name}: ERROR {_describe(error)}", flush=True)
+            print(f"{row.name}: ERROR {describe(error)}", flush=True)
             self._stop_clusters()
             return False
-        seconds = None
+        seconds = math.inf
         if self.deadline is not None:
             seconds = (self.deadline - time.monotonic()) * row.seconds / expected_seconds(remaining)
         brokers = self._measure(row, remaining[1:], seconds)
@@ -117,10 +107,10 @@ class Runner:
             self._stop_clusters()  # Their state is unknown.
         return not has_failed
 
-    def _measure(self, row: Row, following: Sequence[Row], seconds: float | None) -> dict[str, dict[str, Any]]:
+    def _measure(self, row: Row, following: Sequence[Row], seconds: float) -> dict[str, dict[str, Any]]:
         new_sessions = {cluster.broker.name: Session(cluster, self.options.scale) for cluster in self.clusters}
-        run = _RowRun(row, self.options, self.sessions or new_sessions)
-        run.measure(seconds, is_prepared=bool(self.sessions))
+        run = RowRun(row, self.sessions or new_sessions, self.options.rounds, self.options.warm_up_max_s)
+        run.measure(seconds)
         self.sessions = {}
         if row.fixture and following and following[0].fixture == row.fixture:
             self.sessions = run.sessions
@@ -128,13 +118,16 @@ class Runner:
             run.clean_up()
         return run.measured
 
-    def _start_clusters(self, setup: Setup) -> None:
+    def _start_clusters(self, remaining: Sequence[Row]) -> None:
+        setup = remaining[0].setup
         if setup == self.setup:
             return
         self._stop_clusters()
+        sharing = itertools.takewhile(lambda row: row.setup == setup, remaining)
+        needs_kafka = not setup.milena_only and any(row.measures_kafka for row in sharing)
         directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.root))
         for broker in self.options.brokers:
-            if broker.is_kafka and setup.milena_only:
+            if broker.is_kafka and not needs_kafka:
                 continue
             acls = 0 if broker.name == "before" else self.options.acls
             properties = setup.properties + (secure.authorizer() if acls else "")
@@ -156,99 +149,6 @@ class Runner:
                 shutil.rmtree(directory, ignore_errors=True)
         self.services.close()
         self.clusters, self.setup, self.sessions = [], None, {}
-
-
-class _RowRun:
-    """The rounds of one row. A broker that fails runs no further rounds."""
-
-    def __init__(self, row: Row, options: Options, sessions: dict[str, Session]) -> None:
-        self.row, self.warm_up_max_s = row, options.warm_up_max_s
-        self.round_count = min(options.rounds, row.rounds_max or options.rounds)
-        self.sessions = sessions
-        self.measured: dict[str, dict[str, Any]] = {name: {"rounds": []} for name in self.sessions}
-
-    def measure(self, seconds: float | None, is_prepared: bool) -> None:
-        names = list(self.sessions)
-        end = None if seconds is None else time.monotonic() + seconds
-        # Apache Kafka is first in `names`. It warms up last, so that it gets all the remaining time.
-        for name in reversed(names):
-            share = 1 if name == names[0] else MILENA_SHARE if "kafka" in names else 0.5
-            own_end = None if end is None else time.monotonic() + (end - time.monotonic()) * share
-            reserved_s = self._warm_up(name, own_end, is_prepared)
-            end = None if end is None else end - reserved_s
-        for index in range(self.round_count):
-            for name in names if index % 2 == 0 else reversed(names):
-                self._count_round(name)
-
-    def _warm_up(self, name: str, end: float | None, is_prepared: bool) -> float:
-        """Returns the expected time of the broker's counted rounds."""
-        session, intense = self.sessions[name], self.row.intense_round
-        seconds_max = self.warm_up_max_s if name == "kafka" else min(self.warm_up_max_s, MILENA_WARM_UP_S_MAX)
-        try:
-            if self.row.prepare and not is_prepared:
-                self.row.prepare(session)
-            if not self.row.warm_up:
-                return 0
-            available_s = math.inf if end is None else end - time.monotonic()
-            with session.cluster.preferring_compilers():
-                warm = rounds.warm_up(
-                    partial(self._round, name),
-                    seconds_max,
-                    available_s,
-                    self.round_count,
-                    run_intense_round=partial(intense, session) if intense else None,
-                )
-        except FAILURES as error:
-            self.measured[name]["error"] = _describe(error)
-            return 0
-        self.measured[name]["warm_up"] = {
-            "rounds": warm.rounds,
-            "seconds": round(warm.seconds),
-            "stable": warm.is_stable,
-        }
-        return warm.last_round_s * self.round_count
-
-    def _round(self, name: str, is_counted: bool = False) -> Figures:
-        session = self.sessions[name]
-        prepared = len(session.topics)
-        run = self.row.round if is_counted else self.row.warm_up_round or self.row.round
-        figures = run(session)
-        if is_counted and name == "milena" and self.row.floor and session.scale >= 1:
-            # In the unit of the row's first metric.
-            unit = figures[self.row.metrics[0].key] / figures["cpu"]
-            steps = {step: _rounded(seconds * unit) for step, seconds in self.row.floor(session).items()}
-            self.measured[name].setdefault("floors", []).append(steps)
-        session.delete_topics(keep=prepared)
-        return figures
-
-    def _count_round(self, name: str) -> None:
-        measured = self.measured[name]
-        if "error" in measured:
-            return
-        try:
-            figures = self._round(name, is_counted=True)
-        except FAILURES as error:
-            measured["error"] = _describe(error)
-            return
-        keys = [metric.key for metric in self.row.metrics] + [key for key in CIRCUMSTANCES if key in figures]
-        measured["rounds"].append({key: _rounded(figures[key]) for key in keys})
-
-    def clean_up(self) -> None:
-        for name in (name for name, measured in self.measured.items() if "error" not in measured):
-            try:
-                if self.row.finish:
-                    self.row.finish(self.sessions[name])
-                self.sessions[name].delete_topics()
-            except FAILURES as error:
-                self.measured[name]["error"] = _describe(error)
-
-
-def _rounded(figure: float) -> float:
-    return float(f"{figure:.4g}")
-
-
-def _describe(error: Exception) -> str:
-    return str(error) if isinstance(error, BenchError) else repr(error)
 
 
 def _context(options: Options) -> dict[str, Any]:

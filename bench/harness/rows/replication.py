@@ -43,7 +43,7 @@ COUNTS = (
     Metric("system_calls", "system calls per MB", ""),
     Metric("wake_ups", "wake-ups per MB", ""),
 )
-RESUMED = Metric("resumed_s", "time until writes resume", "s", is_cold=True)
+RESUMED = Metric("resumed_s", "time until writes resume", "s", needs_warm_up=False)
 
 
 def count_events(session: Session) -> Figures:

@@ -24,7 +24,7 @@ from .replication import ALL_IN_SYNC, THREE
 SECTION = "Many small requests"
 PARTITIONS = 48
 LOW_RATE, HIGH_RATE, INTENSE_RATE = 200, 1000, 2000
-ROUND_S, COUNTING_S, FLOOR_S, INTENSE_S = 4, 1, 2, 6
+ROUND_S, COUNTING_S, FLOOR_S, INTENSE_S = 4, 1, 2, 10
 USER, PASSWORD = "application", "benchmark"
 # The nodes and the harness's own tools do not log in.
 SECURE = Setup(
@@ -122,6 +122,7 @@ def small_row(name: str, title: str, rate: int, seconds: int) -> Row:
         prepare=open_clients,
         finish=close_clients,
         intense_round=partial(send, rate=INTENSE_RATE, seconds=INTENSE_S),
+        intense_s=240,
         fairness=Fairness.WITH_SPARE_CPU,
         seconds=seconds,
         headline=(CPU_PER_MILLION.key,),

@@ -1,3 +1,4 @@
+import dataclasses
 import itertools
 import math
 import socket
@@ -5,7 +6,9 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from functools import partial
 from pathlib import Path
+from unittest import mock
 from xml.etree import ElementTree
 
 from .. import (
@@ -19,21 +22,50 @@ from .. import (
     rounds,
     tools,
 )
+from ..cluster import Broker
 from ..results import PUBLISHED, Comparison, Results, Summary, number
-from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric
+from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric, Row, Session
+from ..row_run import RowRun
 from ..rows import SUITES, catalog
 
 
-def warm_up(costs, jit_share=0.0, seconds_max=100, available_s=math.inf):
+def warm_up(values, jit_share=0.0, seconds_max=100, available_s=math.inf, metric=CPU_PER_GB):
     """Each round takes one second."""
-    costs, now = iter(costs), [0]
+    values, now = iter(values), [0]
 
     def run_round():
         now[0] += 1
-        return {"cpu": next(costs), "jit_share": jit_share}
+        return {metric.key: next(values), "jit_share": jit_share}
 
-    warm = rounds.warm_up(run_round, seconds_max, available_s, 5, lambda: now[0])
+    warm = rounds.warm_up_jvm(run_round, metric, rounds.Limits(seconds_max, available_s, 5), lambda: now[0])
     return warm.rounds, warm.is_stable
+
+
+class Script:
+    """A row without nodes. Each round takes a second on its clock, and its cost is its broker's number of rounds."""
+
+    def __init__(self, jit_shares=(), **fields):
+        self.jit_shares = itertools.chain(jit_shares, itertools.repeat(0))
+        self.events = []
+        self.now = 0
+        self.sessions = {name: Session(mock.MagicMock(broker=Broker(name)), 1) for name in ("kafka", "milena")}
+        self.row = Row("r", "s", "t", (CPU_PER_GB,), self.round, floor=lambda _: {"write": self.now}, **fields)
+
+    def step(self, session, event):
+        self.now += 1
+        self.events.append(f"{session.cluster.broker.name} {event}")
+
+    def round(self, session):
+        self.step(session, "round")
+        cost = self.events.count(self.events[-1])
+        jit_share = next(self.jit_shares) if session.cluster.broker.is_kafka else 0
+        return {"cpu": cost, "cpu_per_gb": cost, "jit_share": jit_share}
+
+    def measure(self, warm_up_max_s=100, **fields):
+        run = RowRun(dataclasses.replace(self.row, **fields), self.sessions, 3, warm_up_max_s)
+        with mock.patch("time.monotonic", lambda: self.now), mock.patch("time.sleep"):
+            run.measure()
+        return run
 
 
 def measured(*costs, stable=True):
@@ -55,26 +87,63 @@ def recorded(**brokers_by_row):
 
 
 class WarmUpTest(unittest.TestCase):
-    def test_it_ends_after_three_similar_rounds(self):
-        self.assertEqual(warm_up([16, 9, 6, 5.2, 5, 5.1, 1]), (6, True))
+    def test_it_ends_when_the_figure_no_longer_improves(self):
+        costs = [16, 12, 9, 7, 6, 5, 5, 5, 5, 5, 1]
+        self.assertEqual(warm_up(costs), (10, True))
+        self.assertEqual(warm_up([100 / cost for cost in costs], metric=THROUGHPUT), (10, True))
+
+    def test_noise_does_not_prevent_its_end(self):
+        self.assertEqual(warm_up(itertools.cycle([7, 5])), (7, True))
 
     def test_a_busy_compiler_is_not_stable(self):
         self.assertEqual(warm_up(itertools.repeat(5), jit_share=0.3, seconds_max=8), (8, False))
 
     def test_intense_rounds_run_only_while_the_compiler_is_busy(self):
-        shares, events = iter([0.4, 0.2, 0.04, 0.04, 0.04]), []
+        shares, events = iter([0.4, 0.2, 0.04, 0.04, 0.2, 0.04]), []
 
         def run_round():
             events.append(next(shares))
-            return {"cpu": 5, "jit_share": events[-1]}
+            return {"cpu_per_gb": 5, "jit_share": events[-1]}
 
-        warm = rounds.warm_up(run_round, 100, math.inf, 5, lambda: 0, lambda: events.append("intense"))
-        self.assertEqual(events, [0.4, "intense", 0.2, "intense", 0.04, 0.04, 0.04])
-        self.assertEqual((warm.rounds, warm.is_stable), (5, True))
+        limits = rounds.Limits(100, math.inf, 5)
+        warm = rounds.warm_up_jvm(run_round, CPU_PER_GB, limits, lambda: 0, lambda: events.append("intense"))
+        self.assertEqual(events, [0.4, "intense", 0.2, "intense", 0.04, "intense", 0.04, 0.2, 0.04])
+        self.assertEqual((warm.rounds, warm.is_stable), (6, True))
 
     def test_it_leaves_time_for_the_counted_rounds(self):
-        self.assertEqual(warm_up(itertools.cycle([1, 2]), available_s=12), (7, False))
+        self.assertEqual(warm_up(itertools.repeat(5), jit_share=0.3, available_s=12), (7, False))
         self.assertEqual(warm_up([1], available_s=0), (1, False))
+
+
+class RowRunTest(unittest.TestCase):
+    def test_counted_rounds_are_replaced_while_the_jvm_compiles(self):
+        measured = Script([0] * 6 + [0.2, 0.2, 0.2, 0, 0]).measure().measured
+        self.assertEqual([figures["jit_share"] for figures in measured["kafka"]["rounds"]], [0.2, 0, 0])
+        self.assertTrue(measured["kafka"]["warm_up"]["stable"])
+        # Milena had three rounds of warm-up, and two were replaced.
+        self.assertEqual([figures["cpu_per_gb"] for figures in measured["milena"]["rounds"]], [6, 7, 8])
+        self.assertEqual(len(measured["milena"]["floors"]), 3)
+
+    def test_a_jvm_that_compiles_in_the_counted_rounds_is_not_warm(self):
+        measured = Script([0] * 6 + [0.2] * 100).measure().measured
+        self.assertFalse(measured["kafka"]["warm_up"]["stable"])
+        self.assertEqual(len(measured["kafka"]["rounds"]), 3)
+
+    def test_rows_with_one_fixture_have_one_intense_period(self):
+        script = Script(warm_up=False, intense_s=9)
+        for _ in range(2):
+            script.measure(intense_round=lambda session: script.step(session, "intense"))
+        self.assertEqual(script.events.count("milena intense"), 1)
+        self.assertEqual(script.events.count("kafka intense"), 5)
+
+    def test_a_row_without_apache_kafka_finishes_only_what_was_prepared(self):
+        for is_prepared in (False, True):
+            script = Script()
+            script.sessions["kafka"].is_prepared = is_prepared
+            run = script.measure(measures_kafka=False, finish=partial(script.step, event="finish"))
+            run.clean_up()
+            self.assertEqual(list(run.measured), ["milena"])
+            self.assertEqual([it for it in script.events if "kafka" in it], ["kafka finish"] * is_prepared)
 
 
 class ResultsTest(unittest.TestCase):
@@ -154,7 +223,7 @@ class FairnessTest(unittest.TestCase):
         del unrecorded["rounds"][0]["busy_share"]
         for kafka, milena, cells in (
             (paced(900), paced(300), "900 µs | 300 µs | 3.0×"),
-            (paced(900), paced(300, stable=False), "900 µs | 300 µs † | 3.0×"),
+            (paced(900), paced(300, stable=False), "900 µs | 300 µs | 3.0×"),
             (paced(900, stable=False), paced(300), "900 µs † | 300 µs | –"),
             (paced(900, busy_share=0.9), paced(300), "900 µs ‡ | 300 µs | –"),
             (paced(900), paced(300, busy_share=0.9), "900 µs ‡ | 300 µs | –"),
