@@ -1,12 +1,18 @@
 """Transactions and share groups with a delay between three brokers. An operation is local if the leader of its
-partition is also its coordinator, and remote otherwise."""
+partition is also its coordinator, and remote otherwise.
+
+Each raw client begins an operation when its last one is complete: a transaction with one record, or a share fetch that
+acknowledges one record and acquires the next. The rows `distant-*` have many clients, and compare remote with local
+operations. Their goal is a remote rate of at least Apache Kafka's, and of 60 % of the local one. The rows `remote-*`
+have only remote operations, and so few clients that round trips limit the rate on two cores too.
+"""
 
 import dataclasses
 import time
 from collections.abc import Callable
 from functools import partial
 
-from .. import clients
+from .. import BenchError, clients
 from ..clients import Client, Queue
 from ..row import Fairness, Figures, Metric, Row, Session
 from .distant import SECTION, SETUP
@@ -14,6 +20,10 @@ from .distant import SECTION, SETUP
 CLIENTS, SECONDS = 96, 3
 # No consumer gets through more records in a round.
 QUEUED_RECORDS = 1000
+# The clients of the rows `remote-*`, by the milliseconds of a round trip.
+FEW_CLIENTS = {2: 1, 50: 24}
+INTENSE_CLIENTS, INTENSE_S = 24, 8
+GROUPS_MAX = 10
 
 METRICS = (
     Metric("remote_rate", "remote, per second", "", higher_is_better=True),
@@ -21,8 +31,8 @@ METRICS = (
     Metric("remote_percent", "remote as a share of local", "%", higher_is_better=True, is_compared=False),
 )
 
-# Creates the clients, which are local or remote.
-Load = Callable[[Session, bool], list[Client]]
+# Creates this many clients, which are local or remote.
+Load = Callable[[Session, int, bool], list[Client]]
 
 
 def create_transactions_topic(session: Session) -> None:
@@ -38,33 +48,47 @@ def create_queue(session: Session, partitions: int) -> None:
     clients.fill(session.cluster, name, QUEUED_RECORDS)
 
 
-def producers(session: Session, is_local: bool) -> list[Client]:
-    ids = [session.name() for _ in range(CLIENTS)]
+def producers(session: Session, count: int, is_local: bool) -> list[Client]:
+    ids = [session.name() for _ in range(count)]
     return clients.transactional_producers(session.cluster, session.prepared, ids, is_local)
 
 
-def consumers(session: Session, is_local: bool, group_count: int) -> list[Client]:
+def consumers(session: Session, count: int, is_local: bool, group_count: int = 1) -> list[Client]:
     groups = [session.name() for _ in range(group_count)]
     queue = Queue(session.cluster, session.prepared, groups)
     created: list[Client] = []
     for group in groups:
         partitions = [it for it in queue.leaders if queue.is_local(group, it) == is_local]
-        created += (queue.consumer(group, it, QUEUED_RECORDS) for it in partitions[: CLIENTS // group_count])
+        created += (queue.consumer(group, it, QUEUED_RECORDS) for it in partitions[: count // group_count])
     return created
+
+
+def all_consumers(session: Session, count: int, is_local: bool) -> list[Client]:
+    """The name of a group decides how many of its partitions are local, so one group may not suffice."""
+    created: list[Client] = []
+    for _ in range(GROUPS_MAX):
+        created += consumers(session, count - len(created), is_local)
+        if len(created) == count:
+            return created
+    raise BenchError(f"{GROUPS_MAX} groups have only {len(created)} of {count} suitable partitions")
+
+
+def timed_rate(load: list[Client], seconds: int) -> float:
+    begun = time.monotonic()
+    return clients.run(load, seconds) / (time.monotonic() - begun)
 
 
 def rate(session: Session, load: list[Client], round_trip_ms: int) -> float:
     # The first operations open connections and load state.
     clients.run(load, 0.5)
     with session.cluster.delayed_network(round_trip_ms):
-        begun = time.monotonic()
-        return clients.run(load, session.seconds(SECONDS)) / (time.monotonic() - begun)
+        return timed_rate(load, session.seconds(SECONDS))
 
 
 def measure(session: Session, load: Load, round_trip_ms: int) -> Figures:
     def rates() -> Figures:
-        local = rate(session, load(session, True), round_trip_ms)
-        remote = rate(session, load(session, False), round_trip_ms)
+        local = rate(session, load(session, CLIENTS, True), round_trip_ms)
+        remote = rate(session, load(session, CLIENTS, False), round_trip_ms)
         return {"local_rate": local, "remote_rate": remote, "remote_percent": 100 * remote / local}
 
     return session.measure(rates)
@@ -80,14 +104,55 @@ def rows(name: str, title: str, prepare: Callable[[Session], None], load: Load) 
     return [row(2), row(50)]
 
 
+def measure_remote(session: Session, load: Load, round_trip_ms: int, seconds: int) -> Figures:
+    created = load(session, FEW_CLIENTS[round_trip_ms], False)
+    with session.cluster.delayed_network(round_trip_ms):
+        # With the delay, these first operations leave enough records in a queue.
+        clients.run(created, 0.5)
+        figures = session.measure(lambda: {"rate": timed_rate(created, session.seconds(seconds))})
+    if not 0 < figures["rate"] * round_trip_ms / 1000 <= len(created):
+        raise BenchError(f"{figures['rate']:.0f} operations per second are impossible if each takes a round trip")
+    return figures
+
+
+def run_intensely(session: Session, load: Load) -> None:
+    clients.run(load(session, INTENSE_CLIENTS, False), session.seconds(INTENSE_S))
+
+
+def remote_rows(name: str, operations: str, prepare: Callable[[Session], None], load: Load) -> list[Row]:
+    """At 50 ms, the brokers' own work is a few percent of an operation, so the intense rounds are warm-up enough."""
+
+    def row(round_trip_ms: int, round_s: int, warm_up: bool) -> Row:
+        return Row(
+            f"remote-{name}-{round_trip_ms}ms",
+            SECTION,
+            f"Remote coordinators, {round_trip_ms} ms per round trip, {FEW_CLIENTS[round_trip_ms]} at a time",
+            (Metric("rate", f"{operations} per second", "", higher_is_better=True, needs_warm_up=warm_up),),
+            partial(measure_remote, load=load, round_trip_ms=round_trip_ms, seconds=round_s),
+            SETUP,
+            prepare,
+            fixture=f"remote-{name}",
+            warm_up=warm_up,
+            intense_round=partial(run_intensely, load=load),
+            intense_s=120,
+            fairness=Fairness.WITH_SPARE_CPU,
+            rounds_max=None if warm_up else 3,
+            seconds=240 if warm_up else 60,
+        )
+
+    return [row(2, round_s=3, warm_up=True), row(50, round_s=6, warm_up=False)]
+
+
 ROWS = [
+    *remote_rows("transactions", "transactions", create_transactions_topic, producers),
+    *remote_rows("acks", "acknowledgements", partial(create_queue, partitions=2 * INTENSE_CLIENTS), all_consumers),
     *rows("transactions", f"Transactions of {CLIENTS} producers", create_transactions_topic, producers),
     # A third of the partitions is local.
     *rows(
         "acks",
         f"Acknowledgements of {CLIENTS} share consumers",
         partial(create_queue, partitions=4 * CLIENTS),
-        partial(consumers, group_count=1),
+        consumers,
     ),
     *rows(
         "share-groups",
