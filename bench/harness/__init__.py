@@ -1,7 +1,8 @@
 """Measures Milena and Apache Kafka under the same load, and generates the published tables.
 
 `rows` defines the measurements, `runner` runs them on a `cluster` of each broker, `row_run` runs one row's rounds,
-`rounds` decides when a broker is warm, `results` stores the figures, and `report` and `chart` present them.
+`rounds` decides when a broker is warm, and `results` stores the figures. `manual` and `chart` present the lines that
+`published` selects, and `report` presents any rows.
 """
 
 import sys

@@ -66,6 +66,7 @@ class Broker:
 class Setup:
     """The configuration of a cluster. Consecutive rows with equal setups share running brokers."""
 
+    # With no nodes, the rounds start their own.
     nodes: int = 1
     # If positive, this many further nodes are the controllers. Each node then has a loopback address of its own instead
     # of ports of its own, so that there can be hundreds.

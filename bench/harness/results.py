@@ -6,11 +6,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from . import BENCH, BenchError
+from . import BENCH, PROJECT, BenchError
 from .row import Metric
 
 VERSION = 1
 PUBLISHED = BENCH / "results.json"
+UNPUBLISHED = PROJECT / "target" / "bench" / "results.json"
 # Medians that differ by less than this factor are a tie.
 TIE = 1.05
 
@@ -37,8 +38,16 @@ class Results:
                 raise BenchError(f"{path} is not a results file of version {VERSION}")
             self.rows, self.limit = stored["rows"], stored["limit"]
 
+    def has(self, name: str, build: Build) -> bool:
+        """Whether this build has been measured in a row without a failure."""
+        result = self.rows.get(name)
+        if not result or any(result["context"].get(key) != value for key, value in build.items()):
+            return False
+        return not any("error" in measured for measured in result["brokers"].values())
+
     def save(self) -> None:
         if self.path:
+            self.path.parent.mkdir(parents=True, exist_ok=True)
             unfinished = self.path.with_suffix(".new")
             stored = {"version": VERSION, "limit": self.limit, "rows": self.rows}
             unfinished.write_text(json.dumps(stored, indent=1) + "\n")

@@ -187,7 +187,7 @@ class Row:
     """One measurement. `round` runs once per round, and raises `BenchError` if a record is lost or refused."""
 
     name: str
-    # The heading of its table in bench/README.md.
+    # The heading of its table in the report of unpublished results.
     section: str
     title: str
     metrics: tuple[Metric, ...]
@@ -216,7 +216,5 @@ class Row:
     seconds: int = 30
     # Runs after each counted round of Milena, and returns the CPU seconds of the round's unavoidable steps.
     floor: Callable[[Session], Figures] | None = None
-    # The keys of the metrics that the chart shows.
-    headline: tuple[str, ...] = ()
     # The name of another row. The table then also has the first metric as a share of that row's.
     baseline: str = ""

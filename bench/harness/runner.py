@@ -17,9 +17,9 @@ from typing import Any
 
 import secure
 
-from . import report, tools
+from . import published, report, tools
 from .cluster import Broker, Cluster, Setup, free_base_port
-from .results import Build, Results
+from .results import PUBLISHED, UNPUBLISHED, Build, Results
 from .row import Row, Session
 from .row_run import FAILURES, RowRun, describe
 
@@ -99,13 +99,23 @@ class Runner:
         brokers = self._measure(row, remaining[1:], seconds)
         today = datetime.datetime.now(datetime.UTC).date().isoformat()
         context = {**self.context, "date": today, **({"kafka": row.setup.kafka} if "kafka" in brokers else {})}
-        self.results.rows[row.name] = {"context": context, "brokers": brokers}
-        self.results.save()
+        is_stored = self._store(row, {"context": context, "brokers": brokers})
         print(report.terminal(row, brokers, time.monotonic() - begun), flush=True)
         has_failed = any("error" in measured for measured in brokers.values())
         if has_failed:
             self._stop_clusters()  # Their state is unknown.
-        return not has_failed
+        return is_stored and not has_failed
+
+    def _store(self, row: Row, result: dict[str, Any]) -> bool:
+        """Returns false if the result may not be published. It is then stored among the unpublished ones."""
+        results = self.results
+        objection = published.objection(row, result["brokers"]) if results.path == PUBLISHED else None
+        if objection:
+            print(f"{row.name}: NOT PUBLISHED, because {objection}")
+            results = Results(UNPUBLISHED)
+        results.rows[row.name] = result
+        results.save()
+        return not objection
 
     def _measure(self, row: Row, following: Sequence[Row], seconds: float) -> dict[str, dict[str, Any]]:
         new_sessions = {cluster.broker.name: Session(cluster, self.options.scale) for cluster in self.clusters}
@@ -124,7 +134,7 @@ class Runner:
             return
         self._stop_clusters()
         sharing = itertools.takewhile(lambda row: row.setup == setup, remaining)
-        needs_kafka = not setup.milena_only and any(row.measures_kafka for row in sharing)
+        needs_kafka = any(row.measures_kafka for row in sharing)
         directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.root))
         for broker in self.options.brokers:
             if broker.is_kafka and not needs_kafka:
@@ -137,8 +147,9 @@ class Runner:
             own = dataclasses.replace(setup, properties=properties)
             port = free_base_port(setup.nodes, {cluster.base_port for cluster in self.clusters})
             self.clusters.append(Cluster(broker, own, port, directory / broker.name, self.pem))
-            self.clusters[-1].start()
-            if acls:
+            if setup.nodes:
+                self.clusters[-1].start()
+            if setup.nodes and acls:
                 secure.add_acls(port + 1, acls)
         self.setup = setup
 

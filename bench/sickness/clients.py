@@ -14,7 +14,7 @@ import time
 from typing import Self
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
-from harness import BenchError
+from harness import tools
 from launcher import kafka_classpath
 
 from .nodes import BROKER_PORT, CLIENT_RELEASE, NODES, PARTITIONS, SERVERS, host
@@ -22,6 +22,7 @@ from .nodes import BROKER_PORT, CLIENT_RELEASE, NODES, PARTITIONS, SERVERS, host
 PROBE_PAUSE_S, PROBE_TIMEOUT_S = 0.05, 1
 # A second is bad if a partition completes fewer writes in it.
 WRITES_PER_S_MIN = 4
+STEADY_S = 5
 RECORDS_PER_S = 50
 # Longer than the default delivery timeout of Java's producer.
 FLUSH_TIMEOUT_S = 130
@@ -142,9 +143,13 @@ class Clients:
             producer.poll(0)
         producer.flush(FLUSH_TIMEOUT_S)
 
-    def check_progress(self) -> None:
-        if not all(self._acknowledged_at):
-            raise BenchError("the healthy cluster accepts no writes")
+    def await_steady_writes(self) -> None:
+        """A JVM that has just started can stall without any fault."""
+
+        def are_steady() -> bool:
+            return not any(self.timeline(time.monotonic() - STEADY_S, STEADY_S))
+
+        tools.wait_until(f"the healthy cluster has had no bad second for {STEADY_S} s", are_steady, pause_s=0.5)
 
     def timeline(self, begun: float, seconds: int) -> list[int]:
         """For each second, the number of partitions that completed too few writes."""

@@ -4,16 +4,18 @@ import importlib
 import pkgutil
 from dataclasses import dataclass
 
+from .. import published
 from ..row import Row
 
 WARM_UP_S = 90
+PUBLISHED_SUITE = "published"
 
 
 @dataclass(frozen=True)
 class Suite:
-    """Rows that finish within `minutes`, because their warm-ups are cut short if necessary."""
+    """If the rows must finish within `minutes`, their warm-ups are cut short as necessary."""
 
-    minutes: float
+    minutes: float | None
     rows: tuple[str, ...]
     # The longest warm-up of one broker for one row.
     warm_up_s: float = WARM_UP_S
@@ -21,6 +23,7 @@ class Suite:
 
 # Rows with the same setup are adjacent, so that they share running brokers.
 SUITES = {
+    PUBLISHED_SUITE: Suite(minutes=None, rows=tuple(published.BY_ROW), warm_up_s=600),
     "small": Suite(
         minutes=22,
         rows=("small-1000", "small-200", "small-counts", "small-streams", "small-secure"),

@@ -1,4 +1,4 @@
-"""The throughput of the log cleaner."""
+"""The throughput of the log cleaner, from enabling compaction on a filled topic until its closed segments are cleaned."""
 
 import os
 
@@ -54,6 +54,5 @@ ROWS = [
         prepare=shorten_backoff,
         finish=restore_backoff,
         seconds=45,
-        headline=("MBps",),
     ),
 ]

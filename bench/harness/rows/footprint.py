@@ -161,7 +161,6 @@ ROWS = [
         DEFAULT_JVM,
         warm_up=False,
         seconds=40,
-        headline=("ready_s", "rss_mb"),
     ),
     Row(
         "first-record",
@@ -180,7 +179,6 @@ ROWS = [
         (Metric("kib", "memory for each", "KiB"),),
         idle_connections,
         warm_up=False,
-        headline=("kib",),
     ),
     Row("conns-2000", SECTION, "Connect 2,000 clients", (CPU, DURATION), connect_clients),
     Row(

@@ -1,4 +1,7 @@
-"""Routine events beside a producer and a group member that are not involved, at one size and at ten times that size."""
+"""Routine events beside a producer and a group member that are not involved, at one size and at ten times that size.
+
+The goals are a wait of at most 100 ms, and at most ten times the CPU time at ten times the size.
+"""
 
 import contextlib
 import os

@@ -1,4 +1,7 @@
-"""Apache Kafka's own performance tools as the clients, with their default settings."""
+"""Apache Kafka's own performance tools as the clients, with their default settings and records of 200 bytes.
+
+They start a new JVM in each round, so they often limit the throughput.
+"""
 
 import re
 
@@ -53,14 +56,6 @@ def consume(session: Session) -> Figures:
 
 
 ROWS = [
-    Row(
-        "java-producer",
-        SECTION,
-        "kafka-producer-perf-test",
-        METRICS,
-        produce,
-        seconds=75,
-        headline=("cpu_per_million",),
-    ),
+    Row("java-producer", SECTION, "kafka-producer-perf-test", METRICS, produce, seconds=75),
     Row("java-consumer", SECTION, "kafka-consumer-perf-test", METRICS, consume, prepare=fill, seconds=60),
 ]

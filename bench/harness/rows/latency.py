@@ -63,7 +63,6 @@ ROWS = [
         probe,
         prepare=create_topic,
         seconds=85,
-        headline=("e2e_p99",),
     ),
     Row(
         "cold-reader",
@@ -73,7 +72,6 @@ ROWS = [
         probe_beside_cold_reader,
         prepare=write_backlog,
         seconds=65,
-        headline=("ack_p99",),
     ),
     Row(
         "probe-10k-256b-acks1",

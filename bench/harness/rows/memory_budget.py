@@ -1,4 +1,7 @@
-"""The memory of a node with the Helm chart's budget, while its clients and its follower make it buffer all they can."""
+"""The memory of a node with the Helm chart's budget, while its clients and its follower make it buffer all they can.
+
+These rows need `ss`.
+"""
 
 import contextlib
 import re

@@ -1,4 +1,8 @@
-"""`milena mirror` against MirrorMaker 2. Both copy between Milena nodes, and only the mirror's process is measured."""
+"""`milena mirror` against MirrorMaker 2. Both copy between Milena nodes, and only the mirror's process is measured.
+
+Milena has its defaults. MirrorMaker has its default heap, a task for each core, lz4 and batches of 64 KiB. The mirror is
+suspended while a backlog is written, and reads the source through a proxy. A GB is one of compressed batches.
+"""
 
 import functools
 import time
@@ -103,7 +107,6 @@ ROWS = [
         SETUP,
         start_shared_mirror,
         seconds=170,
-        headline=("cpu_per_gb",),
     ),
     Row(
         f"mirror-{ROUND_TRIP_MS}ms",

@@ -1,4 +1,10 @@
-"""Three nodes with replication factor 3 and acks=all. CPU time is the total of all nodes."""
+"""Three nodes with replication factor 3 and acks=all. CPU time is the total of all nodes.
+
+- `replicated-counts` needs `ss`, and `perf` with permission to read tracepoints. Fetches are the TCP segments that
+  followers send to leaders, and wake-ups are voluntary context switches.
+- In `replicated-1000`, twelve raw producers send 2,000 requests per second, each with one batch, to the partitions in turn.
+- `failover-silent` needs Linux 5.6, and permission to trace a child process.
+"""
 
 import os
 import signal
@@ -106,9 +112,8 @@ def failover(session: Session, is_controller: bool = False, is_leader: bool = Tr
     return {"resumed_s": resumed - failed}
 
 
-def failover_row(name: str, title: str, run: Callable[[Session], Figures], headline: bool = False) -> Row:
-    keys = (RESUMED.key,) if headline else ()
-    return Row(name, SECTION, title, (RESUMED,), run, THREE, warm_up=False, rounds_max=3, seconds=80, headline=keys)
+def failover_row(name: str, title: str, run: Callable[[Session], Figures]) -> Row:
+    return Row(name, SECTION, title, (RESUMED,), run, THREE, warm_up=False, rounds_max=3, seconds=80)
 
 
 def catch_up(session: Session) -> Figures:
@@ -169,7 +174,6 @@ ROWS = [
         prepare=create_many_partitions,
         seconds=130,
         fairness=Fairness.WITH_SPARE_CPU,
-        headline=("cpu_per_million",),
     ),
     Row(
         "replicated-tls",
@@ -192,10 +196,9 @@ ROWS = [
         # It is the first row of its suite that can have a ratio, so it gets most of the warm-up.
         seconds=270,
         fairness=Fairness.WITH_SPARE_CPU,
-        headline=("e2e_p99",),
     ),
-    failover_row("failover-leader", "A partition's leader is killed", failover, headline=True),
-    failover_row("failover-silent", "A leader's machine goes silent", partial(failover, is_silent=True), headline=True),
+    failover_row("failover-leader", "A partition's leader is killed", failover),
+    failover_row("failover-silent", "A leader's machine goes silent", partial(failover, is_silent=True)),
     failover_row(
         "failover-controller", "The active controller is killed", partial(failover, is_controller=True, is_leader=False)
     ),

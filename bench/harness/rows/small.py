@@ -1,4 +1,16 @@
-"""The load that most clusters have: Java's default clients send many small requests to three nodes, at a fixed rate."""
+"""The load that most clusters have: Java's default clients send many small requests to three nodes, at a fixed rate.
+
+Four producers take turns to send keyed records of 200 bytes at even intervals, and two groups read everything.
+
+- `small-counts` needs `perf` with permission to read tracepoints. Its context switches include preemptions.
+- In `small-streams`, Kafka Streams counts the records of each key in a store with a changelog, and forwards them to a
+  second topic. It commits every 100 ms. The groups read that topic with `read_committed`. CPU is per input record.
+- In `small-secure`, the clients use TLS, SCRAM-SHA-512 and prefixed ACLs. The nodes replicate over TLS as super users.
+
+The floor exchanges one produce request, two replica fetches and two consumer fetches for a record, and writes it three
+times. At a higher rate, they merge as in Kafka. It omits parsing, checksums, indexes, producer state, timeouts, reading
+the log, responses that carry only a high watermark, and the traffic of groups and of the metadata quorum.
+"""
 
 import dataclasses
 import json
@@ -125,13 +137,12 @@ def small_row(name: str, title: str, rate: int, seconds: int) -> Row:
         intense_s=240,
         fairness=Fairness.WITH_SPARE_CPU,
         seconds=seconds,
-        headline=(CPU_PER_MILLION.key,),
     )
 
 
 def plain_row(rate: int, seconds: int) -> Row:
     row = small_row(f"small-{rate}", f"Three nodes, Java clients, {rate:,} records per second", rate, seconds)
-    return dataclasses.replace(row, fixture="small", floor=partial(floor, rate=rate), headline=(*row.headline, P99.key))
+    return dataclasses.replace(row, fixture="small", floor=partial(floor, rate=rate))
 
 
 ROWS = [
@@ -144,7 +155,6 @@ ROWS = [
         round=lambda session: session.measure(partial(count_events, session)),
         fixture="small",
         rounds_max=3,
-        headline=(),
     ),
     dataclasses.replace(
         small_row("small-streams", f"{LOW_RATE} per second through exactly-once Kafka Streams", LOW_RATE, seconds=230),

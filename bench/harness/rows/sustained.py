@@ -1,4 +1,8 @@
-"""Writes that last long enough for the kernel to write them to disk and for retention to delete them."""
+"""Writes that last long enough for the kernel to write them to disk and for retention to delete them.
+
+The batches are those of `json-*`. Writeback is the CPU time of the kernel's worker, journal and reclaim threads on the
+whole machine, including a final `sync`.
+"""
 
 import os
 from functools import partial

@@ -1,4 +1,8 @@
-"""The cost of producing and consuming on one node."""
+"""The cost of producing and consuming on one node.
+
+In `json-*`, a raw client repeats prepared batches of 64 KiB before compression, to one partition, with five requests in
+flight. The other rows use franz-go. The floor omits parsing, checking records, indexes and responses.
+"""
 
 from functools import partial
 
@@ -55,7 +59,7 @@ def json_row(codec: str, records: int) -> Row:
     title = "200-byte JSON, " + ("uncompressed" if codec == "none" else codec)
     run = partial(replay, codec=codec, records=records)
     metrics = (CPU_PER_MILLION, RECORD_RATE)
-    return Row(f"json-{codec}", JSON, title, metrics, run, floor=Session.floor, headline=("cpu_per_million",))
+    return Row(f"json-{codec}", JSON, title, metrics, run, floor=Session.floor)
 
 
 def handshakes(session: Session, resumed: bool) -> Figures:
@@ -81,7 +85,6 @@ ROWS = [
         # It is the first row of its cluster, so it also warms up the code that all rows share.
         seconds=75,
         floor=Session.floor,
-        headline=("cpu_per_gb",),
     ),
     Row(
         "produce-1k",
@@ -90,7 +93,6 @@ ROWS = [
         PER_GB,
         partial(produce, size_gb=0.5),
         floor=Session.floor,
-        headline=("cpu_per_gb",),
     ),
     Row(
         "consume-1k",
@@ -99,7 +101,6 @@ ROWS = [
         PER_GB,
         partial(consume, size_gb=0.5),
         prepare=partial(fill, size_gb=0.5),
-        headline=("cpu_per_gb", "MBps"),
     ),
     Row(
         "produce-tls",
@@ -109,7 +110,6 @@ ROWS = [
         partial(produce, size_gb=0.4, tls=True),
         seconds=50,
         floor=partial(Session.floor, tls=True),
-        headline=("cpu_per_gb",),
     ),
     Row(
         "consume-tls",
@@ -118,7 +118,6 @@ ROWS = [
         PER_GB,
         partial(consume, size_gb=0.4, tls=True),
         prepare=partial(fill, size_gb=0.4),
-        headline=("cpu_per_gb",),
     ),
     Row("produce-100b", OTHER, "Produce records of 100 bytes", PER_GB, partial(produce, size_gb=0.125, size=100)),
     Row(

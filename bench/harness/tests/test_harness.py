@@ -12,12 +12,12 @@ from unittest import mock
 from xml.etree import ElementTree
 
 from .. import (
-    BENCH,
-    PROJECT,
     BenchError,
     chart,
     counters,
+    manual,
     processes,
+    published,
     report,
     rounds,
     tools,
@@ -26,7 +26,8 @@ from ..cluster import Broker
 from ..results import PUBLISHED, Comparison, Results, Summary, number
 from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric, Row, Session
 from ..row_run import RowRun
-from ..rows import SUITES, catalog
+from ..rows import SUITES, catalog, distant_coordinators, sick
+from ..runner import Runner
 
 
 def warm_up(values, jit_share=0.0, seconds_max=100, available_s=math.inf, metric=CPU_PER_GB):
@@ -230,12 +231,10 @@ class FairnessTest(unittest.TestCase):
             (unrecorded, paced(300), "900 µs | 300 µs | –"),
         ):
             brokers = {"kafka": kafka, "milena": milena}
-            rows, results = recorded(small_1000=brokers)
+            rows, results = recorded(small_200=brokers)
             details = report.details(rows, results).replace(" (900–900)", "").replace(" (300–300)", "")
             self.assertIn(f"CPU per record | {cells} |", details)
-            has_ratio = cells.endswith("×")
-            self.assertEqual("small-1000" in report.summary(rows, results), has_ratio)
-            self.assertEqual(isinstance(report.chart_line(rows[0], rows[0].metrics[0], brokers)[1], str), not has_ratio)
+            self.assertEqual(published.objection(rows[0], brokers) is None, cells.endswith("×"))
 
     def test_without_a_warm_up_only_startup_and_memory_have_a_ratio(self):
         keys = ("ready_s", "cpu_per_gb", "rss_mb")
@@ -261,7 +260,7 @@ class FairnessTest(unittest.TestCase):
     def test_an_earlier_build_has_its_own_table(self):
         rows, results = recorded(small_1000={"kafka": paced(900), "before": paced(600), "milena": paced(300)})
         results.rows["small-1000"]["context"]["before"] = {"commit": "B", "profile": "release"}
-        kafka, before = report.details(rows, results).split("### Against Milena B (`release` profile)")
+        kafka, before = report.details(rows, results).split("## Against Milena B (`release` profile)")
         self.assertIn("| 900 µs (900–900) | 300 µs (300–300) | 3.0× |", kafka)
         self.assertIn("| 600 µs (600–600) | 300 µs (300–300) | 2.0× |", before)
 
@@ -318,27 +317,16 @@ class ReportTest(unittest.TestCase):
         self.assertIn("| 1.000 | 0.500 | – | 2.000 | – | 1.5× |", report.floors(rows, results)[-1])
 
     def test_the_chart_has_a_bar_for_each_ratio(self):
-        drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better")), ("d", "1 s, 2 s")])
-        self.assertIn(">1 s, 2 s<", drawn)
+        drawn = chart.svg([("a < b", Comparison(0.2, "worse")), ("c", Comparison(200, "better"))])
         _, loss, gain = ElementTree.fromstring(drawn).findall("{*}rect")
         self.assertAlmostEqual(float(loss.get("x")) + float(loss.get("width")), float(gain.get("x")), delta=0.2)
 
-    def test_the_documents_match_the_published_results(self):
-        results = Results(PUBLISHED)
-        rows = [row for row in catalog() if row.name in results.rows]
-        for path, generate in ((PROJECT / "README.md", report.summary), (BENCH / "README.md", report.details)):
-            text = path.read_text()
-            self.assertEqual(
-                text, report.replace_generated(text, generate(rows, results) if rows else report.NO_RESULTS)
-            )
-
-    def test_the_readme_has_a_short_table_with_a_loss(self):
-        results = Results(PUBLISHED)
-        rows = [row for row in catalog() if row.name in results.rows]
-        text = report.summary(rows, results)
-        self.assertNotIn("| – |", text)
-        details = report.details(rows, results)
-        self.assertEqual("(worse)" in text, "(worse)" in details.split("### Against Milena")[0])
+    def test_a_report_is_written_beside_its_results(self):
+        rows, results = recorded(produce_1k={"kafka": measured(6)}, replicated={"milena": measured(3)})
+        with tempfile.TemporaryDirectory() as directory:
+            results.path = Path(directory, "mine.json")
+            report.write(rows, results)
+            self.assertIn("| 6.00 s | – | – |", Path(directory, "mine.md").read_text())
 
     def test_the_catalog_is_consistent(self):
         names = [row.name for row in catalog()]
@@ -346,9 +334,66 @@ class ReportTest(unittest.TestCase):
         for suite in SUITES.values():
             self.assertLessEqual(set(suite.rows), set(names))
         for row in catalog():
-            self.assertLessEqual(set(row.headline), {metric.key for metric in row.metrics})
             self.assertIn(row.baseline, ["", *names])
 
-    def test_no_suite_overwrites_the_results_of_another(self):
-        names = [name for suite in SUITES.values() for name in suite.rows]
-        self.assertEqual(len(names), len(set(names)))
+
+class PublishedTest(unittest.TestCase):
+    def test_the_documents_and_the_chart_match_the_results(self):
+        for path, text in manual.files(catalog(), Results(PUBLISHED)).items():
+            self.assertEqual(path.read_text(), text, path)
+
+    def test_each_entry_has_lines_or_a_floor(self):
+        rows = {row.name: row for row in catalog()}
+        for entry in published.ENTRIES:
+            row = rows[entry.row]
+            self.assertEqual(len(published.metrics(row, entry.metrics)), len(entry.metrics), row.name)
+            self.assertLessEqual(set(entry.summary), set(entry.metrics), row.name)
+            self.assertTrue(row.fairness != Fairness.NEVER if entry.metrics else row.floor, row.name)
+
+    def test_each_cluster_starts_once(self):
+        rows = {row.name: row for row in catalog()}
+        setups = [setup for setup, _ in itertools.groupby(rows[entry.row].setup for entry in published.ENTRIES)]
+        self.assertEqual(len(setups), len(set(setups)))
+
+    def test_the_titles_name_the_real_loads(self):
+        for entry in published.ENTRIES:
+            if entry.row.startswith("sick-"):
+                self.assertIn(f"for {sick.FAULT_S} s", entry.title)
+        for name, (ms, count) in itertools.product(("transactions", "acks"), distant_coordinators.FEW_CLIENTS.items()):
+            self.assertIn(f"{ms} ms between brokers, {count} ", published.BY_ROW[f"remote-{name}-{ms}ms"].title)
+
+    def test_the_readme_shows_every_loss(self):
+        for cost, is_shown in ((3, False), (9, True)):
+            text = manual.summary(*recorded(consume_tls={"kafka": measured(6), "milena": measured(cost)}))
+            self.assertEqual("(worse)" in text, is_shown)
+            self.assertEqual("TLS" in text, is_shown)
+
+    def test_a_row_without_lines_shows_only_its_floor(self):
+        text = manual.details(*recorded(replicated={"milena": {**measured(3), "floors": [{"write": 1.5}]}}))
+        self.assertEqual(text.count("16 KiB batches"), 1)
+        self.assertIn("CPU per GB | 3.00 s | 1.50 s | 2.0× |", text)
+
+    def test_other_rows_and_unfair_ratios_are_refused(self):
+        for brokers_by_row in (
+            {"produce_1k": {"kafka": measured(6), "milena": measured(3)}},
+            {"consume_1k": {"kafka": measured(6, stable=False), "milena": measured(3)}},
+            {"consume_1k": {"kafka": measured(6), "milena": {"rounds": [], "error": "lost"}}},
+            {"sick_disk_slow": {"kafka": {"rounds": [{"bad_s": 20}]}, "milena": {"rounds": [{"bad_s": 0}]}}},
+        ):
+            self.assertRaises(BenchError, manual.files, *recorded(**brokers_by_row))
+
+    def test_an_unfair_result_does_not_replace_a_published_one(self):
+        (row,), _ = recorded(consume_1k={})
+        fair, cold = ({"brokers": {"kafka": measured(6, stable=it), "milena": measured(3)}} for it in (True, False))
+        with tempfile.TemporaryDirectory() as directory:
+            paths = {"PUBLISHED": Path(directory, "published.json"), "UNPUBLISHED": Path(directory, "new/other.json")}
+            runner = mock.Mock(results=Results(paths["PUBLISHED"]))
+            with mock.patch.multiple("harness.runner", **paths), mock.patch("builtins.print"):
+                self.assertEqual([Runner._store(runner, row, result) for result in (fair, cold)], [True, False])
+            self.assertEqual([Results(path).rows[row.name] for path in paths.values()], [fair, cold])
+
+    def test_a_resumed_run_omits_only_complete_rows_of_its_build(self):
+        _, results = recorded(complete={"milena": measured(3)}, failed={"milena": {"rounds": [], "error": "lost"}})
+        self.assertEqual([results.has(it, {"commit": "M"}) for it in ("complete", "failed", "new")], [True, False, False])
+        self.assertFalse(results.has("complete", {"commit": "N"}))
+        self.assertFalse(results.has("complete", {"commit": "M", "profile": "dist"}))
