@@ -4,13 +4,14 @@ import base64
 import select
 import time
 from collections.abc import Generator, Iterable, Sequence
+from functools import partial
 from struct import pack, unpack_from
 
 from . import BenchError, tools, wire
 from .cluster import Cluster
 from .wire import Connection, Metadata, array, batch, compact, frame, text
 
-NOT_ENOUGH_REPLICAS, CONCURRENT_TRANSACTIONS = 19, 51
+NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, CONCURRENT_TRANSACTIONS = 6, 19, 51
 COORDINATOR_ERRORS = (14, 15, 16)
 GROUP_KEY, TRANSACTION_KEY, GROUP_RESOURCE = 0, 1, 32
 
@@ -77,15 +78,23 @@ def leaders(cluster: Cluster, topic: str) -> dict[int, int]:
     return Metadata(cluster, 1, [topic]).leaders[topic]
 
 
+def _produce(connection: Connection, topic: str, request: bytes, *retriable: int) -> bool:
+    return all(expect(code, *retriable) for _, code, _ in wire.produce_results(topic, connection.call(request)))
+
+
 def fill(cluster: Cluster, topic: str, batches: int) -> None:
-    """Appends batches of one record to each partition."""
+    """Appends at least this many batches of one record to each partition.
+
+    Apache Kafka names a new partition's leader before that broker accepts records, so the first batch is repeated.
+    """
     partitions = leaders(cluster, topic)
     for broker in set(partitions.values()):
         connection = Connection(cluster, broker)
         request = wire.produce_request(topic, [it for it in partitions if partitions[it] == broker], batch(100))
-        for _ in range(batches):
-            for _, code, _ in wire.produce_results(topic, connection.call(request)):
-                expect(code)
+        is_accepted = partial(_produce, connection, topic, request, NOT_LEADER_OR_FOLLOWER)
+        tools.wait_until(f"broker {broker} accepts records for {topic}", is_accepted)
+        for _ in range(batches - 1):
+            _produce(connection, topic, request)
 
 
 def transactional_producers(cluster: Cluster, topic: str, ids: Iterable[str], is_local: bool) -> list[Client]:

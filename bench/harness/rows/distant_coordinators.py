@@ -36,7 +36,9 @@ Load = Callable[[Session, int, bool], list[Client]]
 
 
 def create_transactions_topic(session: Session) -> None:
+    """A record in each partition shows that its leader and its followers are ready."""
     session.prepared = session.topic(12)
+    clients.fill(session.cluster, session.prepared, 1)
 
 
 def create_queue(session: Session, partitions: int) -> None:
