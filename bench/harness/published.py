@@ -64,7 +64,7 @@ def objection(row: Row, brokers: dict[str, Any]) -> str | None:
     for metric in metrics(row, BY_ROW[row.name].metrics):
         kafka = brokers["kafka"]
         if not fairness.is_warm("kafka", kafka, metric):
-            return f"Apache Kafka was not warm: it kept improving, or compiled for over {rounds.JIT_SHARE_MAX:.0%} of its time"
+            return f"Apache Kafka was not warm: it kept improving, or its JIT took over {rounds.JIT_SHARE_MAX:.0%}"
         if not fairness.permits_ratio(row, brokers, metric):
             return f"the cores were over {fairness.BUSY_SHARE_MAX:.0%} busy"
         if not Comparison.of(Summary.of(kafka, metric), Summary.of(brokers["milena"], metric), metric):

@@ -1,4 +1,4 @@
-"""The throughput of the log cleaner, from enabling compaction on a filled topic until its closed segments are cleaned."""
+"""The throughput of the log cleaner, from enabling compaction until the closed segments are cleaned."""
 
 import os
 

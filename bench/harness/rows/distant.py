@@ -3,8 +3,8 @@
 Latency is that of single records from 100 raw producers to one partition, and throughput that of four franz-go clients
 with 1 MiB batches. For the catch-up, one follower is cut off while its leader takes 200 MB with acks=1.
 
-The proxy runs on the same cores, and its CPU time is not counted. Each side has its own TCP connection on loopback, so it
-does not model TCP's windows, handshakes, packet loss, jitter or a limited bandwidth.
+The proxy runs on the same cores, and its CPU time is not counted. Each side has its own TCP connection on loopback, so
+it does not model TCP's windows, handshakes, packet loss, jitter or a limited bandwidth.
 """
 
 import dataclasses

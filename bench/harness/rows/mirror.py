@@ -1,7 +1,7 @@
 """`milena mirror` against MirrorMaker 2. Both copy between Milena nodes, and only the mirror's process is measured.
 
-Milena has its defaults. MirrorMaker has its default heap, a task for each core, lz4 and batches of 64 KiB. The mirror is
-suspended while a backlog is written, and reads the source through a proxy. A GB is one of compressed batches.
+Milena has its defaults. MirrorMaker has its default heap, a task for each core, lz4 and batches of 64 KiB. The mirror
+is suspended while a backlog is written, and reads the source through a proxy. A GB is one of compressed batches.
 """
 
 import functools

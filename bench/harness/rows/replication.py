@@ -2,7 +2,7 @@
 
 - `replicated-counts` needs `ss`, and `perf` with permission to read tracepoints. Fetches are the TCP segments that
   followers send to leaders, and wake-ups are voluntary context switches.
-- In `replicated-1000`, twelve raw producers send 2,000 requests per second, each with one batch, to the partitions in turn.
+- In `replicated-1000`, twelve raw producers send 2,000 requests per second, with one batch for one partition each.
 - `failover-silent` needs Linux 5.6, and permission to trace a child process.
 """
 

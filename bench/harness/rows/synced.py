@@ -1,11 +1,11 @@
 """Writes that are synced before they are acknowledged. One round runs all loads, because they are compared.
 
-Each raw producer has one request with one JSON record in flight. The neighbour sends a record to an unsynced topic every
-5 ms. For the disk's own rate, each thread appends to its own file and calls `fdatasync`.
+Each raw producer has one request with one JSON record in flight. The neighbour sends a record to an unsynced topic
+every 5 ms. For the disk's own rate, each thread appends to its own file and calls `fdatasync`.
 
-A preloaded library delays `fsync` and `fdatasync`. It delays neither `syncfs`, with which Milena flushes many logs in the
-background, nor `msync`, with which Apache Kafka flushes indexes. Delays overlap without limit, so it models a disk's
-latency but not its limit of operations per second.
+A preloaded library delays `fsync` and `fdatasync`. It delays neither `syncfs`, with which Milena flushes many logs in
+the background, nor `msync`, with which Apache Kafka flushes indexes. Delays overlap without limit, so it models a
+disk's latency but not its limit of operations per second.
 """
 
 import os

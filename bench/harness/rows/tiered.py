@@ -4,8 +4,8 @@ Both brokers use the filesystem backend with chunks of 4 MiB, and the page cache
 last release that runs Aiven's plugin, with a memory cache of 128 MiB and 16 MiB of prefetching. In `tiered-latency`, a
 second producer writes 33 MB/s: first to a local topic, and then to a tiered one beside a remote reader.
 
-The rows `tiered-s3*` measure Milena alone, because the plugin's S3 backend is not on Maven Central. MinIO runs on the same
-cores, and a proxy adds the delay and counts the bytes. They need `micromamba`, or MinIO's path in `MINIO_BIN`.
+The rows `tiered-s3*` measure Milena alone, because the plugin's S3 backend is not on Maven Central. MinIO runs on the
+same cores, and a proxy adds the delay and counts the bytes. They need `micromamba`, or MinIO's path in `MINIO_BIN`.
 """
 
 import dataclasses
