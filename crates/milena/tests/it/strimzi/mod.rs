@@ -85,7 +85,9 @@ fn a_broker_with_a_host_name_is_ready_once_the_other_brokers_have_probed_it() {
                 "advertised.listeners",
                 &format!("PLAIN-9092://127.1:{port}"),
             )
-            .with("inter.broker.listener.name", "PLAIN-9092");
+            .with("inter.broker.listener.name", "PLAIN-9092")
+            // Without health probes, these brokers are like two of a large cluster that are not neighbors.
+            .with("demotion.mode", "off");
         pods.push(pod);
     }
     let _nodes = start_all(&pods);

@@ -15,9 +15,7 @@ use milena_protocol::api_versions_response::{
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, Str};
 
 use super::{Broker, Caller, Outbox, Reply};
-use crate::events::peers::controller_probe_sender;
 use crate::view::View;
-use crate::view::settings::ListenerKind;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -43,13 +41,8 @@ pub(super) fn handle(
         // Serving the connection under the console's own address would bypass host ACLs.
         return Reply::Close(format!("its forwarded address was rejected: {reason}"));
     }
-    if broker.view.listener_kind(caller.listener) == ListenerKind::Controller
-        && let Some(peer) = caller
-            .client_id
-            .as_deref()
-            .and_then(controller_probe_sender)
-    {
-        broker.view.record_probe(peer);
+    if let Some(client_id) = caller.client_id.as_deref() {
+        broker.view.record_probe(caller.listener, client_id);
     }
     let image = broker.view.image();
     let response = ApiVersionsResponse {

@@ -2,7 +2,7 @@
 
 mod health;
 
-use milena_base::{BrokerId, ErrorCode};
+use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -21,15 +21,11 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let kind = broker.view.listener_kind(caller.listener);
-    let is_probe = request.probing_broker_id >= 0
+    if request.probing_broker_id >= 0
         && kind == ListenerKind::Broker
-        && caller.may(Operation::ClusterAction, Resource::Cluster);
-    if is_probe {
-        broker
-            .view
-            .record_broker_probe(BrokerId(request.probing_broker_id));
-    }
-    if is_probe && (request.checks_disks || broker.view.monitors_health()) {
+        && (request.checks_disks || broker.view.monitors_health())
+        && caller.may(Operation::ClusterAction, Resource::Cluster)
+    {
         return caller.respond(&health::probe_response(
             broker,
             &request,

@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use milena_base::BrokerId;
 
 use super::View;
+use super::settings::ListenerKind;
+use crate::events::peers::controller_probe_sender;
 
 /// A request may name any node id.
 const PEERS_MAX: usize = 10_000;
@@ -26,17 +28,27 @@ impl View {
         layers.fixed().system_properties().strimzi_agent.is_some()
     }
 
-    pub(crate) fn record_probe(&self, from: BrokerId) {
+    /// Records the sender of an ApiVersions request, if that is a peer's probe.
+    pub(crate) fn record_probe(&self, listener: usize, client_id: &str) {
+        let Some(sender) = self.probe_sender(listener, client_id) else {
+            return;
+        };
         let mut peers = self.probing_peers.lock();
         if peers.len() < PEERS_MAX {
-            peers.insert(from);
+            peers.insert(sender);
         }
     }
 
-    pub(crate) fn record_broker_probe(&self, from: BrokerId) {
-        if self.runs_under_strimzi() && !self.layers().fixed().is_controller() {
-            self.record_probe(from);
+    fn probe_sender(&self, listener: usize, client_id: &str) -> Option<BrokerId> {
+        if self.listener_kind(listener) == ListenerKind::Controller {
+            return controller_probe_sender(client_id);
         }
+        // Each broker probes a new address, with its node id as the client id. Health probes come only from neighbors.
+        let sender = BrokerId(client_id.parse().ok()?);
+        let is_awaited = self.listener_name(listener) == self.settings.inter_broker_listener
+            && self.runs_under_strimzi()
+            && !self.layers().fixed().is_controller();
+        is_awaited.then_some(sender)
     }
 
     /// The unfenced brokers that have not reached this node since it started, and for a controller also the other voters.
