@@ -17,8 +17,9 @@ use crate::commands::doctor::cluster::{Cluster, Probed, call, describe_transacti
 use crate::commands::doctor::probe::{LeaderPartitions, Probe, open_transactions};
 
 const SUBJECT: &str = "transactions";
-/// A transactional id, or the end of one, that no ACL is expected to name.
-const UNUSED_ID: &str = "milena-doctor";
+/// A transactional id, or the end of one, that no ACL is expected to match. Its first character must be unusual,
+/// because a prefix such as `m` would otherwise grant it.
+const UNUSED_ID: &str = "~milena-doctor";
 /// The values of `authorizer.class.name` with which only ACLs can hide a transactional id.
 const KNOWN_AUTHORIZERS: [&str; 3] = [
     "",
@@ -131,7 +132,7 @@ async fn representative_ids(connection: &Connection, deadline: Instant) -> Probe
     for resource in response.resources {
         let name = resource.resource_name;
         if resource.pattern_type == PatternType::Prefixed.code() {
-            ids.insert(Str::from(format!("{name}~{UNUSED_ID}")));
+            ids.insert(Str::from(format!("{name}{UNUSED_ID}")));
         } else {
             ids.insert(name);
         }
