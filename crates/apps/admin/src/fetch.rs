@@ -235,6 +235,7 @@ fn backup(response: &DescribeLogDirsResponse) -> BackupHealth {
             let name = TopicPartition::new(it.topic.as_str(), it.partition_index);
             (name, it.first_offset..it.end_offset)
         })),
+        has_recent_loss: response.lost_logs.iter().any(|it| it.is_recent),
         second_writer: response.second_writer.as_ref().map(Str::to_string),
     }
 }

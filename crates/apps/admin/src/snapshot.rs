@@ -88,6 +88,8 @@ pub struct BackupHealth {
     pub second_writer: Option<String>,
     /// The partitions whose logs were found empty or shorter, with the offsets that are known to be lost.
     pub lost_logs: Vec<(TopicPartition, std::ops::Range<i64>)>,
+    /// Whether one of them was found within the last 15 minutes.
+    pub has_recent_loss: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -106,6 +106,7 @@ fn lost_logs_stay_offline_without_the_bucket_and_then_continue_after_it() {
     node_dir.wait_for_log("cannot list all lost records");
     wait_for_doctor(&node, "plain-0 (offsets 0 to 29)");
     wait_for_doctor(&node, "lost-records-checkpoint.damaged");
+    wait_for_doctor(&node, "PROBLEM  Topic plain has lost records");
 }
 
 #[test]

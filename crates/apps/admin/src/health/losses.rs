@@ -15,8 +15,9 @@ struct TopicLosses {
     is_problem: bool,
 }
 
-/// Whether the broker's failure of remote storage is a loss. It reports one for 15 minutes.
-pub(super) fn has_recent_loss(broker: &Broker) -> bool {
+/// Whether the broker's failure of remote storage is a loss. It reports one for 15 minutes, unless another
+/// failure follows.
+pub(super) fn is_failure_a_loss(broker: &Broker) -> bool {
     let is_loss = |it: &RemoteFailure| it.last_error.starts_with("The leader of ");
     !broker.backup.lost_logs.is_empty() && broker.remote_failure.as_ref().is_some_and(is_loss)
 }
@@ -30,7 +31,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
             losses
                 .ranges
                 .insert((name.partition, offsets.start, offsets.end));
-            losses.is_problem |= has_recent_loss(broker);
+            losses.is_problem |= broker.backup.has_recent_loss || is_failure_a_loss(broker);
         }
     }
     for (topic, losses) in topics {

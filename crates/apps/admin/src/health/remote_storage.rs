@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::TopicPartition;
 
-use super::losses::has_recent_loss;
+use super::losses::is_failure_a_loss;
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated};
 use crate::Snapshot;
@@ -38,7 +38,7 @@ fn has_remote_storage(broker: &Broker) -> bool {
 fn failures(snapshot: &Snapshot, report: &mut Report) {
     let failing: BTreeMap<_, _> = snapshot
         .live_brokers()
-        .filter(|broker| !has_recent_loss(broker))
+        .filter(|broker| !is_failure_a_loss(broker))
         .filter_map(|broker| Some((broker.id, broker.remote_failure.as_ref()?)))
         .collect();
     let Some(longest) = failing.values().max_by_key(|failure| failure.duration_ms) else {

@@ -363,6 +363,8 @@ fn every_loss_is_listed_and_only_a_recent_one_is_a_problem() {
     assert_eq!(report.count(Level::Problem), 1);
     let problem = &report.by_level()[0].message;
     assert!(problem.starts_with("Remote storage has been"), "{problem}");
+    broker(&mut snapshot, 2).backup.has_recent_loss = true;
+    assert_eq!(run_checks(&snapshot).count(Level::Problem), 2);
 }
 
 #[test]

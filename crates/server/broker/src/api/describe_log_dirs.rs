@@ -94,6 +94,7 @@ fn lost_logs(broker: &Broker, now: Now) -> Vec<LostLog> {
         partition_index: loss.id.partition,
         first_offset: loss.offsets.start.0,
         end_offset: loss.offsets.end.0,
+        is_recent: loss.is_recent(now),
     });
     lost_logs.collect()
 }
