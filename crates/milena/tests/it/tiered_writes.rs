@@ -247,6 +247,28 @@ fn lost_records_of_the_metadata_topic_are_rebuilt_although_a_snapshot_has_them()
     assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 
+/// A lost log continues after its last known offset, which can be the one at which a snapshot ends.
+#[test]
+fn the_metadata_topic_is_rebuilt_if_it_starts_where_the_snapshot_ends() {
+    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
+    let partitions = [0, 1, 2].map(|index| {
+        format!(r#"{{"topic": "__remote_log_metadata", "partition": {index}, "offset": -1}}"#)
+    });
+    let file = node_dir.path().join("offsets.json");
+    let offsets = format!(
+        r#"{{"version": 1, "partitions": [{}]}}"#,
+        partitions.join(",")
+    );
+    fs::write(&file, offsets).unwrap();
+    let args = ["--offset-json-file", file.to_str().unwrap()];
+    let (status, out, err) = crate::tools::tool(&node, "kafka-delete-records", &args);
+    assert_eq!(status, 0, "{out}{err}");
+    node.stop();
+    let node = node_dir.start();
+    node_dir.wait_for_log("They are recorded again");
+    wait_for_offset(&node_dir, &node.address, 0, 0);
+}
+
 // Sees: remote.storage.url, remote.storage.upload.max.age.ms, topic:remote.storage.enable
 #[test]
 fn an_idle_segment_is_uploaded_once_its_age_is_limited() {

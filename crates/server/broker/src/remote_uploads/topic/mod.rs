@@ -292,10 +292,7 @@ impl MetadataTopic {
             (Err(code), _) => reader.record_failure(code, now),
             (Ok(end), Some(_)) if end < query.offset => self.reset_shard(query.index, Offset::ZERO),
             (Ok(end), Some(barrier_id)) => reader.barrier_target = Some((barrier_id, end)),
-            (Ok(start), None) if start == reader.shard.position.next => {
-                reader.needs_log_start = false;
-                reader.is_verified = true;
-            }
+            // Even if the log starts just after the last replayed record, no other broker can learn of its segments.
             (Ok(start), None) => self.reset_shard(query.index, start),
         }
         self.readers[query.index].check_barrier();
