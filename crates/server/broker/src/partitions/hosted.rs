@@ -31,6 +31,8 @@ pub struct Hosted {
     pub(super) demoted_replica: AtomicI32,
     /// Whether the partition is no longer hosted here.
     is_removed: AtomicBool,
+    /// Whether a follower's fetch has posted a check of the ISR that has not begun yet.
+    is_isr_check_posted: AtomicBool,
     pub(crate) traffic: PartitionTraffic,
 }
 
@@ -53,6 +55,7 @@ impl Hosted {
             lag: AtomicI64::new(0),
             demoted_replica: AtomicI32::new(-1),
             is_removed: AtomicBool::new(false),
+            is_isr_check_posted: AtomicBool::new(false),
             traffic,
         }
     }
@@ -86,6 +89,15 @@ impl Hosted {
 
     pub(super) fn set_removed(&self) {
         self.is_removed.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the caller has to post the check. Every fetch would otherwise add one to the queue.
+    pub(crate) fn claim_isr_check(&self) -> bool {
+        !self.is_isr_check_posted.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn begin_isr_check(&self) {
+        self.is_isr_check_posted.swap(false, Ordering::AcqRel);
     }
 
     /// The offset below which the log is clean.

@@ -132,9 +132,11 @@ impl InSync {
         let work = move |broker: &Broker, hosted: &Hosted, out: &mut Outbox| {
             check_partition(broker, hosted, now, out)
         };
-        if let Some(hosted) = self.broker.partitions.hosted_if_open(id)
-            && let Some(outcome) = self.call(hosted, out, work)
-        {
+        let Some(hosted) = self.broker.partitions.hosted_if_open(id) else {
+            return;
+        };
+        hosted.begin_isr_check();
+        if let Some(outcome) = self.call(hosted, out, work) {
             self.on_outcome(id, outcome, now, out);
         }
     }

@@ -53,7 +53,7 @@ impl PartitionReader<'_> {
                     return Ok((without_records(found), NextRead::Always));
                 };
                 let (result, update) = outcome?;
-                if update.may_join && !is_kept_out() {
+                if update.may_join && !is_kept_out() && hosted.claim_isr_check() {
                     out.post(InSyncEvent::CheckIsr(id));
                 }
                 result
