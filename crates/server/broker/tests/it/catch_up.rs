@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
+use milena_broker::mailbox::Action;
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
 use milena_broker::requests::{Authorizer, Operation, Resource};
 use milena_protocol::alter_partition_reassignments_request::{
@@ -371,4 +372,18 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
     );
     node.advance_ms(200);
     assert!(fetch_has_records(&mut node, 3, &[]));
+}
+
+#[test]
+fn fetches_queue_one_check_of_the_isr_at_a_time() {
+    let mut node = start("");
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    add_replica(&mut node, [1, OTHER_BROKER]);
+    let connection = node.connect();
+    let request = fetch_request(OTHER_BROKER, (0, -1), &[(0, 0)]);
+    let posts_check = [(); 3].map(|()| {
+        let out = node.handle(connection, FETCH_VERSION, &request);
+        out.actions.iter().any(|it| matches!(it, Action::InSync(_)))
+    });
+    assert_eq!(posts_check, [true, false, false]);
 }
