@@ -20,7 +20,7 @@ from ..row import Figures, Metric, Row, Session
 SECTION = "A sick broker"
 NO_NODES = Setup(nodes=0, production_jvm=False)
 FAULT_S = 20
-BAD_SECONDS = Metric("bad_s", "time with stalled writes", "s", needs_warm_up=False)
+BAD_SECONDS = Metric("bad_s", "time with slow writes", "s", needs_warm_up=False)
 TITLES = {
     "disk-slow": "A node's disk is slow",
     "disk-hung": "A node's disk hangs",
