@@ -17,6 +17,11 @@ const EARLIER: [&str; 2] = [
     "kafka.security.auth.SimpleAclAuthorizer",
 ];
 
+/// Whether a value of `authorizer.class.name` names one of Kafka's own authorizers, which enforce only ACLs.
+pub fn is_standard_authorizer(class: &str) -> bool {
+    class == STANDARD || EARLIER.contains(&class)
+}
+
 /// Whether a key belongs to the authorizer's class. Kafka's own table has none of these, and describes them as unknown ones.
 pub(crate) fn reads(key: &str) -> bool {
     [
@@ -50,7 +55,7 @@ impl NodeConfig {
 pub(crate) fn check(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
     let class = config.get(CLASS);
-    if config.has_authorizer() && class != STANDARD && !EARLIER.contains(&class) {
+    if config.has_authorizer() && !is_standard_authorizer(class) {
         let message = format!("Java classes cannot be loaded; use {STANDARD}");
         problems.push(config.problem(CLASS, message));
     }

@@ -49,6 +49,7 @@ mod value;
 mod zookeeper_security;
 
 pub use anonymous_access::{LOGIN_LISTENER, NoLoginListener, PASSWORD_MECHANISMS};
+pub use authorizer::is_standard_authorizer;
 pub use check::Allowed;
 pub use client_metrics::{ClientMatch, ClientMetricsSettings};
 pub use container_network::ContainerNetwork;

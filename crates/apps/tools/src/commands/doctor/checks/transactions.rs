@@ -8,6 +8,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
 use milena_client::{Connection, Error};
+use milena_config::is_standard_authorizer;
 use milena_protocol::{
     DescribeAclsRequest, DescribeTransactionsRequest, ListTransactionsRequest, Str,
 };
@@ -20,12 +21,6 @@ const SUBJECT: &str = "transactions";
 /// A transactional id, or the end of one, that no ACL is expected to match. Its first character must be unusual,
 /// because a prefix such as `m` would otherwise grant it.
 const UNUSED_ID: &str = "~milena-doctor";
-/// The values of `authorizer.class.name` with which only ACLs can hide a transactional id.
-const KNOWN_AUTHORIZERS: [&str; 3] = [
-    "",
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "kafka.security.authorizer.AclAuthorizer",
-];
 
 /// Returns the old transactions that no coordinator knows. It fails unless every coordinator responds, because
 /// aborting a transaction that is still alive would break its atomicity.
@@ -179,7 +174,7 @@ fn may_have_other_authorizer(snapshot: &Snapshot) -> bool {
     snapshot.live_brokers().any(|broker| match &broker.configs {
         Ok(configs) => {
             let class = configs.value("authorizer.class.name");
-            class.is_some_and(|class| !KNOWN_AUTHORIZERS.contains(&class))
+            class.is_some_and(|class| !class.is_empty() && !is_standard_authorizer(class))
         }
         Err(_) => true,
     })
@@ -207,7 +202,11 @@ mod tests {
 
     #[test]
     fn with_an_authorizer_plugin_a_super_user_must_confirm_before_an_abort() {
-        for authorizer in KNOWN_AUTHORIZERS {
+        for authorizer in [
+            "",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "kafka.security.auth.SimpleAclAuthorizer",
+        ] {
             assert!(remedy(authorizer).starts_with("Abort it with"));
         }
         assert!(
