@@ -46,7 +46,7 @@ pub fn run_strimzi() -> Result<(), String> {
         );
         return Ok(());
     };
-    if !image::is_root() {
+    if !can_run_kubelets() {
         return Ok(());
     }
     let strimzi =
@@ -74,18 +74,27 @@ pub fn run_strimzi() -> Result<(), String> {
     })
 }
 
+/// Prints the reason if this machine cannot run the cluster.
+fn can_run_kubelets() -> bool {
+    if !image::is_root() {
+        return false;
+    }
+    let has_cgroups_v1 = Path::new("/sys/fs/cgroup/memory").is_dir();
+    if !has_cgroups_v1 {
+        println!("  not run: the kubelets need cgroups v1");
+    }
+    has_cgroups_v1
+}
+
 /// Builds the image, and runs a test while a cluster with that image is up.
 fn with_cluster(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    if !image::is_root() {
-        return Ok(());
-    }
-    if !Path::new("/sys/fs/cgroup/memory").is_dir() {
-        println!("  not run: the kubelets need cgroups v1");
+    if !can_run_kubelets() {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
     let _lock = java::lock("kubelet")?;
-    let (binary, archive) = (milena()?, temp_dir.path().join("milena.tar"));
+    let binary = milena()?;
+    let archive = temp_dir.path().join("milena.tar");
     let mut build = Command::new(java::root().join("docker/image"));
     build.arg("--debug").arg("--binary").arg(&binary);
     run_checked(build.arg("--tools").arg(&binary).arg(&archive))?;
