@@ -69,6 +69,7 @@ mod tokens;
 mod tool_host;
 mod tools;
 mod txn;
+mod upgrade;
 mod usage;
 mod walk;
 mod zookeeper;
@@ -552,6 +553,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "older-dirs",
         "directories of Apache Kafka 3.6, 3.7 and 3.9, moved to Milena and back",
         dirs::run_older,
+    ),
+    (
+        "upgrade",
+        "a rolling upgrade from the release in MILENA_PREVIOUS_BIN and the rollback, under load and with kills",
+        upgrade::run,
     ),
 ];
 

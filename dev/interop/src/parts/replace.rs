@@ -12,7 +12,7 @@ use super::server::{End, Vendor};
 
 use Vendor::{Kafka, Milena};
 
-const NODES: [u16; 3] = [1, 2, 3];
+pub(super) const NODES: [u16; 3] = [1, 2, 3];
 const ALL: &str = "1,2,3";
 pub(super) const PLAIN: &str = "plain";
 pub(super) const TRANSACTIONAL: &str = "moved";
@@ -110,7 +110,7 @@ impl Workload {
         })
     }
 
-    fn request(&mut self, word: &str) -> Result<String, String> {
+    pub(super) fn request(&mut self, word: &str) -> Result<String, String> {
         writeln!(self.stdin, "{word}").map_err(|e| format!("the clients are gone: {e}"))?;
         let mut line = String::new();
         let read = self.stdout.read_line(&mut line);
@@ -184,6 +184,13 @@ fn replace(load: &Load) -> Result<(), String> {
     let all = NODES.map(|id| (id, Kafka, Roles::Both));
     let cluster = Cluster::new(true, &all);
     let mut cluster = cluster.with(PROPERTIES).with_release(&load.kafka);
+    let mut workload = start(&mut cluster, load)?;
+    let result = replace_under_load(&mut cluster, &mut workload, load, started_at);
+    result.map_err(|reason| cluster.report(&reason))
+}
+
+/// Formats and starts the nodes, creates the topics, and starts the clients.
+pub(super) fn start(cluster: &mut Cluster, load: &Load) -> Result<Workload, String> {
     for id in NODES {
         cluster.format(id, Voters::Static)?;
     }
@@ -193,9 +200,7 @@ fn replace(load: &Load) -> Result<(), String> {
     cluster.wait_alive(1, &NODES)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, TRANSACTIONAL, "3:2:1,1:3:2")?;
-    let mut workload = Workload::start(&cluster, &NODES, load)?;
-    let result = replace_under_load(&mut cluster, &mut workload, load, started_at);
-    result.map_err(|reason| cluster.report(&reason))
+    Workload::start(cluster, &NODES, load)
 }
 
 fn replace_under_load(
@@ -208,7 +213,9 @@ fn replace_under_load(
     workload.wait_for_progress(load.between)?;
     for vendor in [Milena, Kafka] {
         for id in NODES {
-            exchange(cluster, workload, id, vendor, load)?;
+            cluster.set_vendor(id, vendor);
+            restart(cluster, id, End::Clean)?;
+            workload.wait_for_progress(load.between)?;
             let at = started_at.elapsed().as_secs();
             let line = workload.request("progress")?;
             println!("    {at:>3} s  node {id} is {vendor:?} now: {line}");
@@ -225,26 +232,18 @@ fn replace_under_load(
     Ok(())
 }
 
-/// Shuts the node down cleanly and starts the other implementation on its directories and properties file.
-fn exchange(
-    cluster: &mut Cluster,
-    workload: &mut Workload,
-    id: u16,
-    vendor: Vendor,
-    load: &Load,
-) -> Result<(), String> {
+/// Stops the node once all replicas are in sync, starts it on the same directories, and waits until it has caught up.
+pub(super) fn restart(cluster: &mut Cluster, id: u16, end: End) -> Result<(), String> {
     let other = id % 3 + 1;
     for topic in TOPICS {
         cluster.wait_for_leader(other, topic, "", ALL)?;
     }
-    cluster.end(id, End::Clean)?;
-    cluster.set_vendor(id, vendor);
+    cluster.end(id, end)?;
     cluster.launch(id)?;
     cluster.wait_alive(other, &NODES)?;
     for topic in TOPICS {
         cluster.wait_for_leader(other, topic, "", ALL)?;
     }
     // Restore preferred leaders, so that every node leads under both implementations.
-    cluster.elect_preferred(other)?;
-    workload.wait_for_progress(load.between)
+    cluster.elect_preferred(other)
 }

@@ -187,16 +187,21 @@ pub fn command(vendor: Vendor, properties: &Path) -> Result<Command, String> {
 
 /// Like [`command`], for a specific Apache Kafka release.
 pub fn command_of(release: &str, vendor: Vendor, properties: &Path) -> Result<Command, String> {
-    let mut command = match vendor {
-        Vendor::Milena => {
-            let mut command = Command::new(milena()?);
-            command.arg("kafka-server-start");
-            command
+    match vendor {
+        Vendor::Milena => Ok(start_command(&milena()?, properties)),
+        Vendor::Kafka => {
+            let mut command = kafka(release)?;
+            command.arg(properties);
+            Ok(command)
         }
-        Vendor::Kafka => kafka(release)?,
-    };
-    command.arg(properties);
-    Ok(command)
+    }
+}
+
+/// Like [`command`], for a specific build of Milena.
+pub fn start_command(binary: &Path, properties: &Path) -> Command {
+    let mut command = Command::new(binary);
+    command.arg("kafka-server-start").arg(properties);
+    command
 }
 
 /// Sets options in the format of `KAFKA_OPTS`, for either implementation.

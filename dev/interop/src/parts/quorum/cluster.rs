@@ -1,13 +1,13 @@
 //! Runs several Milena or Apache Kafka nodes on loopback and inspects them with Milena's tools.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::super::java;
-use super::super::server::{End, Server, Vendor, command_of, milena, with_options};
+use super::super::server::{End, Server, Vendor, command_of, milena, start_command, with_options};
 use super::super::tool_host::ToolOutput;
 use crate::parts::retriable;
 
@@ -75,6 +75,8 @@ pub struct Node {
     controller_port: u16,
     /// Additional lines for its properties file. They override those of the cluster.
     extra: String,
+    /// Another build of Milena that formats and runs this node.
+    binary: Option<PathBuf>,
     server: Option<Server>,
 }
 
@@ -114,6 +116,7 @@ impl Cluster {
             broker_port: ports[0],
             controller_port: ports[1],
             extra: String::new(),
+            binary: None,
             server: None,
         });
         Cluster {
@@ -158,6 +161,11 @@ impl Cluster {
     /// Switches the node's implementation from its next start, keeping its directories and properties file.
     pub fn set_vendor(&mut self, id: u16, vendor: Vendor) {
         self.node_mut(id).vendor = vendor;
+    }
+
+    /// Runs the node with another build of Milena from its next start, or with `None`, with the one under test.
+    pub fn set_binary(&mut self, id: u16, binary: Option<&Path>) {
+        self.node_mut(id).binary = binary.map(Path::to_owned);
     }
 
     fn node(&self, id: u16) -> &Node {
@@ -264,14 +272,19 @@ impl Cluster {
         if self.release.starts_with("4.3.") {
             args.extend(FEATURES_4_3);
         }
-        tool("kafka-storage", &args).map(drop)
+        let binary = self.node(id).binary.clone().map_or_else(milena, Ok)?;
+        run_tool(&binary, "kafka-storage", &args, "").map(drop)
     }
 
     /// Starts a node without waiting for it.
     pub fn launch(&mut self, id: u16) -> Result<(), String> {
         let vendor = self.node(id).vendor;
         let log = self.root.path().join(format!("node-{id}.log"));
-        let command = command_of(&self.release, vendor, &self.properties(id))?;
+        let properties = self.properties(id);
+        let command = match &self.node(id).binary {
+            Some(binary) => start_command(binary, &properties),
+            None => command_of(&self.release, vendor, &properties)?,
+        };
         let command = with_options(command, &self.options);
         let server = Server::launch(vendor, command, &log)?;
         self.node_mut(id).server = Some(server);
@@ -535,9 +548,13 @@ pub fn tool_with_input(name: &str, args: &[&str], input: &str) -> Result<String,
 
 /// Like [`tool_with_input`], but also returns standard error.
 pub fn tool_output(name: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
+    run_tool(&milena()?, name, args, input)
+}
+
+fn run_tool(binary: &Path, name: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
     use std::io::Write;
     use std::process::Stdio;
-    let mut child = Command::new(milena()?)
+    let mut child = Command::new(binary)
         .arg(name)
         .args(args)
         .stdin(Stdio::piped())

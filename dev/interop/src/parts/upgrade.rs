@@ -1,0 +1,72 @@
+//! Upgrades three nodes of the previous release one at a time and rolls them back, under load from Apache Kafka's
+//! clients. No acknowledged record may be lost or duplicated, and no client may fail or stall.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::quorum::cluster::{Cluster, Roles};
+use super::replace::{self, Load, NODES, PROPERTIES, Workload};
+use super::server::{End, Vendor, milena};
+
+/// Names the binary of the previous release.
+const PREVIOUS_BIN: &str = "MILENA_PREVIOUS_BIN";
+/// The number of records by which each client must advance between restarts.
+const RECORDS_BETWEEN: u64 = 300;
+
+pub fn run() -> Result<(), String> {
+    let Some(previous) = std::env::var_os(PREVIOUS_BIN) else {
+        println!("  not run: {PREVIOUS_BIN} does not name the binary of the previous release");
+        return Ok(());
+    };
+    let previous = Path::new(&previous);
+    if version(previous)? == version(&milena()?)? {
+        return Err(format!("{PREVIOUS_BIN} names the version under test"));
+    }
+    let nodes = NODES.map(|id| (id, Vendor::Milena, Roles::Both));
+    let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
+    for id in NODES {
+        cluster.set_binary(id, Some(previous));
+    }
+    let mut workload = replace::start(&mut cluster, &Load::small())?;
+    let result = upgrade_and_roll_back(&mut cluster, &mut workload, previous);
+    result.map_err(|reason| cluster.report(&reason))
+}
+
+fn upgrade_and_roll_back(
+    cluster: &mut Cluster,
+    workload: &mut Workload,
+    previous: &Path,
+) -> Result<(), String> {
+    workload.wait_for_progress(RECORDS_BETWEEN)?;
+    // After a kill, each release must recover the files that the other has left.
+    for end in [End::Clean, End::Killed] {
+        roll(cluster, workload, None, end)?;
+        roll(cluster, workload, Some(previous), end)?;
+    }
+    println!("    {}", workload.end()?);
+    Ok(())
+}
+
+/// Restarts every node with another binary, or with the one under test.
+fn roll(
+    cluster: &mut Cluster,
+    workload: &mut Workload,
+    binary: Option<&Path>,
+    end: End,
+) -> Result<(), String> {
+    let version = version(binary.unwrap_or(&milena()?))?;
+    for id in NODES {
+        cluster.set_binary(id, binary);
+        replace::restart(cluster, id, end)?;
+        workload.wait_for_progress(RECORDS_BETWEEN)?;
+        let progress = workload.request("progress")?;
+        println!("    node {id} runs {version} ({end:?}): {progress}");
+    }
+    Ok(())
+}
+
+fn version(binary: &Path) -> Result<String, String> {
+    let output = Command::new(binary).arg("--version").output();
+    let output = output.map_err(|error| format!("{}: {error}", binary.display()))?;
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
