@@ -240,10 +240,11 @@ pub(super) fn restart(cluster: &mut Cluster, id: u16, end: End) -> Result<(), St
     }
     cluster.end(id, end)?;
     cluster.launch(id)?;
-    cluster.wait_alive(other, &NODES)?;
+    // Just after a kill, the other nodes still list this one as alive and in sync.
+    cluster.wait_alive(id, &NODES)?;
     for topic in TOPICS {
-        cluster.wait_for_leader(other, topic, "", ALL)?;
+        cluster.wait_for_leader(id, topic, "", ALL)?;
     }
     // Restore preferred leaders, so that every node leads under both implementations.
-    cluster.elect_preferred(other)
+    cluster.elect_preferred(id)
 }
