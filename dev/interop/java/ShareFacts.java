@@ -1,5 +1,6 @@
 import java.time.Duration;
 import java.util.*;
+import java.util.concurrent.atomic.*;
 import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
@@ -306,26 +307,38 @@ public final class ShareFacts {
         group(topic, "share.delivery.count.limit", "10");
         Set<String> accepted = Collections.synchronizedSet(new HashSet<>());
         List<String> again = Collections.synchronizedList(new ArrayList<>());
-        long end = System.currentTimeMillis() + 4 * PATIENCE_MS;
+        // Both are unknown until the producer stops.
+        AtomicInteger total = new AtomicInteger(Integer.MAX_VALUE);
+        AtomicLong end = new AtomicLong(Long.MAX_VALUE);
         List<Thread> threads = new ArrayList<>();
         for (int i = 0; i < 4; i++) {
             Thread thread = new Thread(() -> {
                 try (KafkaShareConsumer<String, String> consumer = consumer(topic, topic, "explicit", 50)) {
-                    while (accepted.size() < records && System.currentTimeMillis() < end) accept(consumer, accepted, again);
+                    while (accepted.size() < total.get() && System.currentTimeMillis() < end.get()) accept(consumer, accepted, again);
                 }
             });
             thread.start();
             threads.add(thread);
         }
+        total.set(produceUntilInputEnds(topic, records));
+        end.set(System.currentTimeMillis() + 4 * PATIENCE_MS);
+        for (Thread thread : threads) thread.join();
+        say("storm", total.get() - accepted.size(), again);
+    }
+
+    /** Produces until standard input is closed, and at least this many records. Returns their number. */
+    static int produceUntilInputEnds(String topic, int records) throws Exception {
+        Thread input = new Thread(() -> new Scanner(System.in).hasNextLine());
+        input.start();
         Map<String, Object> config = config("acks", "all", "delivery.timeout.ms", 200_000);
+        int sent = 0;
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
-            for (int i = 0; i < records; i++) {
-                producer.send(new ProducerRecord<>(topic, "k" + i, "v" + i));
-                if (i % 100 == 0) Thread.sleep(500);
+            for (; sent < records || input.isAlive(); sent++) {
+                producer.send(new ProducerRecord<>(topic, "k" + sent, "v" + sent));
+                if (sent % 100 == 0) Thread.sleep(500);
             }
         }
-        for (Thread thread : threads) thread.join();
-        say("storm", accepted.size(), again);
+        return sent;
     }
 
     static void accept(KafkaShareConsumer<String, String> consumer, Set<String> accepted, List<String> again) {

@@ -1,9 +1,12 @@
 """librdkafka's share consumers at work while brokers come and go: each record is accepted until that was answered without an error, and may not come
 again after that.
 
-    shares.py BOOTSTRAP TOPIC RECORDS       prints: storm: ACCEPTED [REPEATED…]
+    shares.py BOOTSTRAP TOPIC RECORDS       prints: storm: MISSING [REPEATED…]
+
+It produces until standard input is closed, and at least RECORDS records.
 """
 
+import math
 import sys
 import threading
 import time
@@ -27,19 +30,24 @@ def set_up(servers, topic):
 
 def produce(servers, topic, records):
     producer = Producer({"bootstrap.servers": servers, "acks": "all", "message.timeout.ms": 200_000, "log_level": 3})
-    for number in range(records):
+    reader = threading.Thread(target=sys.stdin.read, daemon=True)
+    reader.start()
+    number = 0
+    while number < records or reader.is_alive():
         producer.produce(topic, f"v{number}")
         if number % 100 == 0:
             producer.poll(0)
             time.sleep(0.5)
+        number += 1
     producer.flush(PATIENCE_S)
+    return number
 
 
-def work(servers, topic, records, accepted, again, until):
+def work(servers, topic, accepted, again, limits):
     settings = {"bootstrap.servers": servers, "group.id": topic, "share.acknowledgement.mode": "explicit", "log_level": 3}
     with ShareConsumer(settings) as consumer:
         consumer.subscribe([topic])
-        while len(accepted) < records and time.monotonic() < until:
+        while len(accepted) < limits["records"] and time.monotonic() < limits["time"]:
             polled = {}
             try:
                 for record in consumer.poll(0.5):
@@ -61,14 +69,16 @@ def work(servers, topic, records, accepted, again, until):
 def main():
     servers, topic, records = sys.argv[1], sys.argv[2], int(sys.argv[3])
     set_up(servers, topic)
-    accepted, again, until = set(), [], time.monotonic() + PATIENCE_S
-    workers = [threading.Thread(target=work, args=(servers, topic, records, accepted, again, until)) for _ in range(3)]
+    accepted, again = set(), []
+    limits = {"records": math.inf, "time": math.inf}
+    workers = [threading.Thread(target=work, args=(servers, topic, accepted, again, limits), daemon=True) for _ in range(3)]
     for worker in workers:
         worker.start()
-    produce(servers, topic, records)
+    produced = produce(servers, topic, records)
+    limits.update(records=produced, time=time.monotonic() + PATIENCE_S)
     for worker in workers:
         worker.join()
-    print(f"storm: {len(accepted)} {again}", flush=True)
+    print(f"storm: {produced - len(accepted)} {again}", flush=True)
 
 
 if __name__ == "__main__":

@@ -10,8 +10,10 @@ use super::{examples, java};
 
 use Vendor::{Kafka, Milena};
 
-/// This determines the duration: 100 records are produced every half second.
-const RECORDS: &str = "12000";
+/// Each producer sends at least this many records, 100 every half second, and continues until its input is closed.
+const RECORDS: &str = "6000";
+/// The output of a workload if no record is missing and none was redelivered.
+const EXPECTED: &str = "storm: 0 []";
 const OLDER_CLIENTS: &str = "4.3.1";
 const CONTROLLER: u16 = 4;
 const BROKERS: [(u16, Vendor); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
@@ -40,6 +42,9 @@ pub fn run() -> Result<(), String> {
         .iter()
         .try_for_each(|workload| cluster.wait_for_leader(1, workload.topic, "", "1,2,3"))
         .and_then(|()| move_leaders(&mut cluster, &mut workloads));
+    for workload in &mut workloads {
+        drop(workload.child.stdin.take());
+    }
     let ended = moved.and_then(|()| workloads.iter_mut().try_for_each(Workload::end));
     for workload in &mut workloads {
         // It is still running if the test failed.
@@ -47,7 +52,7 @@ pub fn run() -> Result<(), String> {
     }
     ended.map_err(|reason| cluster.report(&reason))?;
     println!(
-        "  three kinds of share consumers, {RECORDS} records each: none came again after its accept"
+        "  three kinds of share consumers, at least {RECORDS} records each: none came again after its accept"
     );
     for (id, ..) in nodes.iter().rev() {
         cluster.end(*id, End::Clean)?;
@@ -72,7 +77,7 @@ fn workloads(cluster: &Cluster) -> Result<Vec<Workload>, String> {
     let python = Command::new(examples::python()?)
         .arg(program)
         .args([&bootstrap, "librdkafka", RECORDS])
-        .stdin(Stdio::null())
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn();
     Ok(vec![
@@ -93,12 +98,11 @@ impl Workload {
             std::io::Read::read_to_string(&mut pipe, &mut output).map_err(|e| e.to_string())?;
         }
         let status = self.child.wait().map_err(|e| e.to_string())?;
-        let expected = format!("storm: {RECORDS} []");
-        if status.success() && output.trim() == expected {
+        if status.success() && output.trim() == EXPECTED {
             Ok(())
         } else {
             Err(format!(
-                "{}: {status}, {output}, not {expected}",
+                "{}: {status}, {output}, not {EXPECTED}",
                 self.topic
             ))
         }
