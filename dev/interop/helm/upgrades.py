@@ -142,6 +142,8 @@ def previous(release: Release) -> None:
     run("git", "-C", CHART.parents[1], "archive", "--output", home / "previous.tar", PREVIOUS_CHART, "helm")
     run("tar", "-xf", home / "previous.tar", "-C", home)
     release.chart = home / "helm/milena"
+    # The machines have no image with that chart's appVersion.
+    release.values = {"image": {"tag": "latest"}}
     release.apply("install", config=QUICK)
     release.apply(config=QUICK | {"num.partitions": 2})
     # The binary of that release stored none of these keys.
