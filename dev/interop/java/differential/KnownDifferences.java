@@ -41,6 +41,10 @@ final class KnownDifferences {
                     "A request with a value that client libraries do not send",
                     ".*rrorCode: (UNKNOWN_SERVER_ERROR|CLOSED|NO_RESPONSE), Milena (?!CLOSED|NO_RESPONSE|UNREADABLE).*",
                     finding -> finding.exchange().odd),
+            diverging(
+                    "A request with a value that client libraries do not send",
+                    "Fetch /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
+                    KnownDifferences::sessionHasTopicWithoutId),
             harmless(
                     "Another client replaces a static member of a classic group",
                     "(DescribeGroups|ConsumerGroupDescribe) /groups/members/clientId",
@@ -487,6 +491,15 @@ final class KnownDifferences {
         return fetches.size() > 1
                 && fetches.get(0).response.findValues("records").stream().anyMatch(records -> !records.isEmpty())
                 && others.apply(finding.kafka()).equals(others.apply(finding.milena()));
+    }
+
+    private static boolean sessionHasTopicWithoutId(Finding finding) {
+        int id = finding.request().path("sessionId").asInt();
+        return id != 0
+                && finding.follows(earlier -> earlier.api == FETCH
+                        && earlier.odd
+                        && earlier.response.path("sessionId").asInt() == id
+                        && earlier.request.findValuesAsText("topicId").contains(Uuid.ZERO_UUID.toString()));
     }
 
     private static boolean hasOtherOwner(Finding finding) {
