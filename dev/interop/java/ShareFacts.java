@@ -306,6 +306,8 @@ public final class ShareFacts {
         admin.createTopics(List.of(new NewTopic(topic, 2, (short) 3))).all().get();
         group(topic, "share.delivery.count.limit", "10");
         Set<String> accepted = Collections.synchronizedSet(new HashSet<>());
+        // These were accepted at least once, with or without a confirmation.
+        Set<String> handled = Collections.synchronizedSet(new HashSet<>());
         List<String> again = Collections.synchronizedList(new ArrayList<>());
         // Both are unknown until the producer stops.
         AtomicInteger total = new AtomicInteger(Integer.MAX_VALUE);
@@ -314,7 +316,7 @@ public final class ShareFacts {
         for (int i = 0; i < 4; i++) {
             Thread thread = new Thread(() -> {
                 try (KafkaShareConsumer<String, String> consumer = consumer(topic, topic, "explicit", 50)) {
-                    while (accepted.size() < total.get() && System.currentTimeMillis() < end.get()) accept(consumer, accepted, again);
+                    while (handled.size() < total.get() && System.currentTimeMillis() < end.get()) handled.addAll(accept(consumer, accepted, again));
                 }
             });
             thread.start();
@@ -323,7 +325,8 @@ public final class ShareFacts {
         total.set(produceUntilInputEnds(topic, records));
         end.set(System.currentTimeMillis() + 4 * PATIENCE_MS);
         for (Thread thread : threads) thread.join();
-        say("storm", total.get() - accepted.size(), again);
+        System.err.println("  " + topic + ": " + (handled.size() - accepted.size()) + " records were accepted without a confirmation");
+        say("storm", total.get() - handled.size(), again);
     }
 
     /** Produces until standard input is closed, and at least this many records. Returns their number. */
@@ -334,14 +337,17 @@ public final class ShareFacts {
         int sent = 0;
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             for (; sent < records || input.isAlive(); sent++) {
-                producer.send(new ProducerRecord<>(topic, "k" + sent, "v" + sent));
+                producer.send(new ProducerRecord<>(topic, "k" + sent, "v" + sent), (at, error) -> {
+                    if (error != null) System.err.println("  a record of " + topic + " was not written: " + error);
+                });
                 if (sent % 100 == 0) Thread.sleep(500);
             }
         }
         return sent;
     }
 
-    static void accept(KafkaShareConsumer<String, String> consumer, Set<String> accepted, List<String> again) {
+    /** Returns the polled values. A commit that fails may still have taken effect, so they need not come again. */
+    static List<String> accept(KafkaShareConsumer<String, String> consumer, Set<String> accepted, List<String> again) {
         Map<org.apache.kafka.common.TopicPartition, Set<String>> polled = new HashMap<>();
         for (ConsumerRecord<String, String> record : consumer.poll(WAIT)) {
             if (accepted.contains(record.value())) again.add(text(record));
@@ -351,6 +357,8 @@ public final class ShareFacts {
         consumer.commitSync().forEach((partition, error) -> {
             Set<String> values = polled.get(new org.apache.kafka.common.TopicPartition(partition.topic(), partition.partition()));
             if (error.isEmpty() && values != null) accepted.addAll(values);
+            error.ifPresent(reason -> System.err.println("  a commit of " + partition + " failed: " + reason));
         });
+        return polled.values().stream().flatMap(Set::stream).collect(Collectors.toList());
     }
 }
