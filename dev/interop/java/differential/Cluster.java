@@ -12,12 +12,14 @@ import java.util.List;
 import java.util.stream.IntStream;
 
 /** The listeners of the nodes of one implementation, in the order of their ids, which begin at 1. */
-record Cluster(List<Integer> plainPorts, List<Integer> saslPorts) {
+record Cluster(String name, List<Integer> plainPorts, List<Integer> saslPorts) {
     /** Parses PLAIN_PORT:SASL_PORT for each node, separated by commas. */
-    static Cluster parse(String text) {
+    static Cluster parse(String name, String text) {
         List<String[]> nodes = map(List.of(text.split(",")), node -> node.split(":"));
         return new Cluster(
-                map(nodes, ports -> Integer.valueOf(ports[0])), map(nodes, ports -> Integer.valueOf(ports[1])));
+                name,
+                map(nodes, ports -> Integer.valueOf(ports[0])),
+                map(nodes, ports -> Integer.valueOf(ports[1])));
     }
 
     List<Integer> nodes() {

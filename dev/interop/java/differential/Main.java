@@ -40,7 +40,7 @@ public final class Main {
     }
 
     public static void main(String[] args) {
-        var main = new Main(Cluster.parse(args[0]), Cluster.parse(args[1]));
+        var main = new Main(Cluster.parse("Apache Kafka", args[0]), Cluster.parse("Milena", args[1]));
         var names = new ArrayList<>(List.of(args).subList(4, args.length));
         boolean restarts = names.remove(RESTART);
         List<Profile> profiles = main.profiles(names);
@@ -88,6 +88,8 @@ public final class Main {
         try (var run = new Run(kafka, milena, slowness)) {
             run.play(sequence.steps);
             return run;
+        } catch (IllegalStateException error) {
+            throw new IllegalStateException(sequence.origin + " could not be played", error);
         }
     }
 

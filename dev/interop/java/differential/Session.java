@@ -73,6 +73,8 @@ final class Session implements AutoCloseable {
     String actor;
     boolean odd;
 
+    boolean allowsOdd = true;
+
     Session(Cluster cluster, String prefix, int slowness) {
         this.cluster = cluster;
         this.prefix = prefix;
@@ -204,7 +206,7 @@ final class Session implements AutoCloseable {
         for (int i = 0; !condition.getAsBoolean(); i++) {
             if (System.currentTimeMillis() > deadline)
                 throw new IllegalStateException(
-                        "timed out waiting for " + subject + " of " + prefix + " in " + cluster);
+                        "timed out waiting for " + subject + " of " + prefix + " in " + cluster.name());
             Utils.sleep(1 + i / 4);
         }
     }

@@ -78,7 +78,7 @@ abstract class Steps {
     }
 
     boolean odd() {
-        boolean chosen = session.random.nextDouble() < session.step.oddRate();
+        boolean chosen = session.random.nextDouble() < session.step.oddRate() && session.allowsOdd;
         session.odd |= chosen;
         return chosen;
     }

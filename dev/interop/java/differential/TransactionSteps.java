@@ -36,8 +36,11 @@ final class TransactionSteps extends GroupSteps {
 
     /** The second request for an id gets the epoch that follows the abort. */
     void abortAll() {
+        // A request with an odd value can fail, and would leave its transaction open.
+        session.allowsOdd = false;
         initProducers();
         initProducers();
+        session.allowsOdd = true;
     }
 
     void initProducer() {
