@@ -161,6 +161,18 @@ final class KnownDifferences {
                     "ShareFetch /responses(: Milena has fewer|/acknowledgeErrorCode: INVALID_RECORD_STATE, Milena NONE)"
                             + "|ShareAcknowledge /responses/partitions/errorCode: INVALID_RECORD_STATE, Milena NONE",
                     KnownDifferences::acknowledgesBeforeStartOffset),
+            harmless(
+                    "A share group's first records are deleted or reach the delivery limit",
+                    "Share(Fetch /responses/acknowledgeE|Acknowledge /responses/partitions/e)rrorCode:"
+                            + " INVALID_REQUEST, Milena INVALID_RECORD_STATE",
+                    finding -> finding.follows(DELETE_RECORDS)
+                            && finding.exchange().response.toString().contains("past acquired records")),
+            diverging(
+                    "AlterShareGroupOffsets for a new group names only missing partitions",
+                    "OffsetCommit /topics/partitions/errorCode: GROUP_ID_NOT_FOUND, Milena NONE",
+                    finding -> finding.follows(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS
+                            && earlier.request.get("groupId").equals(finding.request().get("groupId"))
+                            && earlier.errors().contains("UNKNOWN_TOPIC_OR_PARTITION"))),
             diverging(
                     "A member without topics joins a consumer group whose assignment is pending",
                     "ConsumerGroup(Describe /groups/members/targetAssignment|Heartbeat /assignment).*",
