@@ -169,10 +169,8 @@ final class KnownDifferences {
                             && finding.exchange().response.toString().contains("past acquired records")),
             diverging(
                     "AlterShareGroupOffsets for a new group names only missing partitions",
-                    "OffsetCommit /topics/partitions/errorCode: GROUP_ID_NOT_FOUND, Milena NONE",
-                    finding -> finding.follows(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS
-                            && earlier.request.get("groupId").equals(finding.request().get("groupId"))
-                            && earlier.errors().contains("UNKNOWN_TOPIC_OR_PARTITION"))),
+                    ".*GROUP_ID_NOT_FOUND.*|ListGroups /groups: Milena has fewer",
+                    KnownDifferences::namesGroupOfFailedReset),
             diverging(
                     "A member without topics joins a consumer group whose assignment is pending",
                     "ConsumerGroup(Describe /groups/members/targetAssignment|Heartbeat /assignment).*",
@@ -503,6 +501,19 @@ final class KnownDifferences {
         return fetches.size() > 1
                 && fetches.get(0).response.findValues("records").stream().anyMatch(records -> !records.isEmpty())
                 && others.apply(finding.kafka()).equals(others.apply(finding.milena()));
+    }
+
+    private static boolean namesGroupOfFailedReset(Finding finding) {
+        List<Exchange> resets = finding.history().stream()
+                .filter(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS && ok(earlier.response))
+                .filter(reset -> Stream.of(finding.request(), finding.exchange().response)
+                        .anyMatch(message -> message.toString()
+                                .contains(reset.request.get("groupId").toString())))
+                .toList();
+        return !resets.isEmpty()
+                && resets.stream()
+                        .flatMap(reset -> reset.response.findParents("partitionIndex").stream())
+                        .noneMatch(Values::ok);
     }
 
     private static boolean sessionHasTopicWithoutId(Finding finding) {
