@@ -505,15 +505,15 @@ final class KnownDifferences {
 
     private static boolean namesGroupOfFailedReset(Finding finding) {
         List<Exchange> resets = finding.history().stream()
-                .filter(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS && ok(earlier.response))
+                .filter(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS)
                 .filter(reset -> Stream.of(finding.request(), finding.exchange().response)
                         .anyMatch(message -> message.toString()
                                 .contains(reset.request.get("groupId").toString())))
                 .toList();
-        return !resets.isEmpty()
-                && resets.stream()
-                        .flatMap(reset -> reset.response.findParents("partitionIndex").stream())
-                        .noneMatch(Values::ok);
+        List<JsonNode> results = resets.stream()
+                .flatMap(reset -> reset.response.findParents("partitionIndex").stream())
+                .toList();
+        return !results.isEmpty() && results.stream().noneMatch(Values::ok);
     }
 
     private static boolean sessionHasTopicWithoutId(Finding finding) {
