@@ -504,16 +504,15 @@ final class KnownDifferences {
     }
 
     private static boolean namesGroupOfFailedReset(Finding finding) {
-        List<Exchange> resets = finding.history().stream()
-                .filter(earlier -> earlier.api == ALTER_SHARE_GROUP_OFFSETS)
-                .filter(reset -> Stream.of(finding.request(), finding.exchange().response)
-                        .anyMatch(message -> message.toString()
-                                .contains(reset.request.get("groupId").toString())))
-                .toList();
-        List<JsonNode> results = resets.stream()
-                .flatMap(reset -> reset.response.findParents("partitionIndex").stream())
-                .toList();
-        return !results.isEmpty() && results.stream().noneMatch(Values::ok);
+        Map<JsonNode, Boolean> hasSucceeded = new HashMap<>();
+        for (Exchange earlier : finding.history()) {
+            if (earlier.api != ALTER_SHARE_GROUP_OFFSETS) continue;
+            for (JsonNode result : earlier.response.findParents("partitionIndex"))
+                hasSucceeded.merge(earlier.request.get("groupId"), ok(result), Boolean::logicalOr);
+        }
+        String messages = finding.request().toString() + finding.exchange().response;
+        return hasSucceeded.keySet().stream()
+                .anyMatch(group -> !hasSucceeded.get(group) && messages.contains(group.toString()));
     }
 
     private static boolean sessionHasTopicWithoutId(Finding finding) {
