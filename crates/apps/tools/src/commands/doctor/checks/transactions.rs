@@ -205,6 +205,7 @@ mod tests {
         for authorizer in [
             "",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "kafka.security.authorizer.AclAuthorizer",
             "kafka.security.auth.SimpleAclAuthorizer",
         ] {
             assert!(remedy(authorizer).starts_with("Abort it with"));
