@@ -11,7 +11,7 @@ use super::{examples, java};
 use Vendor::{Kafka, Milena};
 
 /// Each producer sends at least this many records, 100 every half second, and continues until its input is closed.
-const RECORDS: &str = "6000";
+const RECORDS: &str = "12000";
 /// The output of a workload if no record is missing and none was redelivered.
 const EXPECTED: &str = "storm: 0 []";
 const OLDER_CLIENTS: &str = "4.3.1";
