@@ -2,9 +2,8 @@
 //! clients. No acknowledged record may be lost or duplicated, and no client may fail or stall.
 
 use std::path::Path;
-use std::process::Command;
 
-use super::quorum::cluster::{Cluster, Roles};
+use super::quorum::cluster::{Cluster, Roles, run_tool};
 use super::replace::{self, Load, NODES, PROPERTIES, Workload};
 use super::server::{End, Vendor, milena};
 
@@ -66,7 +65,7 @@ fn roll(
 }
 
 fn version(binary: &Path) -> Result<String, String> {
-    let output = Command::new(binary).arg("--version").output();
+    let output = run_tool(binary, "--version", &[], "");
     let output = output.map_err(|error| format!("{}: {error}", binary.display()))?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    Ok(output.out.trim().to_owned())
 }

@@ -551,7 +551,13 @@ pub fn tool_output(name: &str, args: &[&str], input: &str) -> Result<ToolOutput,
     run_tool(&milena()?, name, args, input)
 }
 
-fn run_tool(binary: &Path, name: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
+/// Like [`tool_output`], for a specific build of Milena.
+pub fn run_tool(
+    binary: &Path,
+    name: &str,
+    args: &[&str],
+    input: &str,
+) -> Result<ToolOutput, String> {
     use std::io::Write;
     use std::process::Stdio;
     let mut child = Command::new(binary)
