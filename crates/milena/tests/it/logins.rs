@@ -1,15 +1,12 @@
 //! Tests a listener that requires authentication, on a real node.
 
 use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
 
 use milena_auth::{GSSAPI, PLAIN};
 use milena_base::ErrorCode;
 use milena_protocol::{
     ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::node::{Node, NodeDir};
 use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire};
@@ -49,27 +46,6 @@ fn message(text: &'static str) -> SaslAuthenticateRequest {
     SaslAuthenticateRequest {
         auth_bytes: text.into(),
     }
-}
-
-#[test]
-fn librdkafka_logs_in_and_a_wrong_password_is_logged() {
-    let node_dir = node_dir();
-    let node = node_dir.start();
-    let fetch = |password: &str| {
-        let consumer: BaseConsumer = ClientConfig::new()
-            .set("bootstrap.servers", &node.address)
-            .set("security.protocol", "sasl_plaintext")
-            .set("sasl.mechanism", PLAIN)
-            .set("sasl.username", "alice")
-            .set("sasl.password", password)
-            .create()
-            .expect("a client");
-        let metadata = consumer.fetch_metadata(None, Duration::from_secs(10));
-        metadata.map(|metadata| metadata.brokers().len())
-    };
-    assert_eq!(fetch("alice-pw").expect("it is let in"), 1);
-    fetch("alice-PW").expect_err("it is not let in");
-    node_dir.wait_for_log("login refused: wrong password for \"alice\"");
 }
 
 // Sees: listener.security.protocol.map

@@ -31,7 +31,6 @@ mod idle_consumer;
 mod jmx_exporter;
 mod json_session;
 mod keys;
-mod librdkafka;
 mod limits;
 mod log_dirs;
 mod log_lines;

@@ -1,20 +1,15 @@
-//! Tests the node's own telemetry and that of its clients.
+//! Tests the node's own telemetry. The interop parts `librdkafka` and `telemetry` test that of its clients.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::{Duration, Instant};
 
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use serde_json::Value;
 
 use crate::metrics::{address, produce};
 use crate::node::{NodeDir, TIMEOUT};
-use crate::tools::tool;
 
 /// Settings that a user would bring from a Java deployment.
 #[test]
@@ -41,8 +36,8 @@ fn java_only_settings_get_one_warning_each_in_a_json_log() {
     }
 }
 
-/// A request to the collector: its lowercased headers and its body.
-type Request = (String, Vec<u8>);
+/// A request to the collector: its lowercased first line and headers.
+type Request = String;
 
 /// Starts a collector that returns these responses in order and then repeats the last one.
 fn collector(responses: &'static [&'static str]) -> (String, Receiver<Request>) {
@@ -78,64 +73,7 @@ fn handle_request(stream: TcpStream, response: &str, sender: &Sender<Request>) -
         .into_inner()
         .write_all(response.as_bytes())
         .expect("it is written");
-    sender.send((head, body)).map_err(drop)
-}
-
-fn contains(body: &[u8], text: &str) -> bool {
-    body.windows(text.len()).any(|part| part == text.as_bytes())
-}
-
-/// The node receives librdkafka's metrics and exports them to the collector together with its own.
-#[test]
-fn metrics_of_clients_and_of_the_node_reach_a_collector() {
-    let (address, requests) = collector(&["200 OK"]);
-    let node_dir = NodeDir::new()
-        .with_variable("OTEL_EXPORTER_OTLP_ENDPOINT", &format!("http://{address}"))
-        .with_variable("OTEL_EXPORTER_OTLP_HEADERS", "api-key=not%20for%20all")
-        .with_variable("OTEL_METRIC_EXPORT_INTERVAL", "200")
-        .with_variable("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
-    let node = node_dir.start();
-    let subscription = [
-        "--alter",
-        "--name",
-        "all",
-        "--metrics",
-        "*",
-        "--interval",
-        "200",
-    ];
-    let (status, _, stderr) = tool(&node, "kafka-client-metrics", &subscription);
-    assert_eq!(status, 0, "{stderr}");
-
-    let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", &node.address)
-        .set("client.id", "billing")
-        .set("group.id", "readers");
-    let producer: ThreadedProducer<DefaultProducerContext> = config.create().expect("a producer");
-    let consumer: BaseConsumer = config.create().expect("a consumer");
-    consumer.subscribe(&["orders"]).expect("it subscribes");
-    let expected = [
-        "kafka_client_producer_connection_creation_total",
-        "kafka_client_consumer_connection_creation_total",
-        "kafka_server_client_metrics_instance_count",
-        "billing",
-        "deployment.environment",
-    ];
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let record = BaseRecord::<str, str>::to("orders").payload("paid");
-        assert!(producer.send(record).is_ok());
-        let _ = consumer.poll(Duration::from_millis(10));
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let (head, body) = requests.recv_timeout(remaining).expect("a request");
-        assert!(head.starts_with("post /v1/metrics http/1.1\r\n"), "{head}");
-        assert!(head.contains("api-key: not for all\r\n"), "{head}");
-        if expected.iter().all(|text| contains(&body, text)) {
-            break;
-        }
-    }
-    assert!(!node_dir.log().contains("not for all"));
+    sender.send(head).map_err(drop)
 }
 
 #[test]
@@ -154,7 +92,7 @@ fn a_failing_or_redirecting_collector_is_logged_once() {
         .with_variable("OTEL_METRIC_EXPORT_INTERVAL", "100");
     let node = node_dir.start();
     for _ in 0..4 {
-        let (head, _) = requests.recv_timeout(TIMEOUT).expect("a request");
+        let head = requests.recv_timeout(TIMEOUT).expect("a request");
         assert!(head.starts_with("post /in http/1.1\r\n"), "{head}");
     }
     assert!(other.accept().is_err(), "the redirect was followed");

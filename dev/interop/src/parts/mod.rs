@@ -30,6 +30,7 @@ mod kafka_python;
 mod kcat;
 mod kerberos;
 mod kubelet;
+mod librdkafka;
 mod logins;
 mod logs;
 mod metrics;
@@ -308,6 +309,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "kcat",
         "librdkafka's kcat: codecs, headers, offsets, groups",
         kcat::run,
+    ),
+    (
+        "librdkafka",
+        "a current librdkafka: codecs, a group, transactions, fencing, a login and client metrics",
+        librdkafka::run,
     ),
     (
         "kafka-python",
