@@ -64,6 +64,7 @@ pub const DEV_CRATES: &[&str] = &[
     "microbench",
     "sim",
     "strict",
+    "test-features",
     "testkit",
     "xtask",
 ];
@@ -87,7 +88,7 @@ const EDGE_CRATES: &[&str] = &[
     "web",
 ];
 /// Third-party crates that a deterministic crate may not use.
-const EDGE_DEPENDENCIES: &[&str] = &["tokio", "rdkafka"];
+const EDGE_DEPENDENCIES: &[&str] = &["tokio"];
 
 pub fn shipped_crates() -> impl Iterator<Item = &'static str> {
     let levels = GROUPS.iter().flat_map(|group| group.levels);
@@ -177,7 +178,7 @@ fn is_allowed(from: &str, dependency: &Dependency) -> bool {
             || !is_deterministic(from)
             || !EDGE_DEPENDENCIES.contains(&&*dependency.to);
     };
-    if dependency.dev && (to == "testkit" || to == "strict" || to == from) {
+    if dependency.dev && ["strict", "test-features", "testkit", from].contains(&to) {
         return true;
     }
     // Apps are clients of a cluster. This also lets cargo build them and the broker in parallel.
@@ -267,6 +268,7 @@ mod tests {
         assert!(!refused("log", "milena-log", true), "itself in tests");
         assert!(refused("log", "milena-testkit", false));
         assert!(!refused("log", "milena-testkit", true));
+        assert!(refused("milena", "milena-test-features", false));
         assert!(refused("milena", "milena-xtask", true));
         assert!(refused("tools", "milena-node", false));
         assert!(refused("broker", "tokio", false));

@@ -2,117 +2,101 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::Instant;
 
-use milena_xtask::files::{self, TextFile};
-use milena_xtask::release::cargo;
+use milena_xtask::files;
+use milena_xtask::release::{cargo, run_checked};
 
-use crate::tidy::disabled_tests::has_setting;
-use crate::{arrows, tidy};
+use crate::program::git;
+use crate::{arrows, changes, features, tidy, workspace};
 
-pub fn run(_: &[String]) -> Result<(), String> {
-    format(&["--check".into()])?;
-    tidy::run(&[])?;
-    arrows::run(&[])?;
-    // Cargo does not pass its own `--locked` on to clippy.
-    let lints = ["clippy", "--locked", "--workspace", "--all-targets"];
-    succeeds(
-        "cargo",
-        &[&lints[..], &["--quiet", "--", "-D", "warnings"]].concat(),
-    )?;
-    // `--lib` would compile the unit tests of a library that has none, and miss the tests that replace them.
-    let (changed, all) = (changed_packages()?.into_iter(), files::all()?);
-    let (without_unit_tests, others): (Vec<_>, Vec<_>) =
-        changed.partition(|name| has_no_unit_tests(name, &all));
-    test(&others, &["--lib", "--bins"])?;
-    test(&without_unit_tests, &["--tests"])
-}
-
-fn has_no_unit_tests(name: &str, files: &[TextFile]) -> bool {
-    files.iter().any(|file| {
-        file.path_in_crate() == Some("Cargo.toml")
-            && package(&file.path).is_some_and(|package| package == name)
-            && has_setting(&file.text, "[lib]", "test = false")
-    })
-}
-
-fn test(packages: &[String], targets: &[&str]) -> Result<(), String> {
-    if packages.is_empty() {
-        return Ok(());
+pub fn run(arguments: &[String]) -> Result<(), String> {
+    match arguments {
+        [] => check_and_remember(),
+        [flag, name] if flag == "--base" => check(Some(&changes::resolve(name)?)),
+        _ => Err("its only option is --base COMMIT".into()),
     }
-    let mut arguments = [&["test", "--quiet"], targets].concat();
-    arguments.extend(packages.iter().flat_map(|package| ["--package", package]));
-    succeeds("cargo", &arguments)
 }
 
-/// Formats every Rust file that git tracks. `cargo fmt` covers only the files that it finds as modules.
-pub fn format(options: &[String]) -> Result<(), String> {
-    let files = lines_of("git", &["ls-files", "*.rs"])?;
-    let mut arguments = vec!["--edition", "2024"];
-    arguments.extend(options.iter().map(String::as_str));
-    arguments.extend(files.iter().map(String::as_str));
-    succeeds("rustfmt", &arguments)
+/// A base that the user names may be untested, so only the default one proves that the current commit passes.
+fn check_and_remember() -> Result<(), String> {
+    let before = changes::clean_head();
+    check(changes::default_base().as_deref())?;
+    match changes::clean_head() {
+        Some(head) if before.as_ref() == Some(&head) => changes::remember_as_passed(&head),
+        _ => Ok(()),
+    }
 }
 
-/// The packages that differ from branch `main`, including uncommitted changes.
-fn changed_packages() -> Result<BTreeSet<String>, String> {
-    let base = lines_of("git", &["merge-base", "HEAD", "main"]);
-    let base = base.ok().and_then(|lines| lines.into_iter().next());
-    let base = base.unwrap_or_else(|| "HEAD".into());
-    let mut changed = lines_of("git", &["diff", "--name-only", "--diff-filter=d", &base])?;
-    changed.extend(lines_of(
-        "git",
-        &["ls-files", "--others", "--exclude-standard"],
-    )?);
-    Ok(changed.iter().filter_map(|path| package(path)).collect())
-}
-
-fn package(path: &str) -> Option<String> {
-    let krate = files::CratePath::of(path)?.krate;
-    Some(match krate {
-        "milena" => krate.into(),
-        _ => format!("milena-{krate}"),
-    })
-}
-
-fn succeeds(program: &str, arguments: &[&str]) -> Result<(), String> {
-    let mut command = if program == "cargo" {
-        cargo()
-    } else {
-        Command::new(program)
+fn check(base: Option<&str>) -> Result<(), String> {
+    let paths = base.map(changes::changed_paths).transpose()?;
+    let packages = match &paths {
+        Some(paths) => changes::affected_packages(paths)?,
+        None => workspace::packages()?,
     };
-    let run = command.args(arguments).current_dir(files::root()).status();
-    match run {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => {
-            let subcommand = arguments.first().unwrap_or(&"");
-            Err(format!("{program} {subcommand}: {status}"))
-        }
-        Err(error) => Err(format!("{program}: {error}")),
+    let scope = describe(base, &packages)?;
+    println!("check: testing {scope}");
+    stage("format", || format(&["--check".into()]))?;
+    stage("tidy", || tidy::run(&[]))?;
+    stage("arrows", || arrows::run(&[]))?;
+    if paths.is_none_or(|paths| paths.iter().any(|path| path.contains("Cargo."))) {
+        stage("features", || features::run(&[]))?;
     }
+    stage("clippy", clippy)?;
+    stage("tests", || test(&packages))?;
+    println!("check: passed for {scope}");
+    Ok(())
 }
 
-fn lines_of(program: &str, arguments: &[&str]) -> Result<Vec<String>, String> {
-    let run = Command::new(program)
-        .args(arguments)
-        .current_dir(files::root())
-        .output();
-    let output = run.map_err(|error| format!("{program}: {error}"))?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.lines().map(str::to_owned).collect())
+fn describe(base: Option<&str>, packages: &BTreeSet<String>) -> Result<String, String> {
+    let Some(base) = base else {
+        return Ok(
+            "all crates, because no commit is known to have passed; --base COMMIT names one".into(),
+        );
+    };
+    let commit = git(&["log", "-1", "--format=%h (%s)", base])?.concat();
+    let names: Vec<&str> = packages.iter().map(String::as_str).collect();
+    Ok(format!("the changes since {commit}: {}", names.join(", ")))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn stage(name: &str, run: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    let start = Instant::now();
+    run().map_err(|reason| format!("{name} failed: {reason}"))?;
+    println!("check: {name} passed in {} s", start.elapsed().as_secs());
+    Ok(())
+}
 
-    #[test]
-    fn a_path_belongs_to_its_package() {
-        let package_of = |path| package(path).unwrap_or_default();
-        assert_eq!(package_of("crates/storage/log/src/lib.rs"), "milena-log");
-        assert_eq!(package_of("crates/milena/src/main.rs"), "milena");
-        assert_eq!(package_of("bench/limit/src/main.rs"), "");
+fn clippy() -> Result<(), String> {
+    let mut cargo = cargo();
+    // Cargo does not pass its own `--locked` on to clippy.
+    cargo.args(["clippy", "--locked", "--workspace", "--all-targets"]);
+    run_checked(cargo.args(["--quiet", "--", "-D", "warnings"]))
+}
+
+fn test(packages: &BTreeSet<String>) -> Result<(), String> {
+    let mut cargo = cargo();
+    cargo.args(["test", "--quiet", "--no-fail-fast"]);
+    run_checked(cargo.args(packages.iter().flat_map(|package| ["--package", package])))
+}
+
+/// Formats every Rust file that git does not ignore. `cargo fmt` covers only the files that it finds as modules.
+pub fn format(options: &[String]) -> Result<(), String> {
+    let mut paths = git(&[
+        "ls-files",
+        "--cached",
+        "--others",
+        "--exclude-standard",
+        "*.rs",
+    ])?;
+    paths.retain(|path| files::root().join(path).exists());
+    if paths.is_empty() {
+        return Err("git lists no Rust file".into());
     }
+    let mut rustfmt = Command::new("rustfmt");
+    run_checked(
+        rustfmt
+            .args(["--edition", "2024"])
+            .args(options)
+            .args(paths),
+    )
 }

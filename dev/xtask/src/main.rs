@@ -5,7 +5,9 @@
 mod arrows;
 mod bench;
 mod book;
+mod changes;
 mod check;
+mod features;
 mod floors;
 mod fuzz;
 mod interop;
@@ -16,6 +18,7 @@ mod program;
 mod sim;
 mod soak;
 mod tidy;
+mod workspace;
 
 use std::process::ExitCode;
 
@@ -27,12 +30,12 @@ type Task = fn(&[String]) -> Result<(), String>;
 const TASKS: &[(&str, &str, Task)] = &[
     (
         "check",
-        "runs the pre-commit checks: format, tidy, arrows, clippy, and the unit tests of the changed crates",
+        "[--base COMMIT]  runs format, tidy, arrows, clippy, and all tests of the changed crates and their dependents",
         check::run,
     ),
     (
         "fmt",
-        "[--check]  formats every Rust file that git tracks",
+        "[--check]  formats every Rust file that git does not ignore",
         check::format,
     ),
     (
@@ -44,6 +47,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         "arrows",
         "[--update]  checks the direction of dependencies between crates and between the folders of a crate",
         arrows::run,
+    ),
+    (
+        "features",
+        "checks that the tests of each crate reuse the build of `cargo test --workspace`",
+        features::run,
     ),
     (
         "lint",

@@ -6,17 +6,15 @@ use std::process::Command;
 /// A program and its Debian package, which is empty for a program that cargo installs.
 type Program = (&'static str, &'static str);
 
-const CXX: Program = ("c++", "g++");
 const GIT: Program = ("git", "git");
 const JAVAC: Program = ("javac", "openjdk-17-jdk-headless");
-const MAKE: Program = ("make", "make");
 const MAVEN: Program = ("mvn", "maven");
 const PYTHON: Program = ("python3", "python3");
 
 /// Tasks that are not listed need only Rust, or check the prerequisites that their arguments select.
 const TASKS: &[(&str, &[Program])] = &[
     ("book", &[("mdbook", "")]),
-    ("check", &[GIT, CXX, MAKE]),
+    ("check", &[GIT]),
     ("fmt", &[GIT]),
     ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
     ("interop", &[JAVAC, MAVEN, PYTHON]),
@@ -26,7 +24,6 @@ const TASKS: &[(&str, &[Program])] = &[
     ),
     ("package", &[("dpkg-deb", "dpkg")]),
     ("replace", &[JAVAC, MAVEN, PYTHON]),
-    ("soak", &[CXX, MAKE]),
     ("wheel", &[PYTHON]),
 ];
 

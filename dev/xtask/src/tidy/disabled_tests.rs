@@ -14,7 +14,7 @@ pub(super) fn section<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<I
 }
 
 /// Whether the manifest has the line `setting` in the section with this header.
-pub fn has_setting(manifest: &str, header: &str, setting: &str) -> bool {
+fn has_setting(manifest: &str, header: &str, setting: &str) -> bool {
     section(manifest, header).any(|line| line == setting)
 }
 

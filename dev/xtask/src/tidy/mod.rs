@@ -1,7 +1,7 @@
 //! `cargo xtask tidy`: checks the style rules that can be automated.
 
 mod dialect;
-pub mod disabled_tests;
+mod disabled_tests;
 mod identifiers;
 mod packing;
 mod profiles;
