@@ -23,6 +23,12 @@ const JAVASCRIPT_DIRS: [&str; 3] = ["packages", "dev/interop/embedded", "dev/int
 const HISTORIES: &str = "dev/interop/histories";
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
+/// Before Python 3.12, `python3 -m unittest` succeeds if it finds no test.
+const RUN_PYTHON_TESTS: &str = "\
+import sys, unittest
+tests = unittest.defaultTestLoader.discover(sys.argv[1], 'test_*.py', sys.argv[1])
+result = unittest.TextTestRunner().run(tests)
+sys.exit(not result.wasSuccessful() or result.testsRun == len(result.skipped))";
 
 pub fn run(_: &[String]) -> Result<(), String> {
     let exempt = files::read(EXEMPT)?;
@@ -42,12 +48,7 @@ pub fn run(_: &[String]) -> Result<(), String> {
     python.env("PYTHONPATH", format!("dev:{HISTORIES}"));
     run_checked(python.args(["-c", compile]))?;
     for dir in ["bench", "packages/python", HISTORIES] {
-        let tests = ["-m", "unittest", "discover", "-s", dir, "-t", dir];
-        run_checked(
-            Command::new("python3")
-                .args(tests)
-                .args(["-p", "test_*.py"]),
-        )?;
+        run_checked(Command::new("python3").args(["-c", RUN_PYTHON_TESTS, dir]))?;
     }
     let go = files.iter().filter(|file| file.path.ends_with(".go"));
     let packages: BTreeSet<&Path> = go
@@ -69,7 +70,7 @@ fn is_test(path: &str) -> bool {
 
 fn lint_python(paths: &[&str]) -> Result<(), String> {
     if paths.is_empty() {
-        return Ok(());
+        return Err("no Python file was found".into());
     }
     let tools = install_python_tools()?;
     run_checked(

@@ -431,7 +431,7 @@ fn containers_may_all_advertise_the_same_address() {
     let Some(namespaces) = Namespaces::create() else {
         // The test harness captures `eprintln!` but not this, so the skip is visible.
         let notice =
-            "skipped containers_may_all_advertise_the_same_address: it needs root and `ip`\n";
+            "SKIPPED: containers_may_all_advertise_the_same_address: it needs root and `ip`\n";
         let _ = std::io::stderr().write_all(notice.as_bytes());
         return;
     };
