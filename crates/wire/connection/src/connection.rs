@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_base::{Instant, reached};
 use milena_protocol::{ApiKey, Message, Reader, RequestHeader, Str};
 
+use crate::produce_window::{ParkedProduce, ProduceWindow, WindowLimit};
 use crate::{Frame, InputBuffer, ProtocolError};
 
 #[derive(Clone, Copy, Debug)]
@@ -81,10 +82,35 @@ pub enum NextConnectionStep {
 }
 
 enum ResponseSlot {
-    /// `is_pipelined`: later requests can be executed while this one waits.
-    Waiting { is_pipelined: bool },
+    /// Later requests wait for this one.
+    Blocking,
+    /// Later requests can be executed while this one waits.
+    Pipelined,
+    /// A Produce request that has no reply yet.
+    ExecutingProduce { bytes: u32 },
+    /// Later requests can be executed while the [`ProduceWindow`] is open.
+    ParkedProduce(ParkedProduce),
     /// `None`: nothing is sent (acks=0).
     Done(Option<Frame>),
+}
+
+impl ResponseSlot {
+    fn for_request(request: &IncomingRequest) -> ResponseSlot {
+        match request.api {
+            ApiKey::Produce => ResponseSlot::ExecutingProduce {
+                bytes: request.body.len() as u32,
+            },
+            _ if is_pipelined(request) => ResponseSlot::Pipelined,
+            _ => ResponseSlot::Blocking,
+        }
+    }
+
+    fn parked_produce(&self) -> Option<ParkedProduce> {
+        match self {
+            ResponseSlot::ParkedProduce(request) => Some(*request),
+            _ => None,
+        }
+    }
 }
 
 /// The state of a connection. Its owner appends received bytes to [`Connection::input`], takes requests, and completes
@@ -101,6 +127,7 @@ pub struct Connection {
     response_slots: VecDeque<ResponseSlot>,
     output_bytes: usize,
     blocking_requests: usize,
+    produce_window: ProduceWindow,
     mute: Option<MuteState>,
     /// Whether the next request holds memory that other connections share.
     has_reservation: bool,
@@ -110,7 +137,8 @@ pub struct Connection {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct IdleState {
     next_sequence: u64,
-    read_ahead_bytes: usize,
+    read_ahead_bytes: u32,
+    produce_limit: WindowLimit,
 }
 
 /// The state of a throttled client, whose requests are not read (KIP-219).
@@ -133,6 +161,7 @@ impl Connection {
             response_slots: VecDeque::new(),
             output_bytes: 0,
             blocking_requests: 0,
+            produce_window: ProduceWindow::new(WindowLimit::default()),
             mute: None,
             has_reservation: false,
         }
@@ -144,7 +173,8 @@ impl Connection {
         connection.first_sequence = state.next_sequence;
         connection
             .input
-            .set_read_ahead_bytes(state.read_ahead_bytes);
+            .set_read_ahead_bytes(state.read_ahead_bytes as usize);
+        connection.produce_window = ProduceWindow::new(state.produce_limit);
         connection
     }
 
@@ -157,7 +187,8 @@ impl Connection {
     pub fn idle_state(&self) -> IdleState {
         IdleState {
             next_sequence: self.first_sequence,
-            read_ahead_bytes: self.input.read_ahead_bytes(),
+            read_ahead_bytes: self.input.read_ahead_bytes() as u32,
+            produce_limit: self.produce_window.limit,
         }
     }
 
@@ -179,17 +210,18 @@ impl Connection {
     }
 
     /// Whether another request can be executed now. This is false while an earlier request must complete first, too
-    /// many requests are in flight, too many bytes are unsent, or the client is throttled.
+    /// many requests are in flight, too many bytes are unsent or unreplicated, or the client is throttled.
     pub fn accepts_requests(&self) -> bool {
+        let is_paused = self.is_muted() || !self.produce_window.is_open();
         self.close_reason.is_none()
-            && (self.mute.is_none() || self.has_reservation)
+            && (!is_paused || self.has_reservation)
             && self.blocking_requests == 0
             && self.response_slots.len() < self.limits.requests_in_flight_max
             && self.output_bytes < self.limits.output_bytes_max
     }
 
     /// Reports whether the next request holds memory that other connections share. Such a request is read and executed
-    /// even if the client is throttled, because the others would otherwise wait for the end of its throttle time.
+    /// even if the client is throttled or its replication lags, because the others would otherwise wait as long.
     pub fn set_has_reservation(&mut self, has_reservation: bool) {
         self.has_reservation = has_reservation;
     }
@@ -277,11 +309,10 @@ impl Connection {
         };
         match next.and_then(|frame| frame.map(parse_frame).transpose()) {
             Ok(incoming) => {
-                let is_pipelined = is_pipelined(incoming.as_ref()?);
+                let slot = ResponseSlot::for_request(incoming.as_ref()?);
                 self.has_reservation = false;
-                self.blocking_requests += usize::from(!is_pipelined);
-                self.response_slots
-                    .push_back(ResponseSlot::Waiting { is_pipelined });
+                self.blocking_requests += usize::from(matches!(slot, ResponseSlot::Blocking));
+                self.response_slots.push_back(slot);
                 incoming
             }
             Err(reason) => {
@@ -295,14 +326,19 @@ impl Connection {
     ///
     /// # Panics
     /// Panics if the request already has a response.
-    pub fn set_reply(&mut self, sequence: u64, reply: Reply) {
+    pub fn set_reply(&mut self, sequence: u64, reply: Reply, now: Instant) {
         match reply {
-            Reply::Now(frame) => self.complete(sequence, Some(frame)),
+            Reply::Now(frame) => {
+                if let Some(request) = self.slot(sequence).and_then(ResponseSlot::parked_produce) {
+                    self.produce_window.on_response(request, now);
+                }
+                self.complete(sequence, Some(frame));
+            }
             Reply::NoResponse(throttle_time) => {
                 self.mute(throttle_time);
                 self.complete(sequence, None);
             }
-            Reply::Parked => {}
+            Reply::Parked => self.park_if_produce(sequence, now),
             Reply::ParkedBlocking => self.block_later_requests(sequence),
             Reply::Close(reason) => {
                 if sequence > self.first_sequence {
@@ -314,14 +350,34 @@ impl Connection {
         }
     }
 
+    fn slot(&self, sequence: u64) -> Option<&ResponseSlot> {
+        let index = sequence.checked_sub(self.first_sequence)?;
+        self.response_slots.get(index as usize)
+    }
+
+    fn set_slot(&mut self, sequence: u64, slot: ResponseSlot) {
+        self.response_slots[(sequence - self.first_sequence) as usize] = slot;
+    }
+
+    fn park_if_produce(&mut self, sequence: u64, now: Instant) {
+        let Some(&ResponseSlot::ExecutingProduce { bytes }) = self.slot(sequence) else {
+            return;
+        };
+        let mut slots = self.response_slots.iter();
+        if let Some(oldest) = slots.find_map(ResponseSlot::parked_produce) {
+            self.produce_window.shrink_if_late(oldest, now);
+        }
+        let request = self.produce_window.park(bytes, now);
+        self.set_slot(sequence, ResponseSlot::ParkedProduce(request));
+    }
+
     /// Blocks later requests until this one is complete.
     fn block_later_requests(&mut self, sequence: u64) {
-        let index = sequence
-            .checked_sub(self.first_sequence)
-            .map(|index| index as usize);
-        let slot = index.and_then(|index| self.response_slots.get_mut(index));
-        if let Some(ResponseSlot::Waiting { is_pipelined }) = slot {
-            self.blocking_requests += usize::from(std::mem::replace(is_pipelined, false));
+        if let Some(ResponseSlot::Pipelined | ResponseSlot::ExecutingProduce { .. }) =
+            self.slot(sequence)
+        {
+            self.blocking_requests += 1;
+            self.set_slot(sequence, ResponseSlot::Blocking);
         }
     }
 
@@ -330,17 +386,12 @@ impl Connection {
     /// # Panics
     /// Panics if the request already has a response.
     pub fn complete(&mut self, sequence: u64, response: Option<Frame>) {
-        let index = sequence
-            .checked_sub(self.first_sequence)
-            .expect("an answer for a request that was answered") as usize;
-        let slot = self
-            .response_slots
-            .get_mut(index)
-            .expect("an answer for no request");
-        let ResponseSlot::Waiting { is_pipelined } = *slot else {
-            panic!("a second answer for request {sequence}");
-        };
-        self.blocking_requests -= usize::from(!is_pipelined);
+        match self.slot(sequence) {
+            Some(ResponseSlot::Blocking) => self.blocking_requests -= 1,
+            Some(ResponseSlot::Pipelined | ResponseSlot::ExecutingProduce { .. }) => {}
+            Some(&ResponseSlot::ParkedProduce(request)) => self.produce_window.release(request),
+            Some(ResponseSlot::Done(_)) | None => panic!("request {sequence} awaits no response"),
+        }
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
         let throttle_time = response
             .as_ref()
@@ -352,7 +403,7 @@ impl Connection {
             let reason = "its last answer says why";
             self.close_reason = Some(ProtocolError::Request(reason.into()));
         }
-        *slot = ResponseSlot::Done(response);
+        self.set_slot(sequence, ResponseSlot::Done(response));
         self.mute(throttle_time);
     }
 
@@ -384,9 +435,7 @@ impl Connection {
 
     /// Whether the request with this sequence number has a response.
     pub fn has_response(&self, sequence: u64) -> bool {
-        let index = sequence.checked_sub(self.first_sequence);
-        let slot = index.and_then(|index| self.response_slots.get(index as usize));
-        !matches!(slot, Some(ResponseSlot::Waiting { .. }))
+        matches!(self.slot(sequence), Some(ResponseSlot::Done(_)) | None)
     }
 
     /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.
@@ -395,12 +444,11 @@ impl Connection {
     }
 }
 
-/// Whether a connection's later requests are executed while this one waits. Besides Produce and Fetch, these are the
+/// Whether a connection's later requests are executed while this one waits. Besides Fetch, these are the
 /// requests in which a broker combines the work of independent clients, and which wait for replication.
 fn is_pipelined(request: &IncomingRequest) -> bool {
     match request.api {
-        ApiKey::Produce
-        | ApiKey::Fetch
+        ApiKey::Fetch
         | ApiKey::WriteTxnMarkers
         | ApiKey::InitializeShareGroupState
         | ApiKey::ReadShareGroupState

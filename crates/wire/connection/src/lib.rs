@@ -13,6 +13,7 @@ mod input;
 mod link;
 mod login;
 mod peer;
+mod produce_window;
 mod request;
 mod versions;
 

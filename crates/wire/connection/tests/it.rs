@@ -1,5 +1,6 @@
 //! Tests the server side of a connection at the wire level.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
@@ -8,9 +9,10 @@ use milena_connection::{
     Connection, Frame, FramePart, IncomingRequest, Limits, NextConnectionStep, ProtocolError,
     Reply, call,
 };
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, Request,
+    MetadataResponse, ProduceRequest, Records, Request,
 };
 
 fn supports(api: ApiKey, version: i16) -> bool {
@@ -188,7 +190,11 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     };
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
-    connection.set_reply(third.sequence, Reply::NoResponse(Duration::from_secs(1)));
+    connection.set_reply(
+        third.sequence,
+        Reply::NoResponse(Duration::from_secs(1)),
+        Instant::ZERO,
+    );
     assert!(
         next_request(&mut connection).is_none(),
         "also without an answer"
@@ -223,10 +229,14 @@ fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);
     let first = next_request(&mut connection).unwrap();
-    connection.set_reply(first.sequence, Reply::Now(heartbeat_frame(1)));
+    connection.set_reply(
+        first.sequence,
+        Reply::Now(heartbeat_frame(1)),
+        Instant::ZERO,
+    );
     send(&mut connection, &FetchRequest::default(), 12, 2);
     let parked = next_request(&mut connection).unwrap();
-    connection.set_reply(parked.sequence, Reply::Parked);
+    connection.set_reply(parked.sequence, Reply::Parked, Instant::ZERO);
     close(&mut connection);
     send(&mut connection, &MetadataRequest::default(), 12, 4);
     assert!(
@@ -264,7 +274,11 @@ fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
     check_responses_before_close(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
         let failing_request = next_request(connection).unwrap();
-        connection.set_reply(failing_request.sequence, Reply::Close("it failed".into()));
+        connection.set_reply(
+            failing_request.sequence,
+            Reply::Close("it failed".into()),
+            Instant::ZERO,
+        );
     });
     check_responses_before_close(|connection| {
         let mut unsupported = call::encode(&MetadataRequest::default(), 12, 3, None)
@@ -295,6 +309,7 @@ fn requests_received_before_a_half_close_get_responses() {
         connection.set_reply(
             incoming.sequence,
             Reply::Now(heartbeat_frame(correlation_id)),
+            Instant::ZERO,
         );
         assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(next_sent_bytes(&mut connection).is_some());
@@ -318,7 +333,11 @@ fn a_throttled_client_finishes_only_the_request_that_holds_memory() {
         send(&mut connection, &ProduceRequest::default(), 9, id);
     }
     let first = next_request(&mut connection).unwrap();
-    connection.set_reply(first.sequence, Reply::NoResponse(Duration::from_secs(1)));
+    connection.set_reply(
+        first.sequence,
+        Reply::NoResponse(Duration::from_secs(1)),
+        Instant::ZERO,
+    );
     assert!(!connection.accepts_input());
     connection.set_has_reservation(true);
     assert!(connection.accepts_input() && next_request(&mut connection).is_some());
@@ -340,4 +359,87 @@ fn requests_between_brokers_do_not_wait_for_each_others_replication() {
     assert_eq!(executed::<milena_protocol::EnvelopeRequest>(0), 3);
     assert_eq!(executed::<milena_protocol::AddPartitionsToTxnRequest>(4), 3);
     assert_eq!(executed::<milena_protocol::AddPartitionsToTxnRequest>(3), 1);
+}
+
+/// A producer that always has another request.
+struct BusyProducer {
+    connection: Connection,
+    request: ProduceRequest,
+    parked: VecDeque<u64>,
+    now: Instant,
+}
+
+impl BusyProducer {
+    fn new(request_bytes: usize) -> BusyProducer {
+        let topic = TopicProduceData {
+            partition_data: vec![PartitionProduceData {
+                index: 0,
+                records: Some(Records::Bytes(vec![0; request_bytes].into())),
+            }],
+            ..Default::default()
+        };
+        BusyProducer {
+            connection: Connection::new(Limits::default()),
+            request: ProduceRequest {
+                topic_data: vec![topic],
+                ..Default::default()
+            },
+            parked: VecDeque::new(),
+            now: Instant::ZERO,
+        }
+    }
+
+    fn park_one(&mut self) {
+        send(&mut self.connection, &self.request, 9, 0);
+        let sequence = next_request(&mut self.connection).unwrap().sequence;
+        self.connection.set_reply(sequence, Reply::Parked, self.now);
+        self.parked.push_back(sequence);
+    }
+
+    /// Returns how many requests are admitted. They get their responses after this time, which leaves the connection idle.
+    fn round_trip(&mut self, millis: u64) -> usize {
+        while self.connection.accepts_requests() {
+            self.park_one();
+        }
+        let count = self.parked.len();
+        self.now += Duration::from_millis(millis);
+        for sequence in self.parked.drain(..) {
+            let reply = Reply::Now(heartbeat_frame(0));
+            self.connection.set_reply(sequence, reply, self.now);
+            self.connection.poll_transmit().unwrap();
+        }
+        assert!(self.connection.is_idle());
+        self.connection = Connection::resume(Limits::default(), self.connection.idle_state());
+        count
+    }
+}
+
+#[test]
+fn produce_requests_are_pipelined_only_while_replication_keeps_up() {
+    let mut producer = BusyProducer::new(300_000);
+    let mut admitted = |millis| [(); 5].map(|()| producer.round_trip(millis));
+    assert_eq!(admitted(100), [1, 4, 16, 64, 100]);
+    assert_eq!(admitted(2000), [100, 1, 1, 1, 1]);
+    assert_eq!(admitted(100), [1, 4, 16, 64, 100]);
+}
+
+#[test]
+fn a_late_produce_request_pauses_its_connection_before_its_response() {
+    let mut producer = BusyProducer::new(300_000);
+    assert_eq!([(); 3].map(|()| producer.round_trip(1)), [1, 4, 16]);
+    producer.park_one();
+    producer.now += Duration::from_secs(1);
+    producer.park_one();
+    assert!(!producer.connection.accepts_requests());
+    producer.connection.set_has_reservation(true);
+    assert!(
+        producer.connection.accepts_requests(),
+        "others wait for that memory"
+    );
+}
+
+#[test]
+fn the_small_requests_of_a_quiet_producer_share_a_slow_round_trip() {
+    let mut producer = BusyProducer::new(100);
+    assert_eq!([(); 3].map(|()| producer.round_trip(5000)), [100; 3]);
 }

@@ -447,10 +447,11 @@ impl ConnectionTask {
 
     fn set_replies(&mut self, replies: Replies, traffic: &Traffic) {
         self.peer.had_activity = true;
+        let now = self.peer.node.clock.mono();
         for (sequence, reply) in replies {
             self.request_times
                 .on_response(sequence, &self.peer.node.clock);
-            self.connection.set_reply(sequence, reply);
+            self.connection.set_reply(sequence, reply, now);
             self.record_login_outcome(traffic);
         }
     }
@@ -547,7 +548,7 @@ impl ConnectionTask {
             .waiting
             .offload_queue(&caller, &incoming)
         {
-            connection.set_reply(sequence, Reply::ParkedBlocking);
+            connection.set_reply(sequence, Reply::ParkedBlocking, now.mono);
             return self
                 .peer
                 .node
@@ -557,7 +558,7 @@ impl ConnectionTask {
             .peer
             .node
             .handle_request(&caller, incoming, &mut self.outbox);
-        connection.set_reply(sequence, reply);
+        connection.set_reply(sequence, reply, now.mono);
         self.deliver_outbox();
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
