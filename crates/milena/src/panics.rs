@@ -18,6 +18,9 @@ pub fn install_hook(is_json: bool) {
     let limit = LogLimit::new(LOCATIONS_MAX, WhenFull::Log);
     let started_at = Instant::now();
     std::panic::set_hook(Box::new(move |panic| {
+        if milena_http_client::is_thread_limit_panic() {
+            return;
+        }
         let location = panic.location().map(ToString::to_string);
         let now = milena_base::Instant::ZERO + started_at.elapsed();
         let is_due = has_backtraces && limit.count(location, now).is_some();

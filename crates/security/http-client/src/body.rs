@@ -6,7 +6,9 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
+
+use crate::threads::try_spawn_blocking;
 
 use crate::Error;
 
@@ -54,11 +56,11 @@ impl Body {
             Source::Reading(task) => task,
             Source::Idle(mut reader) => {
                 let mut chunk = vec![0; self.remaining.min(CHUNK_BYTES_MAX) as usize];
-                spawn_blocking(move || {
+                try_spawn_blocking(move || {
                     reader
                         .read_exact(&mut chunk)
                         .map(|()| (reader, chunk.into()))
-                })
+                })?
             }
         };
         let Poll::Ready(result) = Pin::new(&mut task).poll(context) else {

@@ -19,6 +19,7 @@ mod request;
 mod response;
 mod system;
 mod tcp;
+mod threads;
 
 pub use body::Body;
 pub use client::{Client, Options};
@@ -31,3 +32,4 @@ pub use request::Request;
 pub use response::Response;
 pub use system::system_properties;
 pub use tcp::connect_tcp;
+pub use threads::{is_thread_limit_panic, run_on_thread, try_spawn_blocking};

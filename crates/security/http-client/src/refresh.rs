@@ -34,7 +34,11 @@ pub fn poll(
 ) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
     if let Some(work) = refresher.clone().work(now()) {
-        tasks.push(tokio::task::spawn_blocking(work));
+        match crate::threads::spawn_or_return(work) {
+            Ok(task) => tasks.push(task),
+            // The refresher starts no other work until this one has run.
+            Err(work) => tasks.extend(work.map(|work| tokio::spawn(async { work() }))),
+        }
     }
     if let Some(request) = refresher.begin(now(), &read) {
         let refresher = refresher.clone();

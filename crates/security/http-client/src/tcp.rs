@@ -2,12 +2,14 @@
 //! as soon as one has failed or has been silent for a moment (RFC 8305, "Happy Eyeballs").
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use crate::threads::run_on_thread;
 
 /// After this time without a response, the next address is tried as well.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -15,12 +17,19 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Connects to the first address that accepts. `limit` limits the name lookup and each attempt. If all attempts fail,
 /// the last error is returned.
 pub async fn connect_tcp(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
-    let addresses = timeout(limit, lookup_host((host, port))).await;
-    let addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
-    let mut addresses: Vec<SocketAddr> = addresses.collect();
+    let addresses = timeout(limit, resolve(host, port)).await;
+    let mut addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
     // Like Java's clients, reach `localhost` from 127.0.0.1, which is the address that ACLs and quotas name.
     addresses.sort_by_key(|address| address.ip() == Ipv6Addr::LOCALHOST);
     connect_first(addresses, limit).await
+}
+
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let name = (host.to_owned(), port);
+    run_on_thread(move || Ok(name.to_socket_addrs()?.collect())).await?
 }
 
 async fn connect_first(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<TcpStream> {

@@ -169,7 +169,7 @@ impl FileStore {
         work: impl FnOnce(&Root) -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let root = self.0.clone();
-        let task = tokio::task::spawn_blocking(move || work(&root));
+        let task = milena_http_client::run_on_thread(move || work(&root));
         let error = match tokio::time::timeout(TIMEOUT, task).await {
             Ok(Ok(Ok(value))) => return Ok(value),
             Ok(Ok(Err(error))) => error,

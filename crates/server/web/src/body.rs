@@ -7,8 +7,9 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use milena_http_client::try_spawn_blocking;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
-use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
+use tokio::task::{AbortHandle, spawn_local};
 
 /// The approximate size of the chunks that a writer thread produces.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -58,7 +59,8 @@ impl Body {
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> Body {
         let (sender, receiver) = channel(CHUNKS_AHEAD);
-        spawn_blocking(move || {
+        let failures = sender.clone();
+        let spawned = try_spawn_blocking(move || {
             let mut out = ChunkWriter {
                 buffer: Vec::new(),
                 sender,
@@ -70,6 +72,9 @@ impl Body {
             // The client may have disconnected.
             let _ = out.sender.blocking_send(end);
         });
+        if let Err(error) = spawned {
+            let _ = failures.try_send(Chunk::Failed(error));
+        }
         Body::chunked(receiver, None)
     }
 

@@ -8,7 +8,7 @@ use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
 use milena_base::BrokerId;
-use tokio::task::spawn_blocking;
+use milena_http_client::run_on_thread;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
@@ -78,7 +78,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 /// Runs the planner on another thread, because one thread serves all pages.
 async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result<Proposal, String> {
-    let planned = spawn_blocking(move || match broker {
+    let planned = run_on_thread(move || match broker {
         Some(id) => decommission::check(&state, id, None),
         None => propose(&state, &Goal::Balance, None),
     });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
+use milena_http_client::run_on_thread;
 use tokio::time::timeout;
 
 use super::Service;
@@ -114,7 +114,7 @@ impl Service {
         let permit = slots.clone().acquire_owned().await;
         let [method, path, query] = [request.method, request.path, request.query].map(String::from);
         let body = request.body.to_vec();
-        let work = spawn_blocking(move || {
+        let work = run_on_thread(move || {
             let _permit = permit;
             let request = Request {
                 method: &method,

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use milena_disk::{FileSlice, ReadLimit};
+use milena_http_client::run_on_thread;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use super::NodeContext;
 
@@ -32,13 +32,13 @@ pub async fn read_into_cache(node: Arc<NodeContext>, slice: FileSlice) -> io::Re
     let permits = node.cold_reads.get(dir).map(|reads| reads.permits.clone());
     let permits = permits.ok_or_else(|| io::Error::other("there is no log directory"))?;
     let permit = permits.acquire_owned().await.map_err(io::Error::other)?;
-    let reading = spawn_blocking(move || {
+    let reading = run_on_thread(move || {
         let slot = node.cold_reads[dir].slots.try_begin();
         slice.read_into_cache();
         drop(slot);
         drop(permit);
     });
-    reading.await.map_err(io::Error::other)
+    reading.await
 }
 
 /// Waits before a network thread tries again to read from a busy directory. Fails if that has gone offline, so that the

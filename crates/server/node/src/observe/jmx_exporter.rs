@@ -5,12 +5,12 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use milena_http_client::run_on_thread;
 use milena_jmx_exporter::{Agent, Exporter, JavaAgent, Login, Version, java_agents};
 use milena_metrics::{FamilyFilter, Sink};
 use milena_protocol::describe_log_dirs_response::ExporterProblem;
 use milena_web::{Address, Body, Options, Request, Response, ResponseFuture, Server};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -221,12 +221,13 @@ impl ExporterHandler {
         else {
             return Err(Response::text(503, "Other logins are in progress."));
         };
-        let verified = spawn_blocking(move || {
+        let verified = run_on_thread(move || {
             let _permit = permit;
             thread::lower_priority();
             login.verify(&header)
         });
-        if verified.await.unwrap_or(false) {
+        let unavailable = |_| Response::text(503, "The login cannot be verified now.");
+        if verified.await.map_err(unavailable)? {
             return Ok(());
         }
         let rejection = Response::text(401, "This page requires a user name and a password.");

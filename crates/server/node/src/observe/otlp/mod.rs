@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{LogLimit, Timestamp, WhenFull};
+use milena_http_client::run_on_thread;
 use milena_http_client::{Client, Method, Options, Request};
 use milena_telemetry::Export;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
@@ -45,9 +45,9 @@ pub async fn export_periodically(node: Arc<NodeContext>) {
         let task_node = node.clone();
         let task_settings = settings.clone();
         let pending_bodies =
-            spawn_blocking(move || collect_request_bodies(&task_node, &task_settings, started))
+            run_on_thread(move || collect_request_bodies(&task_node, &task_settings, started))
                 .await;
-        // A panic has already been logged, and the next collection may succeed.
+        // A failure has already been logged, and the next collection may succeed.
         let mut pending_bodies = pending_bodies.unwrap_or_default();
         let following_push_at = next_push_at + settings.interval;
         while let Err(reason) = send(&client, &mut pending_bodies, &settings).await {
