@@ -49,4 +49,4 @@ pub use operation::{
 };
 pub use partitioning::{Owner, owner_of, partition_for};
 pub use runtime::{Options, Runtime};
-pub use shard::{KeyValue, Marker, Producer, Shard};
+pub use shard::{Attempt, KeyValue, Marker, Producer, Shard};

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Offset};
+use milena_base::{Epoch, ErrorCode, Offset};
 
 use crate::context::{ShardContextOf, WriteOf};
 use crate::runtime::Options;
@@ -24,6 +24,16 @@ pub struct Marker {
     pub committed: bool,
     /// The `transaction.version` of the transaction. From 2 on, each transaction has its own producer epoch.
     pub transaction_version: i16,
+    /// Set when it is sent to one partition, unless the sender is Apache Kafka or a tool.
+    pub attempt: Option<Attempt>,
+}
+
+/// Lets a leader recognize a marker that arrives after its own retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attempt {
+    /// The partition's leader epoch in the sender's metadata.
+    pub leader_epoch: Epoch,
+    pub number: i64,
 }
 
 /// A record of the log.

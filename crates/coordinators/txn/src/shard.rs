@@ -137,6 +137,7 @@ impl TxnShard {
                 } else {
                     0
                 },
+                attempt: None,
             },
             partitions: transaction.partitions.clone(),
         }

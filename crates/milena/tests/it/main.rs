@@ -31,6 +31,7 @@ mod idle_consumer;
 mod jmx_exporter;
 mod json_session;
 mod keys;
+mod late_markers;
 mod limits;
 mod log_dirs;
 mod log_lines;

@@ -121,12 +121,19 @@ impl Partition {
             reject(ErrorCode::NotEnoughReplicas);
             return Err(self.not_enough_replicas_error(leader, min_insync));
         }
+        if let TransactionCheck::Marker(attempt) = txn_check {
+            let attempts = &leader.marker_attempts;
+            attempts.check(header.producer_id(), attempt, leader.epoch)?;
+        }
         verify::check(log, verifying, &header, &txn_check)?;
         let info = log.append_as_leader(batch, leader.epoch, origin, now);
         if matches!(info, Err(AppendError::Fault(_))) {
             reject(ErrorCode::KafkaStorageError);
         }
         let info = info?;
+        if let TransactionCheck::Marker(attempt) = txn_check {
+            leader.marker_attempts.insert(header.producer_id(), attempt);
+        }
         if header.is_transactional() {
             verifying.end(&header, origin);
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Plant, planted, reached};
 
 use crate::IsrProposal;
+use crate::marker_attempts::MarkerAttempts;
 use catching_up::Wait;
 
 /// The state of a partition in committed metadata.
@@ -125,6 +126,7 @@ pub struct Leader {
     /// The follower that has nearly caught up, for which the high watermark waits.
     pub(crate) follower_wait: Option<Wait>,
     pub recovering: bool,
+    pub(crate) marker_attempts: MarkerAttempts,
     peers: BTreeMap<BrokerId, ReplicaProgress>,
     replicas: usize,
 }
@@ -147,6 +149,7 @@ impl Leader {
             pending: None,
             follower_wait: None,
             recovering: assignment.recovering,
+            marker_attempts: MarkerAttempts::default(),
             peers: others.map(unseen).collect(),
             replicas: assignment.replicas.len(),
         }

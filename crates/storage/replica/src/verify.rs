@@ -38,6 +38,8 @@ use milena_records::BatchHeader;
 
 use crate::Partition;
 use crate::append::AppendFailure;
+use crate::marker_attempts::MarkerAttempt;
+use crate::role::Role;
 
 /// The maximum number of concurrent verifications. Further ones are rejected.
 const VERIFICATIONS_MAX: usize = 100_000;
@@ -70,6 +72,8 @@ pub enum TransactionCheck {
     AlreadyOpen,
     /// The coordinator confirmed the transaction.
     Verified(VerificationGuard),
+    /// The batch is a marker, which must not follow its own retry.
+    Marker(MarkerAttempt),
 }
 
 /// The batch or the offset commit that needs a verification.
@@ -200,10 +204,13 @@ impl Partition {
 
     /// Expires idle idempotent producers and removes finished verifications.
     pub fn expire_producers(&self, now: Timestamp) {
-        let mut inner = self.lock();
+        let inner = &mut *self.lock();
         inner.verifications.expire();
         if let Some(log) = &mut inner.log {
             log.expire_producers(now);
+            if let Role::Leader(leader) = &mut inner.role {
+                leader.marker_attempts.expire(log);
+            }
         }
     }
 
@@ -241,7 +248,7 @@ pub(crate) fn check(
 ) -> Result<(), AppendFailure> {
     let id = batch.producer_id();
     let is_verified = match txn_check {
-        TransactionCheck::NotNeeded => true,
+        TransactionCheck::NotNeeded | TransactionCheck::Marker(_) => true,
         TransactionCheck::AlreadyOpen => false,
         TransactionCheck::Verified(guard) => verifications.is_valid(id, guard),
     };

@@ -536,6 +536,7 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
         coordinator_epoch: 0,
         committed: true,
         transaction_version: 2,
+        attempt: None,
     };
     let mut harness = Harness::with_loaded_shard();
     harness.dispatch(ToyOperation::Put("a", 1));

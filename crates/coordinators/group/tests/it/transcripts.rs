@@ -105,6 +105,7 @@ fn parse_marker(command: &Command) -> Marker {
         coordinator_epoch: 0,
         committed: command.find("committed").unwrap_or(true),
         transaction_version: 2,
+        attempt: None,
     }
 }
 

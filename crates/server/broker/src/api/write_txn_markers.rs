@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use milena_base::{ErrorCode, TopicPartition};
-use milena_coordinator::{Marker, Producer};
-use milena_protocol::write_txn_markers_request::WritableTxnMarker;
+use milena_base::{Epoch, ErrorCode, TopicPartition};
+use milena_coordinator::{Attempt, Marker, Producer};
+use milena_protocol::write_txn_markers_request::{
+    PartitionAttempt, WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use milena_protocol::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
@@ -30,6 +32,9 @@ pub(super) fn handle(
     }
     let producer_ids = request.markers.iter().map(|m| m.producer_id).collect();
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
+    if !topics.clone().all(has_valid_attempts) {
+        return caller.reject(&request, ErrorCode::InvalidRequest);
+    }
     let outstanding: usize = topics.map(|topic| topic.partition_indexes.len()).sum();
     if outstanding == 0 {
         return caller.respond(&WriteTxnMarkersResponse::default());
@@ -37,9 +42,8 @@ pub(super) fn handle(
     let collector = Arc::new(ResponseCollector::new(caller.to, producer_ids, outstanding));
     let mut wakeups = Wakeups::default();
     for (index, entry) in request.markers.iter().enumerate() {
-        let marker = to_marker(entry);
         for topic in &entry.topics {
-            for &partition in &topic.partition_indexes {
+            for (position, &partition) in topic.partition_indexes.iter().enumerate() {
                 let callback = Box::new(PartitionMarkerCallback {
                     collector: collector.clone(),
                     marker_index: index,
@@ -49,7 +53,7 @@ pub(super) fn handle(
                 let append = WriteMarker {
                     broker: broker.clone(),
                     partition: TopicPartition::new(topic.name.as_str(), partition),
-                    marker,
+                    marker: to_marker(entry, topic.attempts.get(position)),
                     requester: callback,
                 };
                 append.write(caller.now, &mut wakeups, out);
@@ -60,7 +64,11 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn to_marker(entry: &WritableTxnMarker) -> Marker {
+fn has_valid_attempts(topic: &WritableTxnMarkerTopic) -> bool {
+    topic.attempts.is_empty() || topic.attempts.len() == topic.partition_indexes.len()
+}
+
+fn to_marker(entry: &WritableTxnMarker, attempt: Option<&PartitionAttempt>) -> Marker {
     Marker {
         producer: Producer {
             id: entry.producer_id,
@@ -69,6 +77,10 @@ fn to_marker(entry: &WritableTxnMarker) -> Marker {
         coordinator_epoch: entry.coordinator_epoch,
         committed: entry.transaction_result,
         transaction_version: i16::from(entry.transaction_version),
+        attempt: attempt.map(|attempt| Attempt {
+            leader_epoch: Epoch(attempt.leader_epoch),
+            number: attempt.number,
+        }),
     }
 }
 
@@ -117,6 +129,7 @@ impl ResponseCollector {
         let response = WriteTxnMarkersResponse {
             markers: markers.collect(),
             is_pipelined: true,
+            checks_attempts: true,
         };
         ResponseCollector {
             to,

@@ -11,6 +11,7 @@ use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
 use crate::coordinators::appends::CoordinatorAppend;
+use crate::coordinators::markers::marker_check;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -84,7 +85,7 @@ impl CoordinatorLog {
                 (
                     Ok(build_marker(&marker, now.wall)),
                     origin,
-                    TransactionCheck::NotNeeded,
+                    marker_check(&marker),
                 )
             }
         };

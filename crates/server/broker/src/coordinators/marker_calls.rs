@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Instant, TopicPartition};
 use milena_coordinator::{Marker, Owner};
-use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use milena_protocol::write_txn_markers_request::{
+    PartitionAttempt, WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::lanes::{LaneEntry, Lanes, Target};
@@ -36,7 +38,11 @@ impl LaneEntry for MarkerEntry {
 
     /// The response identifies a marker only by its producer id.
     fn may_share_request(&self, other: &MarkerEntry) -> bool {
-        self.marker.producer.id != other.marker.producer.id || self.marker == other.marker
+        let content = |entry: &MarkerEntry| Marker {
+            attempt: None,
+            ..entry.marker
+        };
+        self.marker.producer.id != other.marker.producer.id || content(self) == content(other)
     }
 
     fn request(entries: &[MarkerEntry]) -> Box<dyn PeerRequest> {
@@ -52,29 +58,31 @@ impl MarkerCalls {
         MarkerCalls(Lanes::new(owner))
     }
 
-    /// Requests that the leader of the partitions writes the marker into each. A partition that may be slow gets a
+    /// Requests that the leader of the partitions writes their markers. A partition that may be slow gets a
     /// lane of its own, so that the many transactions that include it do not stall one lane each.
     pub(crate) fn write_markers(
         &mut self,
         leader: BrokerId,
         task_id: u64,
-        marker: Marker,
-        partitions: Vec<TopicPartition>,
+        markers: Vec<(TopicPartition, Marker)>,
         now: Instant,
         out: &mut Outbox,
     ) {
         let stalled = self.0.stalled_entries(leader, now);
         let suspects: BTreeSet<_> = stalled.map(|entry| &entry.partition).collect();
-        let (separate, together): (Vec<_>, Vec<_>) =
-            partitions.into_iter().partition(|it| suspects.contains(it));
-        for partitions in separate.chunks(1).chain([&together[..]]) {
+        let (separate, together): (Vec<_>, Vec<_>) = markers
+            .into_iter()
+            .partition(|(partition, _)| suspects.contains(partition));
+        for markers in separate.chunks(1).chain([&together[..]]) {
             let mut hasher = DefaultHasher::new();
-            partitions.hash(&mut hasher);
+            for (partition, _) in markers {
+                partition.hash(&mut hasher);
+            }
             let target = Target {
                 broker: leader,
                 logs: hasher.finish(),
             };
-            for partition in partitions.iter().cloned() {
+            for (partition, marker) in markers.iter().cloned() {
                 let entry = MarkerEntry {
                     task_id,
                     marker,
@@ -125,25 +133,31 @@ fn markers_request(entries: &[MarkerEntry]) -> WriteTxnMarkersRequest {
     }
 }
 
-/// All entries have the same marker.
+/// The markers of all entries differ only in their attempts.
 fn writable_marker(entries: &[&MarkerEntry]) -> WritableTxnMarker {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for MarkerEntry { partition, .. } in entries {
-        let indexes = topics.entry(&partition.topic).or_default();
-        indexes.push(partition.partition);
-    }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partition_indexes)| WritableTxnMarkerTopic {
-            name: Str::copy(name),
-            partition_indexes,
+    let mut topics: BTreeMap<&str, WritableTxnMarkerTopic> = BTreeMap::new();
+    for MarkerEntry {
+        partition, marker, ..
+    } in entries
+    {
+        let new_topic = || WritableTxnMarkerTopic {
+            name: Str::copy(&partition.topic),
+            ..Default::default()
+        };
+        let topic = topics.entry(&partition.topic).or_insert_with(new_topic);
+        let attempt = marker.attempt.map(|attempt| PartitionAttempt {
+            leader_epoch: attempt.leader_epoch.0,
+            number: attempt.number,
         });
+        topic.partition_indexes.push(partition.partition);
+        topic.attempts.extend(attempt);
+    }
     let marker = entries[0].marker;
     WritableTxnMarker {
         producer_id: marker.producer.id,
         producer_epoch: marker.producer.epoch,
         transaction_result: marker.committed,
-        topics: topics.collect(),
+        topics: topics.into_values().collect(),
         coordinator_epoch: marker.coordinator_epoch,
         transaction_version: marker.transaction_version as i8,
     }
@@ -167,7 +181,8 @@ fn marker_errors(response: &WriteTxnMarkersResponse) -> BTreeMap<(i64, TopicPart
 
 #[cfg(test)]
 mod tests {
-    use milena_coordinator::Producer;
+    use milena_base::Epoch;
+    use milena_coordinator::{Attempt, Producer};
 
     use super::*;
     use crate::events::mailbox::Action;
@@ -181,6 +196,7 @@ mod tests {
             coordinator_epoch: 0,
             committed: true,
             transaction_version: 2,
+            attempt: None,
         }
     }
 
@@ -205,23 +221,36 @@ mod tests {
     }
 
     #[test]
+    fn each_partition_is_sent_with_its_own_attempt() {
+        let entries = [(3, 5), (1, 9)].map(|(index, epoch)| MarkerEntry {
+            task_id: 0,
+            marker: Marker {
+                attempt: Some(Attempt {
+                    leader_epoch: Epoch(epoch),
+                    number: 40,
+                }),
+                ..marker(7, 0)
+            },
+            partition: TopicPartition::new("t", index),
+        });
+        assert!(entries[0].may_share_request(&entries[1]));
+        let topic = &markers_request(&entries).markers[0].topics[0];
+        assert_eq!(topic.partition_indexes, [3, 1]);
+        let attempts = topic.attempts.iter().map(|it| (it.leader_epoch, it.number));
+        assert_eq!(Vec::from_iter(attempts), [(5, 40), (9, 40)]);
+    }
+
+    #[test]
     fn transactions_that_include_a_slow_partition_leave_the_other_lanes_free() {
         let mut calls = MarkerCalls::new(Owner::SINGLE_OWNER);
         let mut sent_requests = |producer_id, indexes: &[i32], seconds: u64| {
             let partitions = indexes
                 .iter()
-                .map(|index| TopicPartition::new("t", *index))
+                .map(|index| (TopicPartition::new("t", *index), marker(producer_id, 0)))
                 .collect();
             let now = Instant::from_millis(1000 * seconds);
             let mut out = Outbox::default();
-            calls.write_markers(
-                BrokerId(2),
-                0,
-                marker(producer_id, 0),
-                partitions,
-                now,
-                &mut out,
-            );
+            calls.write_markers(BrokerId(2), 0, partitions, now, &mut out);
             out.actions
                 .iter()
                 .filter(|it| matches!(it, Action::Call(_)))

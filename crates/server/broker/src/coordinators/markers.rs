@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition, TopicPartition};
 use milena_coordinator::{Marker, build_marker};
 use milena_log::AppendOrigin;
-use milena_replica::{Appended, TransactionCheck};
+use milena_replica::{Appended, MarkerAttempt, TransactionCheck};
 
 use crate::broker::Broker;
 use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEvent};
@@ -140,6 +140,18 @@ impl Parked for ParkedMarker {
     }
 }
 
+/// What the leader has to check under the partition's lock, because a marker can also be delayed within this broker.
+pub(super) fn marker_check(marker: &Marker) -> TransactionCheck {
+    let Some(attempt) = marker.attempt else {
+        return TransactionCheck::NotNeeded;
+    };
+    TransactionCheck::Marker(MarkerAttempt {
+        leader_epoch: attempt.leader_epoch,
+        coordinator_epoch: marker.coordinator_epoch,
+        number: attempt.number,
+    })
+}
+
 fn append_marker(
     broker: &Broker,
     hosted: &Hosted,
@@ -154,8 +166,7 @@ fn append_marker(
     };
     let partition = &hosted.partition;
     let io_guard = broker.partitions.begin_io(hosted);
-    let appended =
-        partition.append_transactional(batch, true, origin, TransactionCheck::NotNeeded, now);
+    let appended = partition.append_transactional(batch, true, origin, marker_check(marker), now);
     drop(io_guard);
     let appended = broker.waiting.record_append(hosted, appended, wakeups, out);
     appended.map_err(|(code, reason)| {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, TopicPartition};
-use milena_coordinator::{Effect, Owner, Response};
+use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Prng, TopicPartition};
+use milena_coordinator::{Attempt, Effect, Marker, Owner, Response};
 use milena_records::Codec;
 use milena_txn::{Cluster, Markers, MarkersWritten, TxnConfig, TxnShared};
 use tracing::warn;
@@ -79,12 +79,28 @@ struct MarkerWrite {
     retry_at: Instant,
 }
 
+impl MarkerWrite {
+    /// From `transaction.version` 2 on, the producer's next transaction has another epoch, which a late marker cannot end.
+    fn attempt(&self, leader_epoch: i32, number: i64) -> Marker {
+        let marker = self.markers.marker;
+        let attempt = Attempt {
+            leader_epoch: Epoch(leader_epoch),
+            number,
+        };
+        Marker {
+            attempt: (marker.transaction_version < 2).then_some(attempt),
+            ..marker
+        }
+    }
+}
+
 pub struct TxnHooks {
     broker: Broker,
     owner: Owner,
     options: TransactionsOptions,
     marker_tasks: BTreeMap<u64, MarkerWrite>,
     task_ids: CallIds,
+    last_attempt: i64,
     /// InitProducerId requests that are waiting for a producer id.
     awaiting_producer_id: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
     verifications: Verifications,
@@ -120,6 +136,7 @@ impl Transactions {
                 options,
                 marker_tasks: BTreeMap::new(),
                 task_ids: CallIds::new(owner),
+                last_attempt: 0,
                 awaiting_producer_id: VecDeque::new(),
                 verifications: Verifications::new(
                     view.clone(),
@@ -166,8 +183,15 @@ impl TxnHooks {
         self.finish_if_done(task_id, dispatcher, now);
     }
 
+    /// The clock keeps the numbers growing even if a coordinator epoch is used again, after the loss of its topic.
+    fn next_attempt(&mut self, now: Now) -> i64 {
+        self.last_attempt = (self.last_attempt + 1).max(now.wall.0 * 1000);
+        self.last_attempt
+    }
+
     /// Sends a task's markers to the remaining partitions that have no request in flight.
     fn send_markers(&mut self, task_id: u64, now: Now, out: &mut Outbox) {
+        let number = self.next_attempt(now);
         let Some(task) = self.marker_tasks.get_mut(&task_id) else {
             return;
         };
@@ -178,7 +202,7 @@ impl TxnHooks {
             .difference(&task.in_flight)
             .cloned()
             .collect();
-        let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, Marker)>> = BTreeMap::new();
         for partition in unsent {
             let topic = image.topics.named(&partition.topic);
             let registration = topic.and_then(|t| t.partitions.get(&partition.partition));
@@ -194,23 +218,26 @@ impl TxnHooks {
                     out.actions.push(Action::Deferred(Box::new(WriteMarker {
                         broker: self.broker.clone(),
                         partition,
-                        marker: task.markers.marker,
+                        marker: task.attempt(registration.leader_epoch, number),
                         requester,
                     })));
                 }
                 Some(registration) if registration.leader.0 >= 0 => {
                     task.in_flight.insert(partition.clone());
                     let leader = registration.leader;
-                    by_leader.entry(leader).or_default().push(partition);
+                    let marker = task.attempt(registration.leader_epoch, number);
+                    by_leader
+                        .entry(leader)
+                        .or_default()
+                        .push((partition, marker));
                 }
                 // The partition has no leader now.
                 Some(_) => task.retry_at = now.mono + self.options.marker_backoff,
             }
         }
-        for (leader, partitions) in by_leader {
-            let marker = task.markers.marker;
+        for (leader, markers) in by_leader {
             self.marker_calls
-                .write_markers(leader, task_id, marker, partitions, now.mono, out);
+                .write_markers(leader, task_id, markers, now.mono, out);
         }
     }
 

@@ -92,6 +92,7 @@ fn write_txn_markers_returns_each_topic_once() {
     let topics = unknown_names().map(|name| write_txn_markers_request::WritableTxnMarkerTopic {
         name,
         partition_indexes: vec![0, 1],
+        attempts: Vec::new(),
     });
     let markers = vec![write_txn_markers_request::WritableTxnMarker {
         topics: topics.collect(),

@@ -4,11 +4,13 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use milena_broker::peers::{CallError, PeerCall, PeerResponse, ReturnAddress};
 use milena_connection::{Action, BlockingLoginWork, Closed, Link, LoginStep};
 use milena_tls::ClientTls;
+use rustix::net::sockopt::set_socket_linger;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
@@ -131,6 +133,7 @@ impl LinkTask {
                     warn!("closed the connection to {host}:{port} ({channel:?}): {reason}");
                 }
                 Action::Close(reason) => {
+                    self.socket.discard_unsent();
                     self.disconnect();
                     self.log_disconnect(&reason);
                 }
@@ -216,6 +219,7 @@ impl LinkTask {
     }
 
     fn on_error(&mut self, error: &io::Error) {
+        self.socket.discard_unsent();
         self.disconnect();
         self.log_disconnect(error);
         let reason = match error.kind() {
@@ -272,6 +276,15 @@ struct OpenSocket {
 }
 
 impl Socket {
+    /// Makes closing reset the connection. The kernel would otherwise keep sending requests that have failed, and deliver
+    /// them after their retries.
+    fn discard_unsent(&self) {
+        if let Socket::Open(open) = self {
+            // This fails only if the connection has ended already.
+            let _ = set_socket_linger(&open.stream, Some(Duration::ZERO));
+        }
+    }
+
     /// Sends and receives, until the link has to be polled again. Cancel-safe.
     async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
         match self {

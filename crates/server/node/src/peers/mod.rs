@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_fails_the_call_and_closes_the_connection() {
+    fn a_timeout_fails_the_call_and_resets_the_connection() {
         let channel = TestDispatcher::start();
         let (listener, to) = listen();
         channel.send_vote(to.clone(), 1, Duration::from_millis(300));
@@ -333,6 +333,7 @@ mod tests {
         channel.send_vote(to, 2, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::TimedOut)));
         assert_eq!(channel.next_response(), (2, Err(CallError::Unreachable)));
-        while read_request_header(&mut stream).is_some() {}
+        let error = stream.read_to_end(&mut Vec::new()).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     }
 }

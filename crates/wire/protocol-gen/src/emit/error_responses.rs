@@ -123,8 +123,9 @@ fn with_entries(
     r: &Struct,
     identifiers: &str,
 ) -> Option<String> {
-    let request_list = only_list(q)?;
-    let response_list = only_list(r)?;
+    // A tagged list only annotates the entries of a request.
+    let request_list = only_list(q.fields.iter().filter(|field| field.tag.is_none()))?;
+    let response_list = only_list(r.fields.iter())?;
     let Type::Struct(name) = element(response_list)? else {
         return None;
     };
@@ -153,8 +154,8 @@ fn element(field: &Field) -> Option<&Type> {
     }
 }
 
-fn only_list(s: &Struct) -> Option<&Field> {
-    let mut lists = s.fields.iter().filter(|field| element(field).is_some());
+fn only_list<'a>(fields: impl Iterator<Item = &'a Field>) -> Option<&'a Field> {
+    let mut lists = fields.filter(|field| element(field).is_some());
     let only = lists.next();
     only.filter(|_| lists.next().is_none())
 }

@@ -202,6 +202,7 @@ impl Abort {
                 topics: vec![WritableTxnMarkerTopic {
                     name: Str::copy(&self.topic_partition.topic),
                     partition_indexes: vec![self.topic_partition.partition],
+                    attempts: Vec::new(),
                 }],
                 coordinator_epoch: self.coordinator_epoch,
                 ..Default::default()
