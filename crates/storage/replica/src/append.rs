@@ -8,6 +8,7 @@ use milena_records::ValidBatch;
 
 use crate::Partition;
 use crate::partition::Inner;
+use crate::rejected::check_gap_after_election;
 use crate::role::{Leader, Role};
 use crate::verify::{self, TransactionCheck};
 
@@ -114,6 +115,7 @@ impl Partition {
         }
         if origin == AppendOrigin::Client {
             rejected.check(&header, leader.epoch, now.mono)?;
+            check_gap_after_election(log, leader, &header, now.mono)?;
         }
         let mut reject = |code| rejected.insert(&header, leader.epoch, code, now.mono);
         if acks_all && !leader.has_enough_in_sync(min_insync) {

@@ -8,20 +8,55 @@
 //!   recognize the retries of batches that it has already appended, in any partition.
 //!
 //! So B gets the same error as A, until A is sent again.
+//!
+//! A new leader does not know what the previous one has rejected, so it briefly assumes this of any gap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, reached};
+use milena_log::Log;
 use milena_records::{BatchHeader, sequence_distance};
 
 use crate::AppendFailure;
+use crate::role::Leader;
 
 /// Batches in flight arrive within this time, which is the default `request.timeout.ms`. A later one shows that the
 /// producer has abandoned the rejected batch.
 const EXPIRY: Duration = Duration::from_secs(30);
 /// The number of producers that are tracked in a partition.
 const PRODUCERS_MAX: usize = 1000;
+
+/// How long after an election a producer may still be retrying what it sent to the previous leader.
+const HANDOVER: Duration = Duration::from_secs(5);
+
+/// Fails with a retriable error if the batch skips sequence numbers that may have gone to the previous leader. The log
+/// would reject it too.
+pub(crate) fn check_gap_after_election(
+    log: &Log,
+    leader: &Leader,
+    header: &BatchHeader,
+    now: Instant,
+) -> Result<(), AppendFailure> {
+    let may_have_moved = leader.epoch > Epoch(0) && leader.has_followers();
+    if may_have_moved && now < leader.elected_at + HANDOVER && skips_sequences(log, header) {
+        let reason = "an earlier batch may have gone to the previous leader".into();
+        return Err(AppendFailure::Rejected(
+            ErrorCode::NotLeaderOrFollower,
+            reason,
+        ));
+    }
+    Ok(())
+}
+
+fn skips_sequences(log: &Log, header: &BatchHeader) -> bool {
+    let producer = log.producer(header.producer_id());
+    let producer = producer.filter(|it| it.producer_epoch == header.producer_epoch());
+    let last = producer.and_then(|producer| producer.last_batch());
+    let distance =
+        last.and_then(|last| sequence_distance(last.last_sequence, header.base_sequence()));
+    distance.is_some_and(|distance| distance > 1)
+}
 
 #[derive(Debug)]
 struct Rejection {

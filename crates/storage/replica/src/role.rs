@@ -119,6 +119,8 @@ pub struct Leader {
     /// The log end offset when this leader epoch began. A replica joins the ISR only when it has reached it
     /// (KAFKA-7128).
     pub epoch_start: Offset,
+    /// When this leader epoch began.
+    pub(crate) elected_at: Instant,
     /// The in-sync replicas that the controller committed.
     pub isr: BTreeSet<BrokerId>,
     /// The in-sync replicas of a proposal that is not committed yet. The high watermark waits for them, too.
@@ -145,6 +147,7 @@ impl Leader {
             epoch: assignment.leader_epoch,
             partition_epoch: assignment.partition_epoch,
             epoch_start: log_end,
+            elected_at: now.mono,
             isr: assignment.isr.iter().copied().collect(),
             pending: None,
             follower_wait: None,

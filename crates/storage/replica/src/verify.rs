@@ -195,13 +195,6 @@ impl PendingVerifications {
 }
 
 impl Partition {
-    /// Whether the log has the state of a producer, by which it checks the order of its batches.
-    pub fn has_producer(&self, producer_id: i64) -> bool {
-        let inner = self.lock();
-        let log = inner.log.as_ref();
-        log.is_some_and(|log| log.producer(producer_id).is_some())
-    }
-
     /// Expires idle idempotent producers and removes finished verifications.
     pub fn expire_producers(&self, now: Timestamp) {
         let inner = &mut *self.lock();

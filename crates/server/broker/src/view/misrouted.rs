@@ -3,7 +3,8 @@
 //!
 //! A producer can learn of a new partition or leader before that leader does. Its first batch is then rejected. If the
 //! log has no state of the producer, the second batch may begin with any sequence number, so it would be appended, and
-//! every retry of the first would be out of order.
+//! every retry of the first would be out of order. If the log has that state, the second batch is out of order itself.
+//! librdkafka then begins a new producer epoch, in which its retries are stored again.
 //!
 //! Requiring sequence number 0 in an empty log is no remedy. A running producer continues its sequence after its topic
 //! was recreated or lost its only disk, and librdkafka ends it on OUT_OF_ORDER_SEQUENCE_NUMBER. So a batch is rejected

@@ -1,6 +1,7 @@
-//! Tests the order of an idempotent producer's batches in a log that has no state of the producer.
+//! Tests the order of an idempotent producer's batches when this broker becomes the leader between two of them.
 
 use milena_base::{ErrorCode, Timestamp};
+use milena_health::{Hang, NodeStatus};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{DeleteTopicsRequest, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
@@ -63,6 +64,21 @@ fn batches_do_not_overtake_one_that_came_before_the_topic() {
         let retries = sequences.map(|sequence| produce(&mut node, PRODUCER, sequence));
         assert_eq!(retries, [Ok(1), Ok(2), Ok(3)]);
     }
+}
+
+/// On a sequence error, librdkafka would take a new epoch and store its retries again.
+#[test]
+fn a_known_producer_gets_the_same_error_as_its_rejected_batch() {
+    let mut node = node_that_rejected(0);
+    assert_eq!(produce(&mut node, PRODUCER, 0), Ok(0));
+    let view = node.parts.broker.view.clone();
+    let not_leader = Err(ErrorCode::NotLeaderOrFollower);
+    view.status.update(|it| it.resign(Hang::MetadataLog));
+    assert_eq!(produce(&mut node, PRODUCER, 1), not_leader);
+    view.status.update(NodeStatus::on_fenced);
+    assert_eq!(produce(&mut node, PRODUCER, 2), not_leader);
+    let retries = [1, 2].map(|sequence| produce(&mut node, PRODUCER, sequence));
+    assert_eq!(retries, [Ok(1), Ok(2)]);
 }
 
 #[test]

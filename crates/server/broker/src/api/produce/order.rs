@@ -1,6 +1,6 @@
 //! Keeps a batch from overtaking one that arrived before this broker was the leader. See [`crate::view::misrouted`].
 
-use milena_base::{ErrorCode, TopicIdPartition, Uuid, reached};
+use milena_base::{ErrorCode, Uuid, reached};
 use milena_protocol::Records;
 use milena_protocol::produce_request::PartitionProduceData;
 use milena_records::BatchHeader;
@@ -25,10 +25,7 @@ impl ProduceHandler<'_> {
         let Some(header) = header else {
             return self.produce_to_partition(position, topic, data, out);
         };
-        let topic = topic.and_then(|(topic_id, permit)| {
-            self.check_order(to, topic_id, &header)?;
-            Ok((topic_id, permit))
-        });
+        let topic = topic.and_then(|found| self.check_order(to, &header).map(|()| found));
         let outcome = self.produce_to_partition(position, topic, data, out);
         if matches!(&outcome, PartitionOutcome::Done(Err(error)) if is_misrouted(error.code)) {
             let misrouted = &self.broker.view.misrouted_batches;
@@ -37,19 +34,9 @@ impl ProduceHandler<'_> {
         outcome
     }
 
-    fn check_order(
-        &self,
-        to: Destination<'_>,
-        topic_id: Uuid,
-        header: &BatchHeader,
-    ) -> Result<(), ErrorCode> {
+    fn check_order(&self, to: Destination<'_>, header: &BatchHeader) -> Result<(), ErrorCode> {
         let misrouted = &self.broker.view.misrouted_batches;
         if !misrouted.take_predecessor(to, header, self.now.mono) {
-            return Ok(());
-        }
-        let id = TopicIdPartition::new(topic_id, to.partition);
-        let hosted = self.broker.partitions.find(id)?;
-        if hosted.partition.has_producer(header.producer_id()) {
             return Ok(());
         }
         reached("a batch follows one that came before the broker was the leader");
