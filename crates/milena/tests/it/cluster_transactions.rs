@@ -153,3 +153,40 @@ fn a_transaction_spans_brokers_and_survives_its_coordinator() {
     assert_eq!(committed(&mut third, "t"), all);
     println!("transactions over brokers: 7, one of them with two coordinators");
 }
+
+#[test]
+fn markers_and_verifications_follow_the_successor_of_a_silent_broker() {
+    let without_timeout = |dir: NodeDir| dir.with("request.timeout.ms", "3600000");
+    let node_dirs: Vec<_> = three_nodes().into_iter().map(without_timeout).collect();
+    let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
+    let nodes: Vec<_> = started.into_iter().map(|node| node.wait_ready()).collect();
+    let connect = |id: usize| Wire::connect(&nodes[id - 1].address);
+    let mut first = connect(1);
+    let keys = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+    let routes = [("moves", 3, 1), ("stays", 1, 3)];
+    let [mut committing, mut beginning] = routes.map(|(topic, leader, coordinator)| {
+        let name = key_coordinated_by(&mut first, TRANSACTION, &keys, coordinator as i32);
+        create(&mut first, topic, &[leader as i32, 2]);
+        connect(leader).log_end(topic);
+        let wires = [leader, coordinator].map(connect);
+        let mut producer = Producer::from_wires(wires, name, "g", TV1, 600_000);
+        // This opens the connections between the brokers, whose setup has a timeout of its own.
+        producer.send_ok(topic, "before");
+        assert_eq!(producer.end(true), 0);
+        assert_eq!(producer.add(topic), 0);
+        producer
+    });
+    committing.send_ok("moves", "during");
+
+    nodes[2].pause();
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(beginning.send("stays", "during").error_code, 0));
+        assert_eq!(committing.end(true), 0);
+        wait_for_state(
+            &mut committing.coordinator,
+            committing.name,
+            "CompleteCommit",
+        );
+    });
+    assert_eq!(committed(&mut connect(2), "moves"), ["before", "during"]);
+}

@@ -8,6 +8,8 @@
 //! at a time, so a lane has one in flight. If the receiver reports that it executes them concurrently, a lane has
 //! several, and an entry rarely waits.
 //!
+//! An entry whose receiver has been replaced need not wait for its timeout ([`Lanes::abandon`]).
+//!
 //! Invariant: over all lanes, at most one entry with the same key is queued or in flight. Later ones wait for it in the
 //! order of their arrival.
 
@@ -29,6 +31,8 @@ const ACTIVE_LANES_MAX: usize = 32;
 const SHARD_ACTIVE_LANES_MIN: usize = 4;
 /// A lane is stalled if its oldest request has had no response for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// How often the entries without a result are compared with the metadata.
+const RECEIVER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pipelined requests of a lane, and those among them whose entries could have shared one.
 const PIPELINED_REQUESTS_MAX: usize = 64;
 const SIMILAR_REQUESTS_MAX: usize = 8;
@@ -40,7 +44,6 @@ pub(crate) trait LaneEntry: Sized {
     /// What the order of entries matters for.
     type Key: Ord;
     const REQUESTER: Requester;
-    const REQUEST_TIMEOUT: Duration;
 
     fn channel(lane: u16) -> PeerChannel;
 
@@ -64,6 +67,7 @@ pub(crate) struct Target {
 struct SentRequest<E> {
     call_id: u64,
     sent_at: Instant,
+    /// Those that were not abandoned. A request without any still occupies its lane.
     entries: Vec<E>,
 }
 
@@ -87,6 +91,17 @@ impl<E: LaneEntry> Lane<E> {
         now.since(self.waits_since(now)) >= STALLED_AFTER
     }
 
+    /// Removes the selected entries, whether or not they were sent.
+    fn extract(&mut self, is_selected: impl Fn(&E) -> bool) -> Vec<E> {
+        let mut queued = Vec::from(std::mem::take(&mut self.queue));
+        let sent = self.in_flight.iter_mut().map(|sent| &mut sent.entries);
+        let lists = sent.chain([&mut queued]);
+        let selected = lists.flat_map(|entries| entries.extract_if(.., |entry| is_selected(entry)));
+        let selected = selected.collect();
+        self.queue = queued.into();
+        selected
+    }
+
     /// Takes the entries of the next request, if one may be sent now.
     fn take_batch(&mut self, is_pipelined: bool) -> Option<Vec<E>> {
         let first = self.queue.front()?;
@@ -96,7 +111,8 @@ impl<E: LaneEntry> Lane<E> {
             1
         };
         let sent = self.in_flight.iter();
-        let similar = sent.filter(|sent| sent.entries[0].may_share_request(first));
+        let samples = sent.filter_map(|sent| sent.entries.first());
+        let similar = samples.filter(|entry| entry.may_share_request(first));
         if self.in_flight.len() >= requests_max || similar.count() >= SIMILAR_REQUESTS_MAX {
             return None;
         }
@@ -165,10 +181,12 @@ pub(crate) struct Lanes<E: LaneEntry> {
     /// The lanes that [`Lanes::flush`] has to check.
     changed: BTreeSet<(BrokerId, usize)>,
     entry_count: usize,
+    request_timeout: Duration,
+    next_check: Instant,
 }
 
 impl<E: LaneEntry> Lanes<E> {
-    pub(crate) fn new(owner: Owner) -> Lanes<E> {
+    pub(crate) fn new(owner: Owner, request_timeout: Duration) -> Lanes<E> {
         Lanes {
             owner,
             call_ids: CallIds::new(owner),
@@ -177,6 +195,8 @@ impl<E: LaneEntry> Lanes<E> {
             requests: BTreeMap::new(),
             changed: BTreeSet::new(),
             entry_count: 0,
+            request_timeout,
+            next_check: Instant::NEVER,
         }
     }
 
@@ -193,6 +213,7 @@ impl<E: LaneEntry> Lanes<E> {
     /// Queues an entry for the next [`Lanes::flush`].
     pub(crate) fn submit(&mut self, target: Target, entry: E, now: Instant) {
         self.entry_count += 1;
+        self.next_check = self.next_check.min(now + RECEIVER_CHECK_INTERVAL);
         match self.successors.entry(entry.key()) {
             MapEntry::Occupied(successors) => successors.into_mut().push_back((target, entry)),
             MapEntry::Vacant(successors) => {
@@ -228,7 +249,7 @@ impl<E: LaneEntry> Lanes<E> {
                     channel: E::channel((index * self.owner.count + self.owner.index) as u16),
                     request: E::request(&entries),
                     version_max: i16::MAX,
-                    deadline: now + E::REQUEST_TIMEOUT,
+                    deadline: now + self.request_timeout,
                     requester: E::REQUESTER,
                     call_id,
                 });
@@ -259,10 +280,48 @@ impl<E: LaneEntry> Lanes<E> {
             entries.extend(lane.queue.drain(..));
         }
         self.changed.insert((broker, index));
+        self.release_keys(&mut entries, has_failed.then_some(broker), now);
+        Some((broker, entries))
+    }
+
+    /// When to call [`Lanes::abandon`].
+    pub(crate) fn deadline(&self) -> Instant {
+        self.next_check
+    }
+
+    /// If the check is due, removes and returns the entries that need not wait for their receiver any longer. That
+    /// receiver may still execute them, so `may_abandon` must know that this is harmless.
+    pub(crate) fn abandon(
+        &mut self,
+        now: Instant,
+        may_abandon: impl Fn(BrokerId, &E) -> bool,
+    ) -> Vec<E> {
+        if now < self.next_check {
+            return Vec::new();
+        }
+        let mut by_broker = Vec::new();
+        for (&broker, peer) in &mut self.peers {
+            let extract = |lane: &mut Lane<E>| lane.extract(|entry| may_abandon(broker, entry));
+            by_broker.push((broker, peer.lanes.iter_mut().flat_map(extract).collect()));
+        }
+        let mut abandoned = Vec::new();
+        for (broker, mut entries) in by_broker {
+            self.release_keys(&mut entries, Some(broker), now);
+            abandoned.append(&mut entries);
+        }
+        self.next_check = match self.entry_count {
+            0 => Instant::NEVER,
+            _ => now + RECEIVER_CHECK_INTERVAL,
+        };
+        abandoned
+    }
+
+    /// Queues the successors of entries that have left their lane. Those for the `failed` broker join the entries.
+    fn release_keys(&mut self, entries: &mut Vec<E>, failed: Option<BrokerId>, now: Instant) {
         for key in entries.iter().map(E::key).collect::<Vec<_>>() {
             let mut successors = self.successors.remove(&key).unwrap_or_default();
             while let Some((target, entry)) = successors.pop_front() {
-                if has_failed && target.broker == broker {
+                if failed == Some(target.broker) {
                     entries.push(entry);
                 } else {
                     self.successors.insert(key, successors);
@@ -272,7 +331,6 @@ impl<E: LaneEntry> Lanes<E> {
             }
         }
         self.entry_count -= entries.len();
-        Some((broker, entries))
     }
 
     /// Records what a broker's response says about its execution of requests.

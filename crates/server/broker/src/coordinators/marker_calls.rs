@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Instant, TopicPartition};
 use milena_coordinator::{Marker, Owner};
+use milena_metadata::Image;
 use milena_protocol::write_txn_markers_request::{
     PartitionAttempt, WritableTxnMarker, WritableTxnMarkerTopic,
 };
@@ -25,8 +26,6 @@ struct MarkerEntry {
 impl LaneEntry for MarkerEntry {
     type Key = (i64, TopicPartition);
     const REQUESTER: Requester = Requester::MARKERS;
-    /// It exceeds the time for which the remote broker waits for a marker to be replicated.
-    const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
     fn channel(lane: u16) -> PeerChannel {
         PeerChannel::Markers(lane)
@@ -51,11 +50,46 @@ impl LaneEntry for MarkerEntry {
 }
 
 /// The markers that other brokers write.
-pub(crate) struct MarkerCalls(Lanes<MarkerEntry>);
+pub(crate) struct MarkerCalls {
+    lanes: Lanes<MarkerEntry>,
+    /// The brokers that reject late markers, with their broker epochs. After a restart, one may run Apache Kafka.
+    protected: BTreeMap<BrokerId, i64>,
+}
+
+/// The task, the partition, and the result of its marker.
+pub(crate) type MarkerResult = (u64, TopicPartition, ErrorCode);
 
 impl MarkerCalls {
-    pub(crate) fn new(owner: Owner) -> MarkerCalls {
-        MarkerCalls(Lanes::new(owner))
+    pub(crate) fn new(owner: Owner, request_timeout: Duration) -> MarkerCalls {
+        MarkerCalls {
+            lanes: Lanes::new(owner, request_timeout),
+            protected: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.lanes.deadline()
+    }
+
+    /// Fails the markers that wait for a former leader, unless it could still apply them to a later transaction.
+    pub(crate) fn abandon_replaced(
+        &mut self,
+        image: &Image,
+        now: Instant,
+        out: &mut Outbox,
+    ) -> Vec<MarkerResult> {
+        let abandoned = self.lanes.abandon(now, |receiver, entry| {
+            let topic = image.topics.named(&entry.partition.topic);
+            let partition = topic.and_then(|it| it.partitions.get(&entry.partition.partition));
+            let broker = image.cluster.broker(receiver);
+            let is_safe = entry.marker.bumps_epoch()
+                || broker
+                    .is_none_or(|it| it.fenced || self.protected.get(&receiver) == Some(&it.epoch));
+            is_safe && partition.is_none_or(|it| it.leader != receiver)
+        });
+        self.lanes.flush(now, out);
+        let fail = |it: MarkerEntry| (it.task_id, it.partition, ErrorCode::NotLeaderOrFollower);
+        abandoned.into_iter().map(fail).collect()
     }
 
     /// Requests that the leader of the partitions writes their markers. A partition that may be slow gets a
@@ -68,7 +102,7 @@ impl MarkerCalls {
         now: Instant,
         out: &mut Outbox,
     ) {
-        let stalled = self.0.stalled_entries(leader, now);
+        let stalled = self.lanes.stalled_entries(leader, now);
         let suspects: BTreeSet<_> = stalled.map(|entry| &entry.partition).collect();
         let (separate, together): (Vec<_>, Vec<_>) = markers
             .into_iter()
@@ -88,27 +122,32 @@ impl MarkerCalls {
                     marker,
                     partition,
                 };
-                self.0.submit(target, entry, now);
+                self.lanes.submit(target, entry, now);
             }
         }
-        self.0.flush(now, out);
+        self.lanes.flush(now, out);
     }
 
-    /// The result of each partition, with its task.
     pub(crate) fn on_response(
         &mut self,
         response: PeerResponse,
+        image: &Image,
         now: Instant,
         out: &mut Outbox,
-    ) -> Vec<(u64, TopicPartition, ErrorCode)> {
-        let Some((leader, entries)) = self.0.complete(&response, now) else {
+    ) -> Vec<MarkerResult> {
+        let Some((leader, entries)) = self.lanes.complete(&response, now) else {
             return Vec::new();
         };
         let response = response
             .decode::<WriteTxnMarkersRequest>()
             .unwrap_or_default();
-        self.0.set_pipelined(leader, response.is_pipelined);
-        self.0.flush(now, out);
+        self.lanes.set_pipelined(leader, response.is_pipelined);
+        if response.checks_attempts
+            && let Some(broker) = image.cluster.broker(leader)
+        {
+            self.protected.insert(leader, broker.epoch);
+        }
+        self.lanes.flush(now, out);
         let errors = marker_errors(&response);
         let results = entries.into_iter().map(|entry| {
             // A partition that is missing from the response is retried.
@@ -242,7 +281,7 @@ mod tests {
 
     #[test]
     fn transactions_that_include_a_slow_partition_leave_the_other_lanes_free() {
-        let mut calls = MarkerCalls::new(Owner::SINGLE_OWNER);
+        let mut calls = MarkerCalls::new(Owner::SINGLE_OWNER, Duration::from_secs(30));
         let mut sent_requests = |producer_id, indexes: &[i32], seconds: u64| {
             let partitions = indexes
                 .iter()

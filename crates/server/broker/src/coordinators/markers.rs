@@ -16,8 +16,10 @@ use crate::view::topics;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 use crate::waiting::wakeups::Wakeups;
 
-/// How long a marker waits for replication before the write fails.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a marker waits for replication. Its sender waits longer, so that it gets the other partitions' results.
+fn replication_timeout(broker: &Broker) -> Duration {
+    broker.view.settings.request_timeout * 5 / 6
+}
 
 /// A marker to write to a locally led partition.
 pub(crate) struct WriteMarker {
@@ -87,7 +89,7 @@ impl WriteMarker {
                     requester,
                 };
                 let watch_keys = vec![WatchKey::Partition(id)];
-                let deadline = now.mono + REPLICATION_TIMEOUT;
+                let deadline = now.mono + replication_timeout(&broker);
                 broker.waiting.park(parked, None, watch_keys, deadline, out);
             }
         }

@@ -28,6 +28,8 @@ use crate::view::{View, topics};
 
 /// The retry backoff for an unavailable coordinator.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// A client waits for these calls, so a longer `request.timeout.ms` would leave no time for a retry.
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
 const CALLS_MAX: usize = 100_000;
 
@@ -62,7 +64,6 @@ struct PendingCall {
 impl LaneEntry for PendingCall {
     type Key = SharePartition;
     const REQUESTER: Requester = Requester::SHARE_STATE;
-    const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn channel(lane: u16) -> PeerChannel {
         PeerChannel::ShareState(lane)
@@ -124,7 +125,10 @@ impl ShareStates {
                 broker: broker.clone(),
                 is_persistent: view.layers().current().stores_share_state(),
                 local: BTreeMap::new(),
-                remote: Lanes::new(owner),
+                remote: Lanes::new(
+                    owner,
+                    view.settings.request_timeout.min(REQUEST_TIMEOUT_MAX),
+                ),
                 callbacks: BTreeMap::new(),
                 retries: Vec::new(),
             };
@@ -182,7 +186,10 @@ impl ShareStateHooks {
         let Some((broker, entries)) = self.remote.complete(&response, now.mono) else {
             return;
         };
-        let mut results = entries[0].call.decode_results(response);
+        let Some(first) = entries.first() else {
+            return;
+        };
+        let mut results = first.call.decode_results(response);
         if let Some(is_pipelined) = results.is_pipelined {
             self.remote.set_pipelined(broker, is_pipelined);
         }
@@ -205,6 +212,19 @@ impl ShareStateHooks {
         if let Some(call) = pending.call.on_response(response, may_retry, out) {
             self.retries
                 .push((now.mono + RETRY_BACKOFF, PendingCall { call, ..pending }));
+        }
+    }
+
+    /// Retries the calls that wait for a fenced broker. Any other could become the coordinator again, and apply a write
+    /// after a later one.
+    fn abandon_fenced(&mut self, now: Now, out: &mut Outbox) {
+        let image = self.broker.view.image();
+        let abandoned = self.remote.abandon(now.mono, |receiver, _| {
+            image.cluster.broker(receiver).is_none_or(|it| it.fenced)
+        });
+        for pending in abandoned {
+            let failure = StateResponse::Remote(Err(ErrorCode::NetworkException));
+            self.complete(pending, failure, now, out);
         }
     }
 
@@ -298,13 +318,14 @@ impl CoordinatorHooks for ShareStateHooks {
     }
 
     fn tick(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+        self.abandon_fenced(now, out);
         self.retry_due(dispatcher, now, out);
         self.remote.flush(now.mono, out);
     }
 
     fn deadline(&self) -> Instant {
         let due = self.retries.iter().map(|(retry_at, _)| *retry_at);
-        due.min().unwrap_or(Instant::NEVER)
+        due.fold(self.remote.deadline(), Instant::min)
     }
 
     fn is_quick(event: &ShareStateEvent) -> bool {

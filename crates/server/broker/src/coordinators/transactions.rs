@@ -80,7 +80,6 @@ struct MarkerWrite {
 }
 
 impl MarkerWrite {
-    /// From `transaction.version` 2 on, the producer's next transaction has another epoch, which a late marker cannot end.
     fn attempt(&self, leader_epoch: i32, number: i64) -> Marker {
         let marker = self.markers.marker;
         let attempt = Attempt {
@@ -88,7 +87,7 @@ impl MarkerWrite {
             number,
         };
         Marker {
-            attempt: (marker.transaction_version < 2).then_some(attempt),
+            attempt: (!marker.bumps_epoch()).then_some(attempt),
             ..marker
         }
     }
@@ -143,7 +142,7 @@ impl Transactions {
                     owner,
                     options.verification_backoff,
                 ),
-                marker_calls: MarkerCalls::new(owner),
+                marker_calls: MarkerCalls::new(owner, view.settings.request_timeout),
             };
             (hooks, shared)
         })
@@ -365,8 +364,10 @@ impl CoordinatorHooks for TxnHooks {
                 }
             }
             TxnEvent::MarkersResponse(response) => {
-                for (task_id, partition, error) in
-                    self.marker_calls.on_response(response, now.mono, out)
+                let image = self.broker.view.image();
+                for (task_id, partition, error) in self
+                    .marker_calls
+                    .on_response(response, &image, now.mono, out)
                 {
                     self.on_marker_result(task_id, &partition, error, dispatcher, now);
                 }
@@ -411,14 +412,23 @@ impl CoordinatorHooks for TxnHooks {
     }
 
     fn tick(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+        self.verifications.redirect_replaced(dispatcher, now, out);
         self.verifications.send_due(dispatcher, now, out);
+        let image = self.broker.view.image();
+        for (task_id, partition, error) in self.marker_calls.abandon_replaced(&image, now.mono, out)
+        {
+            self.on_marker_result(task_id, &partition, error, dispatcher, now);
+        }
         self.retry_markers(dispatcher, now, out);
     }
 
     fn deadline(&self) -> Instant {
         let tasks = self.marker_tasks.values().map(|task| task.retry_at).min();
-        let verifications = self.verifications.deadline();
-        tasks.unwrap_or(Instant::NEVER).min(verifications)
+        let calls = self
+            .verifications
+            .deadline()
+            .min(self.marker_calls.deadline());
+        tasks.unwrap_or(Instant::NEVER).min(calls)
     }
 
     fn is_quick(event: &TxnEvent) -> bool {

@@ -26,7 +26,6 @@ const REMOTE_VERIFICATIONS_MAX: usize = 100_000;
 impl LaneEntry for PendingVerification {
     type Key = Str;
     const REQUESTER: Requester = Requester::VERIFICATION;
-    const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 
     fn channel(lane: u16) -> PeerChannel {
         PeerChannel::Verification(lane)
@@ -52,6 +51,17 @@ fn add_partitions_request(entries: &[PendingVerification]) -> AddPartitionsToTxn
     }
 }
 
+/// The coordinator of a verification, if it is another broker.
+fn remote_coordinator(view: &View, pending: &PendingVerification) -> Option<Target> {
+    let image = view.image();
+    let topic = image.topics.named(topics::TRANSACTION_STATE)?;
+    let id = &pending.request.transactional_id;
+    let index = partition_for(id, topic.partitions.len() as i32);
+    let broker = topic.partitions.get(&index)?.leader;
+    let logs = index as u64;
+    (broker.0 >= 0 && broker != view.node()).then_some(Target { broker, logs })
+}
+
 pub(crate) struct Verifications {
     view: Arc<View>,
     retry_backoff: Duration,
@@ -63,9 +73,9 @@ pub(crate) struct Verifications {
 impl Verifications {
     pub(crate) fn new(view: Arc<View>, owner: Owner, retry_backoff: Duration) -> Verifications {
         Verifications {
+            remote: Lanes::new(owner, view.settings.request_timeout),
             view,
             retry_backoff,
-            remote: Lanes::new(owner),
             retries: Vec::new(),
         }
     }
@@ -78,7 +88,7 @@ impl Verifications {
         now: Now,
         out: &mut Outbox,
     ) {
-        match self.remote_coordinator(&pending.request.transactional_id) {
+        match remote_coordinator(&self.view, &pending) {
             Some(_) if self.remote.entry_count() >= REMOTE_VERIFICATIONS_MAX => {
                 pending
                     .request
@@ -93,14 +103,20 @@ impl Verifications {
         }
     }
 
-    /// The coordinator of an id, if it is another broker.
-    fn remote_coordinator(&self, id: &str) -> Option<Target> {
-        let image = self.view.image();
-        let topic = image.topics.named(topics::TRANSACTION_STATE)?;
-        let index = partition_for(id, topic.partitions.len() as i32);
-        let broker = topic.partitions.get(&index)?.leader;
-        let logs = index as u64;
-        (broker.0 >= 0 && broker != self.view.node()).then_some(Target { broker, logs })
+    /// Sends the verifications that wait for a former coordinator to its successor. A late one changes nothing, or adds a
+    /// partition to the transaction of its own producer epoch.
+    pub(crate) fn redirect_replaced(
+        &mut self,
+        dispatcher: &mut DispatcherOf<TxnKind>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let abandoned = self.remote.abandon(now.mono, |receiver, pending| {
+            remote_coordinator(&self.view, pending).is_none_or(|it| it.broker != receiver)
+        });
+        for pending in abandoned {
+            self.submit(pending, dispatcher, now, out);
+        }
     }
 
     /// Handles a response from the local coordinator.
@@ -185,9 +201,9 @@ impl Verifications {
         self.remote.flush(now.mono, out);
     }
 
-    /// When the next retry is due.
+    /// When the next retry or check is due.
     pub(crate) fn deadline(&self) -> Instant {
         let due = self.retries.iter().map(|(retry_at, _)| *retry_at);
-        due.min().unwrap_or(Instant::NEVER)
+        due.fold(self.remote.deadline(), Instant::min)
     }
 }

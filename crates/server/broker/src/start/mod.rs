@@ -309,6 +309,7 @@ fn settings(
             FORWARDING_KEY_PURPOSE,
         ))),
         remote_storage: host.remote_storage.clone(),
+        request_timeout: config.millis(keys::REQUEST_TIMEOUT_MS),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
         replica_fetch_backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
         replica_socket_timeout: config.millis(keys::REPLICA_SOCKET_TIMEOUT_MS),

@@ -56,6 +56,8 @@ pub struct Settings {
     pub remote_storage: Option<Arc<RemoteStorage>>,
     /// `broker.session.timeout.ms`.
     pub broker_session_timeout: Duration,
+    /// `request.timeout.ms`.
+    pub request_timeout: Duration,
     /// `replica.fetch.backoff.ms`.
     pub replica_fetch_backoff: Duration,
     /// `replica.socket.timeout.ms`.

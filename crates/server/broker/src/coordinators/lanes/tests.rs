@@ -18,7 +18,6 @@ struct TestEntry {
 impl LaneEntry for TestEntry {
     type Key = u64;
     const REQUESTER: Requester = Requester::MARKERS;
-    const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
     fn channel(lane: u16) -> PeerChannel {
         PeerChannel::Markers(lane)
@@ -46,7 +45,7 @@ struct Sender {
 impl Sender {
     fn new() -> Sender {
         Sender {
-            lanes: Lanes::new(Owner::SINGLE_OWNER),
+            lanes: Lanes::new(Owner::SINGLE_OWNER, Duration::from_secs(30)),
             in_flight: Vec::new(),
             now: Instant::ZERO,
         }
@@ -184,4 +183,23 @@ fn the_entries_of_a_key_are_in_flight_one_at_a_time_and_in_order() {
         }
         assert_eq!(submitted, completed, "seed {seed}");
     }
+}
+
+#[test]
+fn an_abandoned_entry_goes_to_another_broker_and_ignores_its_late_response() {
+    let mut sender = Sender::new();
+    [0, 0, 1, 2]
+        .into_iter()
+        .for_each(|key| sender.submit_key(0, key));
+    sender.now = sender.lanes.deadline();
+    let abandoned = sender.lanes.abandon(sender.now, |_, entry| entry.key < 2);
+    assert_eq!(Vec::from_iter(abandoned.iter().map(|it| it.key)), [0, 1, 0]);
+    sender.submit(BrokerId(3), 0, abandoned[0]);
+    assert!(sender.completed_keys(0).is_empty());
+    assert_eq!(sender.in_flight[0].to, PeerAddress::Broker(BrokerId(3)));
+    assert_eq!(sender.completed_keys(0), [0]);
+    assert_eq!(sender.completed_keys(0), [2]);
+    let due = sender.lanes.deadline();
+    assert_eq!(sender.lanes.abandon(due, |_, _| true), []);
+    assert_eq!(sender.lanes.deadline(), Instant::NEVER);
 }
