@@ -219,6 +219,7 @@ async fn broker(
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
         stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
         demotion: None,
+        awaits_peers: log_dirs.as_ref().is_ok_and(|it| it.awaits_peers),
         memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
         exporter_problems: log_dirs
             .as_ref()

@@ -39,6 +39,7 @@ pub fn broker(id: i32) -> Broker {
         remote_failure: None,
         stuck_threads: None,
         demotion: None,
+        awaits_peers: false,
         memory_wait_ms: 0,
         exporter_problems: Vec::new(),
         backup: Default::default(),

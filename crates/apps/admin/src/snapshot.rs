@@ -75,6 +75,8 @@ pub struct Broker {
     pub demotion: Option<DemotedBroker>,
     /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.
     pub memory_wait_ms: i64,
+    /// Whether it has just started, and other brokers do not reach it yet. Apache Kafka never reports that.
+    pub awaits_peers: bool,
     /// What the broker cannot apply of a JMX exporter's configuration. Apache Kafka never reports any.
     pub exporter_problems: Vec<ExporterProblem>,
 }

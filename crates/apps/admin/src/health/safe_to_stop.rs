@@ -45,6 +45,21 @@ pub fn safe_to_stop(snapshot: &Snapshot, node: BrokerId, report: &mut Report) {
     if broker.is_none_or(|broker| !broker.is_fenced) {
         partitions(snapshot, node, report);
     }
+    if broker.is_some_and(|broker| !broker.is_fenced) {
+        unreached_brokers(snapshot, node, report);
+    }
+}
+
+/// Such a broker is in sync, but as a leader it would have no followers.
+fn unreached_brokers(snapshot: &Snapshot, node: BrokerId, report: &mut Report) {
+    let others = snapshot.live_brokers().filter(|it| it.id != node);
+    for broker in others.filter(|it| it.awaits_peers) {
+        report.problem(
+            "replication",
+            format!("Broker {} has just started, and not all other brokers reach it by its host name yet.", broker.id),
+            "Wait until they resolve its new address. This is reported for at most a minute.",
+        );
+    }
 }
 
 /// A broker that has just died is still in the ISR until the controller fences it.

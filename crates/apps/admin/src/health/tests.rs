@@ -279,6 +279,17 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
 }
 
 #[test]
+fn no_other_broker_is_safe_to_stop_while_one_awaits_its_peers() {
+    let mut snapshot = cluster(3);
+    broker(&mut snapshot, 2).awaits_peers = true;
+    assert_findings(
+        &check_safe_to_stop(&snapshot, 1),
+        &["Broker 2 has just started"],
+    );
+    assert!(check_safe_to_stop(&snapshot, 2).is_healthy());
+}
+
+#[test]
 fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
     let mut snapshot = cluster(3);
     snapshot.brokers.remove(&BrokerId(3));

@@ -101,6 +101,7 @@ fn assume_caught_up(snapshot: &mut Snapshot, node: BrokerId, nodes: &BTreeSet<Br
     let is_other = |id: &BrokerId| *id != node && nodes.contains(id);
     for broker in snapshot.brokers.values_mut().filter(|it| is_other(&it.id)) {
         broker.connectivity = Ok(());
+        broker.awaits_peers = false;
     }
     let topics = snapshot.topics.values_mut();
     for partition in topics.flat_map(|topic| topic.partitions.values_mut()) {
