@@ -5,6 +5,7 @@ mod copies;
 mod durable;
 mod fetching;
 mod machine;
+mod marker_attempts;
 mod publication;
 mod rejected;
 mod replicas;

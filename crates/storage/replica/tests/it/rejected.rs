@@ -14,16 +14,20 @@ const FULL: Result<i64, ErrorCode> = Err(ErrorCode::KafkaStorageError);
 
 fn leader_partition(disk: &SimDisk, options: LogOptions) -> Partition {
     let partition = partition_on(disk, options);
+    elect(&partition, Epoch(0), 0);
+    partition
+}
+
+pub fn elect(partition: &Partition, leader_epoch: Epoch, seconds: u64) {
     let assignment = Assignment {
         leader: BrokerId(1),
-        leader_epoch: Epoch(0),
-        partition_epoch: 0,
+        leader_epoch,
+        partition_epoch: leader_epoch.0,
         replicas: vec![BrokerId(1), BrokerId(2)],
         isr: vec![BrokerId(1)],
         recovering: false,
     };
-    partition.lead(&assignment, Now::from_millis(0, 0));
-    partition
+    partition.lead(&assignment, Now::from_millis(seconds * 1000, 0));
 }
 
 /// Appends two records at a time in seconds, and returns the offset of the first.
@@ -59,6 +63,23 @@ fn no_batch_overtakes_one_that_lacked_replicas() {
     partition.set_min_insync(1);
     assert_eq!(send(&partition, 0, 2, 0), Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(send(&partition, 0, 0, 0), Ok(0));
+}
+
+#[test]
+fn a_gap_is_retriable_only_just_after_a_leader_change() {
+    let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+    let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
+    let retriable = Err(ErrorCode::NotLeaderOrFollower);
+    assert_eq!(send(&partition, 0, 10, 0), Ok(0));
+    assert_eq!(send(&partition, 0, 14, 0), out_of_order, "the first leader");
+    elect(&partition, Epoch(2), 100);
+    assert_eq!(send(&partition, 0, 14, 100), retriable);
+    assert_eq!(send(&partition, 0, 10, 100), Ok(0), "a duplicate");
+    assert_eq!(send(&partition, 0, 4, 100), out_of_order, "not a gap");
+    assert_eq!(send(&partition, 1, 14, 100), out_of_order, "a new epoch");
+    assert_eq!(send(&partition, 0, 12, 100), Ok(2));
+    assert_eq!(send(&partition, 0, 15, 104), retriable);
+    assert_eq!(send(&partition, 0, 15, 105), out_of_order);
 }
 
 #[test]
