@@ -44,6 +44,7 @@ mod monitoring_files;
 mod next_commands;
 mod node;
 mod odd_requests;
+mod overlap;
 mod parked_responses;
 mod pty;
 mod quotas;
