@@ -29,8 +29,6 @@ pub(crate) struct ReplicaState {
     /// The leader's log end offset at the replica's last fetch.
     leader_end_at_fetch: Option<Offset>,
     last_fetch_mono: Instant,
-    /// Whether the replica has acknowledged BeginQuorumEpoch or fetched in this epoch.
-    pub acknowledged: bool,
     /// When this observer last requested to become a voter.
     join_requested_at: Option<Instant>,
 }
@@ -44,7 +42,6 @@ impl ReplicaState {
             last_caught_up: Timestamp::NONE,
             leader_end_at_fetch: None,
             last_fetch_mono: Instant::ZERO,
-            acknowledged: false,
             join_requested_at: None,
         }
     }
@@ -101,11 +98,9 @@ impl Leader {
         fetch_timeout: Duration,
         now: Instant,
     ) -> Leader {
-        let states = voters.iter().map(|voter| {
-            let mut state = ReplicaState::new(voter.key);
-            state.acknowledged = voter.is(local);
-            (voter.key.id, state)
-        });
+        let states = voters
+            .iter()
+            .map(|voter| (voter.key.id, ReplicaState::new(voter.key)));
         let check_quorum_timeout = check_quorum_timeout(fetch_timeout);
         Leader {
             local,
@@ -193,7 +188,6 @@ impl Leader {
         state.last_fetch = state.last_fetch.max(now.wall);
         state.last_fetch_mono = now.mono;
         state.end = Some(offset);
-        state.acknowledged = true;
         self.on_contact(replica, now.mono);
         self.is_voter(replica) && self.raise_high_watermark()
     }
@@ -208,12 +202,6 @@ impl Leader {
         if self.fetched.len() >= majority {
             self.fetched.clear();
             self.check_quorum_at = now + self.check_quorum_timeout;
-        }
-    }
-
-    pub fn mark_acknowledged(&mut self, voter: BrokerId) {
-        if let Some(state) = self.voters.get_mut(&voter) {
-            state.acknowledged = true;
         }
     }
 

@@ -171,16 +171,6 @@ pub struct Retention {
     pub age_ms_max: i64,
 }
 
-impl Default for Retention {
-    /// Kafka's defaults: 100 MiB and 7 days.
-    fn default() -> Retention {
-        Retention {
-            bytes_max: 100 * 1024 * 1024,
-            age_ms_max: 7 * 24 * 3600 * 1000,
-        }
-    }
-}
-
 impl Retention {
     /// Deletes the oldest snapshots beyond the limits, but never the latest one. Returns whether it deleted any. The
     /// owner calls this once a minute; it also deletes the files of removed segments. Kafka's

@@ -219,7 +219,7 @@ impl Raft {
         };
         match position {
             Some(0) => Duration::ZERO,
-            Some(position) if position < 31 && count < 31 => {
+            Some(position) if count < 31 => {
                 let unit = max.as_millis() as u64 >> (count - 1);
                 Duration::from_millis(unit << (position - 1)).min(max)
             }

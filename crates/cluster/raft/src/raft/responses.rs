@@ -81,7 +81,7 @@ impl Raft {
                 self.handle_vote_response(from, response, now, out)?
             }
             Ok(RaftResponse::BeginQuorumEpoch(response)) => {
-                self.on_begin_quorum_response(from, response, now, out)?
+                self.on_begin_quorum_response(response, now, out)?
             }
             Ok(RaftResponse::EndQuorumEpoch(response)) => {
                 self.on_end_quorum_response(from, response, now, out)?
@@ -220,7 +220,6 @@ impl Raft {
 
     fn on_begin_quorum_response(
         &mut self,
-        from: BrokerId,
         response: BeginQuorumEpochResponse,
         now: Now,
         out: &mut Vec<Effect>,
@@ -241,12 +240,7 @@ impl Raft {
             endpoints,
         );
         let accepted = common.error == Some(ErrorCode::None);
-        if self.apply_common(common, now, out)?
-            && let Role::Leader(leader) = &mut self.role
-            && accepted
-        {
-            leader.mark_acknowledged(from);
-        }
+        self.apply_common(common, now, out)?;
         Ok(accepted)
     }
 
