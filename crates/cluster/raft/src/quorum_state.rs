@@ -142,6 +142,18 @@ mod tests {
     }
 
     #[test]
+    fn a_second_vote_or_an_earlier_epoch_violates_the_invariant() {
+        let state = |epoch, voted| QuorumState {
+            epoch: Epoch(epoch),
+            leader: None,
+            voted: Some(ReplicaKey::new(BrokerId(voted), Uuid::ZERO)),
+        };
+        assert!(state(6, 3).may_follow(&state(5, 2)));
+        assert!(!state(5, 3).may_follow(&state(5, 2)));
+        assert!(!state(4, 2).may_follow(&state(5, 2)));
+    }
+
+    #[test]
     fn corrupt_quorum_state_files_are_rejected() {
         for cut in 0..V0.len() {
             assert!(

@@ -3,6 +3,8 @@ mod lost_votes;
 mod memory_log;
 mod messages;
 mod overload;
+mod retention;
+mod scripted;
 mod snapshots;
 mod stale_fetches;
 mod superseded;

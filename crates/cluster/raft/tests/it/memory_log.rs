@@ -28,6 +28,8 @@ pub struct Disk {
     pub quorum_state: Option<Vec<u8>>,
     /// Whether the next calls of `flush` fail.
     pub fail_flush: bool,
+    /// The error of all appends and downloads.
+    pub write_error: Option<std::io::ErrorKind>,
     /// Whether batches were removed that may be committed.
     has_lost_records: bool,
 }
@@ -88,6 +90,11 @@ pub struct MemoryLog {
 impl MemoryLog {
     pub fn disk(&self) -> MutexGuard<'_, Disk> {
         self.disk.lock().unwrap()
+    }
+
+    fn check_writable(&self) -> Result<(), Fault> {
+        let error = self.disk().write_error;
+        error.map_or(Ok(()), |kind| Err(Fault::io("write", kind.into())))
     }
 
     fn push(&self, batch: &ValidBatch) {
@@ -153,12 +160,14 @@ impl ReplicatedLog for MemoryLog {
         epoch: Epoch,
         _: Now,
     ) -> Result<(Offset, Offset), Fault> {
+        self.check_writable()?;
         batch.stamp(self.end_offset(), epoch, None);
         self.push(&batch);
         Ok((batch.header().base_offset(), batch.header().last_offset()))
     }
 
     fn append_as_follower(&mut self, batches: Vec<ValidBatch>, _: Now) -> Result<(), Fault> {
+        self.check_writable()?;
         batches.iter().for_each(|batch| self.push(batch));
         Ok(())
     }
@@ -276,6 +285,7 @@ impl ReplicatedLog for MemoryLog {
     }
 
     fn write_downloaded(&mut self, id: SnapshotId, at: u64, bytes: &[u8]) -> Result<(), Fault> {
+        self.check_writable()?;
         let mut disk = self.disk();
         let download = disk.downloads.entry(id).or_default();
         download.truncate(at as usize);

@@ -1,10 +1,13 @@
 //! Snapshots have the same bytes as those of Apache Kafka 4.4.0.
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_base::{BrokerId, Now, Prng, Timestamp, Uuid};
 use milena_raft::{
-    BOOTSTRAP_SNAPSHOT, ControlRecord, Endpoint, ReplicaKey, SnapshotBuilder, Voter, VoterSet, walk,
+    BOOTSTRAP_SNAPSHOT, ControlRecord, Endpoint, Raft, RaftConfig, ReplicaKey, SnapshotBuilder,
+    Voter, VoterSet, walk,
 };
+
+use crate::memory_log::MemoryLog;
 
 /// Written by `kafka-storage format` for static voters: header, six feature levels, footer.
 const KAFKA: &str = "00000000000000000000004700000000022dfe81d3002000000000000001a20899a12d000001a20899a12dffffffffff\
@@ -100,4 +103,25 @@ fn a_flipped_bit_in_a_snapshot_is_detected() {
                 .any(|epoch| epoch.contains(&at));
         assert!(!whole || header_only, "byte {at}");
     }
+}
+
+#[test]
+fn a_replica_does_not_start_with_an_unsupported_kraft_version() {
+    let now = Now::from_millis(0, 1);
+    let snapshot = SnapshotBuilder::new(BOOTSTRAP_SNAPSHOT, now.wall, (2, None), now.wall);
+    let log = MemoryLog::default();
+    log.disk().snapshots.insert(
+        BOOTSTRAP_SNAPSHOT,
+        snapshot.finish(now.wall).concat().into(),
+    );
+    let config = RaftConfig::new(BrokerId(1), Uuid([1; 16]), "cluster");
+    let opened = Raft::open(
+        config,
+        Box::new(log),
+        None,
+        Prng::new(1),
+        now,
+        &mut Vec::new(),
+    );
+    assert!(opened.unwrap_err().message.contains("kraft.version 2"));
 }
