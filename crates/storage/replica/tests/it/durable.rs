@@ -20,7 +20,7 @@ fn options(flush_messages: i64) -> LogOptions {
     }
 }
 
-fn assignment(leader: i32, epoch: i32) -> Assignment {
+pub fn assignment(leader: i32, epoch: i32) -> Assignment {
     Assignment {
         leader: BrokerId(leader),
         leader_epoch: Epoch(epoch),
@@ -276,4 +276,87 @@ fn committed_records_survive_a_power_cut_at_every_call() {
         }
     }
     panic!("the appends never complete");
+}
+
+#[test]
+fn lowering_flush_messages_requires_a_sync_of_earlier_appends() {
+    let partition = leader_partition(&SimDisk::new(1), options(100));
+    append(&partition, 0).unwrap();
+    partition.require_sync_if_due();
+    assert!(!partition.has_unclaimed_sync());
+    partition.with_log(|log| log.set_options(options(2)));
+    partition.require_sync_if_due();
+    assert!(partition.has_unclaimed_sync());
+    partition.go_offline();
+    assert!(!partition.claim_sync());
+}
+
+#[test]
+fn a_background_flush_commits_the_records_that_it_covers() {
+    let partition = leader_partition(&SimDisk::new(1), options(1));
+    let appended = append(&partition, 0).unwrap();
+    let flush = partition
+        .with_log(Log::start_flush)
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert!(partition.make_durable(&flush, now()).unwrap());
+    assert!(partition.is_committed(&appended));
+    assert!(!partition.make_durable(&flush, now()).unwrap());
+}
+
+#[test]
+fn a_duplicate_waits_only_if_its_first_copy_is_not_synced() {
+    let partition = leader_partition(&SimDisk::new(1), options(1));
+    let awaits_sync = |sequence| {
+        let batch = records(1, 1_000_000).producer(7, 0, sequence).build();
+        let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now());
+        appended.unwrap().awaits_sync
+    };
+    assert!(awaits_sync(0));
+    sync(&partition).unwrap();
+    assert!(awaits_sync(1));
+    partition.with_log(|log| log.set_options(options(i64::MAX)));
+    assert_eq!([0, 1].map(awaits_sync), [false, true]);
+}
+
+#[test]
+fn a_follower_syncs_only_what_its_topic_requires() {
+    for (flush_messages, flushes_transactions, is_transactional, syncs) in [
+        (2, false, false, true),
+        (3, false, true, false),
+        (3, true, false, false),
+        (3, true, true, true),
+    ] {
+        let options = LogOptions {
+            flushes_transactions,
+            ..options(flush_messages)
+        };
+        let partition = partition_on(&SimDisk::new(1), options);
+        partition.follow(&assignment(2, 1));
+        let zero = Offset(0);
+        let mut batch = records(2, 1_000_000)
+            .producer(7, 0, 0)
+            .transactional(is_transactional)
+            .build();
+        batch.stamp(zero, Epoch(1), None);
+        partition
+            .append_as_follower(Epoch(1), zero, &[batch], zero, zero, now())
+            .unwrap();
+        assert_eq!(partition.is_sync_pending_below(Offset(2)), syncs);
+    }
+}
+
+#[test]
+fn mirrored_records_wait_for_a_sync_like_produced_ones() {
+    for (flush_messages, waits) in [(2, true), (3, false)] {
+        let partition = leader_partition(&SimDisk::new(1), options(flush_messages));
+        partition.set_mirror_state(milena_base::MirrorState::Started);
+        let batches = vec![records(2, 1_000_000).build()];
+        let appended = partition
+            .append_mirrored(Offset(0), batches, now())
+            .unwrap();
+        assert_eq!(appended.awaits_sync, waits);
+        assert_eq!(partition.is_committed(&appended), !waits);
+    }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use milena_base::{Epoch, ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 use milena_replica::Divergence;
 use milena_replica::fetcher::{
-    ActionOutcome, Fetcher, FollowerAction, LeaderOffset, LogState, NextRequest, OutOfRangeAction,
-    PartitionResult, RequestOutcome,
+    ActionOutcome, FetchPosition, Fetcher, FollowerAction, LeaderOffset, LogState, NextRequest,
+    OutOfRangeAction, PartitionResult, RequestOutcome,
 };
 use milena_testkit::Command;
 
@@ -16,6 +16,7 @@ pub struct Machine {
     fetcher: Fetcher,
     logs: BTreeMap<i32, LogState>,
     requested: Vec<(TopicIdPartition, Epoch, LeaderOffset)>,
+    suspended: Vec<(TopicIdPartition, FetchPosition)>,
     mono: u64,
 }
 
@@ -29,6 +30,7 @@ impl Machine {
             fetcher: Fetcher::new(Duration::from_millis(1000)),
             logs: BTreeMap::new(),
             requested: Vec::new(),
+            suspended: Vec::new(),
             mono: 0,
         }
     }
@@ -76,15 +78,45 @@ impl Machine {
             "failed" => self.action_done(&command, ActionOutcome::Failed, now),
             "offset" => return self.offset(&command, now),
             "offsets_lost" => self.fetcher.on_offsets_done(false, now),
+            "shorten" => {
+                let until = Instant::from_millis(command.get("until"));
+                self.fetcher.shorten_pause(id(command.word(0)), until);
+            }
+            "empty" => return self.fetcher.is_empty().to_string(),
+            "close" => return self.close(),
+            "suspended" => return self.suspended(),
+            "unsynced" => return self.unsynced(),
             other => panic!("no command {other:?}"),
         }
         String::new()
     }
 
+    fn close(&mut self) -> String {
+        match std::mem::replace(self, Machine::new()).fetcher.close() {
+            Some(last) => format!("fetch session={}/{}", last.session_id, last.session_epoch),
+            None => "nothing".into(),
+        }
+    }
+
+    /// The partitions that still have to start from remote storage.
+    fn suspended(&mut self) -> String {
+        self.suspended.extend(self.fetcher.take_suspended());
+        self.suspended
+            .retain(|(id, at)| self.fetcher.is_suspended(*id, *at));
+        let partitions = self.suspended.iter().map(|(id, _)| id.partition);
+        format!("{:?}", Vec::from_iter(partitions))
+    }
+
+    fn unsynced(&mut self) -> String {
+        let new = self.fetcher.take_unsynced();
+        let new = Vec::from_iter(new.iter().map(|id| id.partition));
+        format!("new={new:?} wait_max={}ms", self.fetcher.sync_wait_ms_max())
+    }
+
     fn log(&mut self, command: &Command) {
         let throttled: Option<bool> = command.find("throttled");
         let log_state = LogState {
-            is_sync_pending: false,
+            is_sync_pending: command.find("unsynced").unwrap_or(false),
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),

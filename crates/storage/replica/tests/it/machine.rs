@@ -1,5 +1,8 @@
 //! A partition on a simulated disk, driven by the lines of a transcript. Broker 1 has the replica under test.
 
+mod producers;
+
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -9,14 +12,13 @@ use milena_base::{
     BrokerId, Epoch, ErrorCode, Now, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
 };
 use milena_disk::SimDisk;
-use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
-use milena_records::{
-    BatchBuilder, Codec, ControlType, NewRecord, ValidBatch, batches, marker_batch,
-};
+use milena_log::{Log, LogOptions, OpenHints};
+use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
     AppendFailure, Assignment, Divergence, FollowerFetch, Isolation, IsrProposal, IsrResult,
-    Lookup, LookupRequester, Offsets, Partition, PartitionRead, ReadFailure, ReadFrom,
+    Lookup, LookupRequester, Offsets, Partition, PartitionRead, ReadFailure, ReadFrom, ReadResult,
+    VerificationGuard,
 };
 use milena_testkit::Command;
 
@@ -54,9 +56,10 @@ pub fn records(count: u32, timestamp: i64) -> BatchBuilder {
 pub struct Machine {
     partition: Partition,
     mono: u64,
-    proposal: Option<IsrProposal>,
+    proposals: Vec<IsrProposal>,
     last_offsets: Option<Offsets>,
     fenced: Vec<i32>,
+    guards: BTreeMap<String, VerificationGuard>,
 }
 
 impl Machine {
@@ -64,9 +67,10 @@ impl Machine {
         Machine {
             partition: partition(LogOptions::default()),
             mono: 0,
-            proposal: None,
+            proposals: Vec::new(),
             last_offsets: None,
             fenced: Vec::new(),
+            guards: BTreeMap::new(),
         }
     }
 
@@ -116,14 +120,10 @@ impl Machine {
             ),
             "append" => self.append(command),
             "marker" => self.marker(command),
-            "replicated" => {
-                let epoch = Epoch(command.get("epoch"));
-                match self.partition.replicated(Offset(command.word(0)), epoch) {
-                    None => "waits".into(),
-                    Some(Ok(())) => "done".into(),
-                    Some(Err(code)) => code.to_string(),
-                }
-            }
+            "verify" => self.verify(command),
+            "mark" => self.mark(command),
+            "mirror" => self.mirror(command),
+            "serve" => self.serve(command),
             "fetch" => self.fetch(command),
             "fence" => {
                 self.fenced = command.list("brokers");
@@ -140,9 +140,6 @@ impl Machine {
                 let at = Offset(command.get("at"));
                 format_result(self.partition.restart_at(position, at, self.now()))
             }
-            "read" => self.read(command),
-            "list" => self.list(command),
-            "end_of" => self.end_of(command),
             "delete" => {
                 let before = Offset(command.get("before"));
                 match self.partition.delete_records(before) {
@@ -150,12 +147,17 @@ impl Machine {
                     Err(error) => code_of(error),
                 }
             }
-            "low_watermark" => {
-                let alive: Vec<i32> = command.list("alive");
-                let low = self.partition.low_watermark(|id| alive.contains(&id.0));
-                format!("{low}")
+            "depose" => {
+                let epoch = Epoch(command.get("epoch"));
+                self.partition
+                    .depose(BrokerId(command.get("leader")), epoch);
+                String::new()
             }
-            other => panic!("no command {other:?}"),
+            "expire" => {
+                self.partition.expire_producers(self.now().wall);
+                String::new()
+            }
+            _ => self.query(command),
         }
     }
 
@@ -180,55 +182,61 @@ impl Machine {
         String::new()
     }
 
-    fn append(&mut self, command: &Command) -> String {
-        let count = command.word(0);
-        let timestamp = command.find("at").unwrap_or(START);
-        let mut builder = records(count, timestamp);
-        if let Some(producer) = command.find("producer") {
-            builder = builder
-                .producer(producer, 0, command.find("sequence").unwrap_or(0))
-                .transactional(command.find("transactional").unwrap_or(false));
+    /// The commands that change nothing.
+    fn query(&self, command: &Command) -> String {
+        let partition = &self.partition;
+        match command.name() {
+            "replicated" => {
+                let epoch = Epoch(command.get("epoch"));
+                match partition.replicated(Offset(command.word(0)), epoch) {
+                    None => "waits".into(),
+                    Some(Ok(())) => "done".into(),
+                    Some(Err(code)) => code.to_string(),
+                }
+            }
+            "low_watermark" => {
+                let alive: Vec<i32> = command.list("alive");
+                let low = partition.low_watermark(|id| alive.contains(&id.0));
+                format!("{low}")
+            }
+            "read" => self.read(command),
+            "list" => self.list(command),
+            "end_of" => self.end_of(command),
+            "role" => {
+                let role = partition.role();
+                let text = format!("leader={} epoch={}", role.leader, role.leader_epoch);
+                text + &flag(" offline", role.offline)
+                    + &flag(" isr_may_change", role.isr_may_change)
+            }
+            "in_sync" => partition.is_in_sync(BrokerId(command.word(0))).to_string(),
+            "readable" => format!("{:?}", partition.readable_at(Offset(command.word(0)))),
+            "lagging" => format!("{:?}", partition.lagging(LAG_MAX, self.now())),
+            "holding_back" => format!("{:?}", partition.holding_back()),
+            "has_producer" => {
+                let is_known = partition.with_log(|log| log.producer(command.word(0)).is_some());
+                is_known.unwrap().to_string()
+            }
+            other => panic!("no command {other:?}"),
         }
-        let acks_all = command
-            .find::<String>("acks")
-            .is_some_and(|acks| acks == "all");
-        self.appended(builder.build(), acks_all, AppendOrigin::Client)
-    }
-
-    fn appended(&mut self, batch: ValidBatch, acks_all: bool, origin: AppendOrigin) -> String {
-        let appended = self
-            .partition
-            .append_as_leader(batch, acks_all, origin, self.now());
-        match appended {
-            Ok(result) => format!(
-                "appended {}..{} epoch={}",
-                result.first, result.end, result.leader_epoch
-            ),
-            Err(error) => code_of(error),
-        }
-    }
-
-    /// Appends the marker that ends a transaction.
-    fn marker(&mut self, command: &Command) -> String {
-        let control = match command.word::<String>(0).as_str() {
-            "commit" => ControlType::Commit,
-            "abort" => ControlType::Abort,
-            other => panic!("no marker {other:?}"),
-        };
-        let marker = marker_batch(control, command.get("producer"), 0, 0, self.now().wall);
-        self.appended(marker.unwrap(), false, AppendOrigin::Coordinator)
     }
 
     fn fetch(&mut self, command: &Command) -> String {
-        let fetch = FollowerFetch {
-            follower: BrokerId(command.get("from")),
-            offset: Offset(command.get("offset")),
-            log_start: Offset(command.find("log_start").unwrap_or(0)),
-            broker_epoch: command.find("broker_epoch").unwrap_or(-1),
-        };
-        match self.partition.on_fetch(&fetch, self.now()) {
+        match self
+            .partition
+            .on_fetch(&follower_fetch(command), self.now())
+        {
             Ok(update) => flag("high_watermark_moved", update.high_watermark_moved),
             Err(code) => code.to_string(),
+        }
+    }
+
+    /// A follower's fetch whose position is checked against the log first.
+    fn serve(&self, command: &Command) -> String {
+        let fetch = follower_fetch(command);
+        let request = partition_read(command, fetch.offset, ReadFrom::Replica);
+        match self.partition.read_as_follower(request, &fetch, self.now()) {
+            Ok((result, update)) => read_text(result) + &flag(" may_join", update.may_join),
+            Err(error) => read_code(error),
         }
     }
 
@@ -249,7 +257,7 @@ impl Machine {
             proposal.leader_epoch,
             proposal.partition_epoch
         );
-        self.proposal = Some(proposal);
+        self.proposals.push(proposal);
         text
     }
 
@@ -266,16 +274,17 @@ impl Machine {
     }
 
     fn isr_result(&mut self, command: &Command) -> String {
-        let proposal = self.proposal.clone().expect("a proposal to answer");
+        let age = command.find("earlier").unwrap_or(0);
+        let proposal = self.proposals.iter().rev().nth(age).expect("a proposal");
         let result = match command.find::<i16>("error") {
             Some(code) => IsrResult::Failed(ErrorCode::from_code(code).unwrap()),
             None => IsrResult::Committed {
-                leader_epoch: proposal.leader_epoch,
+                leader_epoch: command.find("epoch").map_or(proposal.leader_epoch, Epoch),
                 partition_epoch: command.get("partition_epoch"),
                 isr: proposal.isr.iter().map(|(id, _)| *id).collect(),
             },
         };
-        let (moved, should_resend) = self.partition.on_isr_result(&proposal, &result);
+        let (moved, should_resend) = self.partition.on_isr_result(proposal, &result);
         flag("high_watermark_moved", moved) + &flag(" send_again", should_resend)
     }
 
@@ -341,46 +350,14 @@ impl Machine {
         let from = match command.find::<String>("as").as_deref() {
             None => ReadFrom::Consumer(Isolation::ReadUncommitted),
             Some("committed") => ReadFrom::Consumer(Isolation::ReadCommitted),
+            Some("nearest") => ReadFrom::Nearest(Isolation::ReadUncommitted),
             Some("replica") => ReadFrom::Replica,
             Some(other) => panic!("unknown kind of reader: {other:?}"),
         };
-        let read = self.partition.read(PartitionRead {
-            offset: Offset(command.word(0)),
-            bytes_max: 1 << 20,
-            at_least_one: true,
-            current_leader_epoch: command.find("epoch").unwrap_or(-1),
-            last_fetched_epoch: command.find("last_epoch").unwrap_or(-1),
-            from,
-        });
-        let result = match read {
-            Ok(result) => result,
-            Err(error) => return read_code(error),
-        };
-        if let Some(divergence) = result.divergence {
-            return format!(
-                "diverges epoch={} end={}",
-                divergence.epoch, divergence.end_offset
-            );
-        }
-        let mut out = match &result.slice {
-            None => String::from("nothing"),
-            Some(slice) => {
-                let mut bytes = vec![0; slice.length as usize];
-                slice
-                    .file
-                    .read_exact_at(&mut bytes, slice.position)
-                    .unwrap();
-                let spans = batches(bytes.into()).map(|batch| {
-                    let header = *batch.unwrap().header();
-                    format!("{}..{}", header.base_offset(), header.next_offset())
-                });
-                spans.collect::<Vec<_>>().join(" ")
-            }
-        };
-        if let Some(aborted) = result.aborted.filter(|aborted| !aborted.is_empty()) {
-            let _ = write!(out, " aborted={aborted:?}");
-        }
-        out
+        let request = partition_read(command, Offset(command.word(0)), from);
+        self.partition
+            .read(request)
+            .map_or_else(read_code, read_text)
     }
 
     fn list(&self, command: &Command) -> String {
@@ -388,18 +365,17 @@ impl Machine {
             "latest" => Lookup::Latest,
             "earliest" => Lookup::Earliest,
             "max" => Lookup::MaxTimestamp,
+            "pending" => Lookup::EarliestPendingUpload,
             "tiered" => Lookup::LatestTiered,
             at => Lookup::Timestamp(Timestamp(at.parse().unwrap())),
         };
-        let isolation = match command.find::<String>("as") {
-            None => Isolation::ReadUncommitted,
-            Some(_) => Isolation::ReadCommitted,
+        let requester = match command.find::<String>("as").as_deref() {
+            None => LookupRequester::Consumer(Isolation::ReadUncommitted),
+            Some("debugger") => LookupRequester::Debugger,
+            Some(_) => LookupRequester::Consumer(Isolation::ReadCommitted),
         };
         let epoch = command.find("epoch").unwrap_or(-1);
-        match self
-            .partition
-            .look_up(lookup, LookupRequester::Consumer(isolation), epoch)
-        {
+        match self.partition.look_up(lookup, requester, epoch) {
             Ok(None) => "unknown".into(),
             Ok(Some(found)) => format!(
                 "offset={} timestamp={} epoch={}",
@@ -418,6 +394,55 @@ impl Machine {
             Err(code) => code.to_string(),
         }
     }
+}
+
+fn follower_fetch(command: &Command) -> FollowerFetch {
+    FollowerFetch {
+        follower: BrokerId(command.get("from")),
+        offset: Offset(command.get("offset")),
+        log_start: Offset(command.find("log_start").unwrap_or(0)),
+        broker_epoch: command.find("broker_epoch").unwrap_or(-1),
+    }
+}
+
+fn partition_read(command: &Command, offset: Offset, from: ReadFrom) -> PartitionRead {
+    let bytes_max = command.find("bytes");
+    PartitionRead {
+        offset,
+        bytes_max: bytes_max.unwrap_or(1 << 20),
+        at_least_one: bytes_max.is_none(),
+        current_leader_epoch: command.find("epoch").unwrap_or(-1),
+        last_fetched_epoch: command.find("last_epoch").unwrap_or(-1),
+        from,
+    }
+}
+
+fn read_text(result: ReadResult) -> String {
+    if let Some(divergence) = result.divergence {
+        return format!(
+            "diverges epoch={} end={}",
+            divergence.epoch, divergence.end_offset
+        );
+    }
+    let mut out = match &result.slice {
+        None => String::from("nothing"),
+        Some(slice) => {
+            let mut bytes = vec![0; slice.length as usize];
+            slice
+                .file
+                .read_exact_at(&mut bytes, slice.position)
+                .unwrap();
+            let spans = batches(bytes.into()).map(|batch| {
+                let header = *batch.unwrap().header();
+                format!("{}..{}", header.base_offset(), header.next_offset())
+            });
+            spans.collect::<Vec<_>>().join(" ")
+        }
+    };
+    if let Some(aborted) = result.aborted.filter(|aborted| !aborted.is_empty()) {
+        let _ = write!(out, " aborted={aborted:?}");
+    }
+    out
 }
 
 fn flag(label: &str, is_set: bool) -> String {

@@ -115,3 +115,22 @@ fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() 
     }
     assert_eq!(partition.high_watermark().0, 6);
 }
+
+#[test]
+fn at_most_a_thousand_producers_are_tracked_until_their_rejections_expire() {
+    for (others, seconds, is_tracked) in [(999, 0, true), (1000, 29, false), (1000, 30, true)] {
+        let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+        partition.set_min_insync(2);
+        // A batch without a sequence number takes no entry.
+        for (id, sequence) in (100..100 + others).map(|id| (id, 0)).chain([(99, -1)]) {
+            let batch = records(1, 1_000).producer(id, 0, sequence).build();
+            let now = Now::from_millis(0, 1_000);
+            partition
+                .append_as_leader(batch, true, AppendOrigin::Client, now)
+                .unwrap_err();
+        }
+        send(&partition, 0, 0, seconds).unwrap_err();
+        partition.set_min_insync(1);
+        assert_eq!(send(&partition, 0, 2, seconds).is_err(), is_tracked);
+    }
+}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, FoundOffset, Log, LogOptions, OpenHints, Tiering};
+use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
     Assignment, Isolation, Lookup, LookupRequester, Partition, PartitionRead, ReadFailure,
     ReadFrom, copy_some,
@@ -112,6 +113,11 @@ fn lookups_cover_both_tiers() {
     assert_eq!(look_up(Lookup::EarliestPendingUpload, None), Some(8));
     assert_eq!(look_up(Lookup::Timestamp(Timestamp(5)), Some(9)), Some(1));
     assert_eq!(look_up(Lookup::MaxTimestamp, Some(5_000_000)), Some(1));
+    assert_eq!(
+        look_up(Lookup::MaxTimestamp, Some(1_000_003)),
+        Some(1),
+        "the first of equal timestamps"
+    );
     assert!(look_up(Lookup::MaxTimestamp, Some(5)) >= Some(4));
     partition.with_log(|log| log.set_uploaded(None));
     assert_eq!(look_up(Lookup::EarliestPendingUpload, None), None);
@@ -138,4 +144,27 @@ fn a_move_copies_only_the_local_part() {
         (old.size_bytes(), Some(Offset(7)))
     );
     assert_eq!(log.epoch_for(Offset(0)), Some(Epoch(3)));
+}
+
+#[test]
+fn a_follower_starts_after_remote_records_only_if_that_extends_its_log() {
+    let remote = leader(&SimDisk::new(1))
+        .reader()
+        .remote_state()
+        .unwrap()
+        .unwrap();
+    let follower = partition_on(&SimDisk::new(2), options());
+    follower.follow(&crate::durable::assignment(2, 3));
+    let pending = follower.look_up(Lookup::EarliestPendingUpload, LookupRequester::Debugger, -1);
+    assert_eq!(pending.unwrap().unwrap().offset, Offset(0));
+    for is_accepted in [true, false] {
+        let position = FetchPosition::from_log(&follower.reader(), Epoch(3));
+        assert_eq!(
+            follower
+                .start_after_remote(position, &remote, now())
+                .is_ok(),
+            is_accepted
+        );
+        assert_eq!(follower.high_watermark(), Offset(4));
+    }
 }
