@@ -7,6 +7,7 @@ mod it {
     pub mod restart;
     pub mod rollbacks;
     pub mod script;
+    pub mod standby;
     pub mod topic_keys;
     pub mod transcripts;
 }

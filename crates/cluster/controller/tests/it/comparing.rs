@@ -108,3 +108,45 @@ fn all_replicas_are_awaited_without_a_limit_if_the_longest_log_is_on_a_replaced_
     cluster.wait(600, "heartbeat 1; heartbeat 2 fence; heartbeat 3");
     assert_eq!(cluster.leader(), -1);
 }
+
+#[test]
+fn a_replaced_disk_is_remembered_across_another_crash() {
+    for (replaced, crashed) in [("dirs=C previous=1", "dirs=C"), ("dirs=D", "dirs=D")] {
+        let mut cluster = Cluster::after_crash("1=2/400 3=2/500");
+        cluster.run(&format!(
+            "register 3 incarnation=i3 {replaced}; register 3 incarnation=i4 {crashed}"
+        ));
+        cluster.run(&format!(
+            "assign-dir broker=3 {} t-0",
+            crashed.replace("dirs", "dir")
+        ));
+        cluster.wait(40, "heartbeat 1; heartbeat 3");
+        assert_eq!(cluster.leader(), -1, "{replaced}");
+    }
+}
+
+#[test]
+fn an_emptied_log_with_an_epoch_loses_to_a_later_epoch() {
+    assert_eq!(elected_among("1=0/1000..1000 2=2/1000 3=2/900"), 2);
+}
+
+#[test]
+fn a_new_controller_resumes_the_comparison_at_once() {
+    let mut cluster = Cluster::after_crash("1=2/500 2=2/900 3=2/700");
+    cluster.run(&format!("{ALL}; resign; elect; tick 0s"));
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
+fn only_an_unclean_election_waits_for_the_log_ends_of_its_partitions() {
+    for (request, leader) in [
+        ("unclean t-0", 2),
+        ("unclean all", 2),
+        ("unclean t-1", -1),
+        ("preferred t-0", -1),
+    ] {
+        let mut cluster = Cluster::after_crash("1=2/500 2=2/900 3=2/700");
+        cluster.run(&format!("{ALL}; elect-leaders {request}"));
+        assert_eq!(cluster.leader(), leader, "{request}");
+    }
+}

@@ -12,6 +12,7 @@ use milena_controller::{
 };
 use milena_metadata::{FEATURES, Image, Loader, MetadataVersion, Provenance, VersionedRecord};
 use milena_protocol::{FeatureLevelRecord, MetadataRecord};
+use milena_quota::Allowance;
 
 pub const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
@@ -43,6 +44,11 @@ pub struct Harness {
     pub notices: Vec<String>,
     /// The log lines about all decisions.
     pub log: Vec<String>,
+    pub voters: Voters,
+    pub allowance: Option<Allowance>,
+    /// Replaces the version of the next request.
+    pub next_version: Option<i16>,
+    pub last_response: Option<ControllerResponse>,
     epoch: i32,
 }
 
@@ -104,6 +110,13 @@ impl Harness {
             unresponsive: BTreeSet::new(),
             notices: Vec::new(),
             log: Vec::new(),
+            voters: Voters {
+                kraft_version: 1,
+                ..Voters::default()
+            },
+            allowance: None,
+            next_version: None,
+            last_response: None,
             epoch: 0,
         }
     }
@@ -122,7 +135,7 @@ impl Harness {
 
     pub fn send(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
         let ctx = RequestContext {
-            version,
+            version: self.next_version.take().unwrap_or(version),
             forwarded: true,
             is_local: self.is_local,
             principal: self.principal.clone(),
@@ -133,13 +146,10 @@ impl Harness {
         if self.controller.must_wait_for_log_ends(&request, self.now) {
             self.advance(Duration::ZERO);
         }
-        let voters = Voters {
-            kraft_version: 1,
-            ..Voters::default()
-        };
-        let decision = self
-            .controller
-            .handle(&request, &ctx, &voters, &mut None, self.now);
+        let decision =
+            self.controller
+                .handle(&request, &ctx, &self.voters, &mut self.allowance, self.now);
+        self.last_response.clone_from(&decision.response);
         self.append(&decision);
         decision
     }

@@ -1,6 +1,7 @@
 //! The commands of a transcript, one on each line, and the text of their results.
 
 mod acls;
+mod context;
 mod health;
 mod replicas;
 mod security;
@@ -195,7 +196,7 @@ impl Script {
             "assign-dir" => self.assign_dir(&args),
             "elect-leaders" => self.elect_leaders(&args),
             "reassign" => self.reassign(&args),
-            "reassignments" => self.reassignments(),
+            "reassignments" => self.reassignments(&args),
             "features" => self.features(&args),
             "producer-ids" => self.producer_ids(&args),
             "logs" => self.logs(&args),
@@ -203,7 +204,7 @@ impl Script {
                 self.harness.unresponsive = ids(rest, ' ').into_iter().collect();
                 String::new()
             }
-            other => self.health_command(other, &args),
+            other => self.context_command(other, rest),
         }
     }
 
@@ -295,6 +296,7 @@ impl Script {
             } else {
                 milena_metadata::supported_features()
                     .iter()
+                    .filter(|(name, _)| args.keyed.get("without") != Some(name))
                     .map(feature)
                     .collect()
             },
@@ -420,6 +422,9 @@ impl Script {
             .iter()
             .map(|t| match t.error_code {
                 0 => {
+                    assert_eq!(t.error_message, None);
+                    let stored = self.harness.controller.image().topics.id(&t.name);
+                    assert_eq!(stored, (!args.has("validate")).then_some(t.topic_id));
                     let configs = t.configs.iter().flatten();
                     let set = configs.filter(|c| c.config_source != 5);
                     let show = |c: &create_topics_response::CreatableTopicConfigs| {
@@ -683,6 +688,9 @@ impl Script {
             .send(request, if args.has("v1") { 1 } else { 2 });
         let response: UpdateFeaturesResponse = response_of(decision.clone());
         let mut lines = vec![error(response.error_code, response.error_message.as_ref())];
+        if decision.raises_kraft_version {
+            lines.push("the quorum raises kraft.version".into());
+        }
         for result in &response.results {
             let outcome = error(result.error_code, result.error_message.as_ref());
             lines.push(format!("{} {outcome}", result.feature));

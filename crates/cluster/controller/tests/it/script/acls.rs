@@ -87,6 +87,10 @@ impl Script {
         let created: CreateDelegationTokenResponse = response_of(decision.clone());
         let mut line = error(created.error_code, None);
         if created.error_code == 0 {
+            let stored = &self.harness.controller.image().security.tokens[&created.token_id];
+            assert_eq!(created.issue_timestamp_ms, stored.issue_timestamp);
+            assert_eq!(created.expiry_timestamp_ms, stored.expiration_timestamp);
+            assert_eq!(created.max_timestamp_ms, stored.max_timestamp);
             let name = format!("@token{}", self.tokens.len());
             self.names.insert(created.token_id.to_string(), name);
             self.tokens.push(created.hmac.clone());

@@ -92,8 +92,19 @@ impl Script {
         self.decision_text(&[error(p.error_code, p.error_message.as_ref())], &decision)
     }
 
-    pub(super) fn reassignments(&mut self) -> String {
-        let request = ListPartitionReassignmentsRequest::default();
+    pub(super) fn reassignments(&mut self, args: &Args) -> String {
+        use list_partition_reassignments_request::ListPartitionReassignmentsTopics as Topic;
+        let named = args.positional.iter().map(|word| {
+            let (topic, partition) = topic_partition(word);
+            Topic {
+                name: Str::copy(topic),
+                partition_indexes: vec![partition],
+            }
+        });
+        let request = ListPartitionReassignmentsRequest {
+            topics: (!args.positional.is_empty()).then(|| named.collect()),
+            ..Default::default()
+        };
         let decision = self.harness.send(request, 0);
         let response: ListPartitionReassignmentsResponse = response_of(decision.clone());
         let mut lines = Vec::new();
