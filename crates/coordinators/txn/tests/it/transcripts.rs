@@ -14,7 +14,7 @@ use milena_protocol::{
     TransactionCoordinatorValue,
 };
 use milena_testkit::{Command, check_each};
-use milena_txn::{KeyValue, Markers, TxnConfig};
+use milena_txn::{KeyValue, Markers, Request, TxnConfig};
 
 use crate::world::{Output, TxnRequest, TxnResponse, World};
 
@@ -27,6 +27,29 @@ fn transcripts() {
         };
         move |line: &str| runner.run_line(line)
     });
+}
+
+#[test]
+fn a_request_is_routed_by_its_first_transactional_id() {
+    for line in [
+        "init",
+        "add v=3",
+        "add v=4",
+        "add_offsets",
+        "commit",
+        "describe ids=x,y",
+    ] {
+        let (_, request) = parse_request(&Command::parse(line));
+        let id = match &request {
+            TxnRequest::InitProducerId(r) => r.routing_id(),
+            TxnRequest::AddPartitionsToTxn(r) => r.routing_id(),
+            TxnRequest::AddOffsetsToTxn(r) => r.routing_id(),
+            TxnRequest::EndTxn(r) => r.routing_id(),
+            TxnRequest::ListTransactions(r) => r.routing_id(),
+            TxnRequest::DescribeTransactions(r) => r.routing_id(),
+        };
+        assert_eq!(id, Some("x"), "{line}");
+    }
 }
 
 struct TranscriptRunner {
@@ -82,8 +105,8 @@ impl TranscriptRunner {
                     .store(level, std::sync::atomic::Ordering::Relaxed);
                 Vec::new()
             }
-            "spin" => self.init_until_epoch("x", command.word(0)),
-            "spin_id" => self.init_until_epoch(&command.word::<String>(0), command.word(1)),
+            "spin" => self.init_with_epoch("x", command.word(0)),
+            "spin_id" => self.init_with_epoch(&command.word::<String>(0), command.word(1)),
             _ => {
                 let (version, request) = parse_request(&command);
                 self.world().request(version, request).1
@@ -93,17 +116,12 @@ impl TranscriptRunner {
         lines.join("\n")
     }
 
-    /// Initializes producers until one has this epoch.
-    fn init_until_epoch(&mut self, id: &str, epoch: i16) -> Vec<Output> {
-        loop {
-            let mut outputs = self.init_producer(id);
-            if let Some(Output::Reply(_, response)) = outputs.pop()
-                && let TxnResponse::InitProducerId(r) = &*response
-                && r.producer_epoch == epoch
-            {
-                return Vec::new();
-            }
-        }
+    /// Initializes a producer with this epoch, as if all earlier epochs had been used.
+    fn init_with_epoch(&mut self, id: &str, epoch: i16) -> Vec<Output> {
+        self.init_producer(id);
+        self.world().set_last_producer_epoch(epoch - 1);
+        self.init_producer(id);
+        Vec::new()
     }
 
     fn init_producer(&mut self, id: &str) -> Vec<Output> {
@@ -117,6 +135,8 @@ impl TranscriptRunner {
         match command.word::<String>(0).as_str() {
             "timeout_max" => config.timeout_ms_max = value as i32,
             "id_expiration" => config.id_expiration_ms = value,
+            "abort_interval" => config.abort_interval_ms = value as u64,
+            "commit_timeout" => config.commit_timeout_ms = value as u64,
             "two_phase" => config.two_phase_commit = value == 1,
             other => panic!("no such setting: {other}"),
         }
@@ -306,6 +326,7 @@ fn error_name(code: i16) -> &'static str {
 fn response_text(response: &TxnResponse) -> String {
     match response {
         TxnResponse::InitProducerId(r) if r.error_code != 0 => {
+            assert_eq!((r.producer_id, r.producer_epoch), (-1, -1));
             format!("InitProducerId {}", error_name(r.error_code))
         }
         TxnResponse::InitProducerId(r) => {

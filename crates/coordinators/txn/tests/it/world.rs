@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use milena_base::{Epoch, Now, Prng, TopicPartition};
+use milena_coordinator::Shard;
 use milena_coordinator::{FakeLogs, any_request};
 use milena_protocol::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
@@ -130,6 +131,19 @@ impl World {
         let events = self.logs.load(shard, epoch);
         outputs.extend(self.step_all(events));
         outputs
+    }
+
+    /// Rewrites the last record of shard 0, and loads the shard again.
+    pub fn set_last_producer_epoch(&mut self, epoch: i16) {
+        self.resign(0);
+        let last = self.logs.records.get_mut(&0).unwrap().last_mut().unwrap();
+        let Payload::Data(stored) = &mut last.payload else {
+            panic!("the coordinator writes no marker to its own log");
+        };
+        let mut record = TxnShard::decode(stored.clone()).unwrap().unwrap();
+        record.transaction.as_mut().unwrap().producer_epoch = epoch;
+        *stored = TxnShard::encode(&record).unwrap();
+        self.elect(0);
     }
 
     pub fn resign(&mut self, shard: i32) -> Vec<Output> {
