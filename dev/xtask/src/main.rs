@@ -13,6 +13,7 @@ mod fuzz;
 mod interop;
 mod lint;
 mod long_test;
+mod mutants;
 mod prerequisites;
 mod program;
 mod sim;
@@ -86,6 +87,13 @@ const TASKS: &[(&str, &str, Task)] = &[
         "fuzz",
         "[--cases N] [--seed N] [TARGET…]  fuzzes every parser that is reachable before authentication",
         fuzz::run,
+    ),
+    (
+        "mutants",
+        "[--against COMMIT | --sample N [--seed N]] [CRATE…]  checks that a crate's own tests notice a wrong line: \
+         in the lines that differ from COMMIT (default: main), or in N mutants of each crate (default: replica, raft, \
+         controller and txn)",
+        mutants::run,
     ),
     (
         "image",

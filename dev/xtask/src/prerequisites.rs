@@ -22,6 +22,10 @@ const TASKS: &[(&str, &[Program])] = &[
         "lint",
         &[JAVAC, MAVEN, PYTHON, ("npm", "npm"), ("go", "golang")],
     ),
+    (
+        "mutants",
+        &[GIT, ("cargo-mutants", ""), ("cargo-nextest", "")],
+    ),
     ("package", &[("dpkg-deb", "dpkg")]),
     ("replace", &[JAVAC, MAVEN, PYTHON]),
     ("wheel", &[PYTHON]),
