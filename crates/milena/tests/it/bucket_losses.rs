@@ -367,9 +367,17 @@ fn an_erased_value_leaves_the_bucket() {
     let pieces = pieces_of_table(bucket.path(), &node);
     let first = until("a backup", || pieces().pop());
     write_key(&mut wire, "anna", None);
-    until("the first copy is deleted", || {
+    until("the value is compacted", || {
         write_key(&mut wire, "ben", Some("public"));
-        (!first.exists()).then_some(())
+        let log = std::fs::read(node_dir.partition_file("table", ".log")).ok()?;
+        (!String::from_utf8_lossy(&log).contains("private")).then_some(())
+    });
+    // A backup that is late copies the log again, possibly before its compaction.
+    wait_for_backup(bucket.path());
+    let earlier = [pieces(), vec![first]].concat();
+    until("the earlier copies are deleted", || {
+        write_key(&mut wire, "ben", Some("public"));
+        earlier.iter().all(|piece| !piece.exists()).then_some(())
     });
     node.kill();
     let copy = empty_node(bucket.path()).with("log.cleaner.enable", "false");
