@@ -36,9 +36,11 @@ jobs:
             target/sim
           key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - run: rustup toolchain install
+      # A part that cannot run fails. These runners have no cgroups v1, no jars of Strimzi and no previous release.
       - id: list
         run: |
-          parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output '[inputs]')
+          runnable='[inputs] - ["kubelet", "kubernetes", "strimzi", "upgrade"]'
+          parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output "$runnable")
           echo "parts=$parts" >> "$GITHUB_OUTPUT"
 
   part:
@@ -74,8 +76,4 @@ jobs:
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
       # Several parts create namespaces and mounts.
       - name: Run the part
-        run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop "$PART" | tee "$RUNNER_TEMP/output"
-      # A part that cannot run on this machine succeeds, and prints the reason.
-      - name: Report what was not run
-        run: |
-          sed -n "s/^ *not run: /::warning::$PART was not run: /p" "$RUNNER_TEMP/output"
+        run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop "$PART"

@@ -20,6 +20,9 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("{reason}");
+            if parts::prerequisites::is_marked(&reason) {
+                return ExitCode::from(parts::prerequisites::STATUS);
+            }
             if parts::retriable::is_marked(&reason) {
                 return ExitCode::from(parts::retriable::STATUS);
             }

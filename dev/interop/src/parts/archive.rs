@@ -3,7 +3,7 @@
 use milena_xtask::dist;
 use milena_xtask::release::Platform;
 
-use super::image::is_root;
+use super::prerequisites;
 use super::server::milena;
 
 pub fn run() -> Result<(), String> {
@@ -12,9 +12,7 @@ pub fn run() -> Result<(), String> {
 
 /// `kinds` is the value of the option `--only`.
 pub fn build_and_check(kinds: &str) -> Result<(), String> {
-    if !is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
     let temp_dir = milena_testkit::temp_dir();
     let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
     let dir = temp_dir.path().display().to_string();

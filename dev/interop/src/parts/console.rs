@@ -13,7 +13,7 @@ use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::node_dir::NodeDir;
 use super::server::{self, End, Vendor};
-use super::{examples, java, python};
+use super::{examples, java, prerequisites, python};
 
 const TOPICS: usize = 10_000;
 /// Topics per request. More do not fit into one metadata batch.
@@ -29,10 +29,7 @@ pub fn run() -> Result<(), String> {
 }
 
 fn browse(with_many_topics: bool) -> Result<(), String> {
-    let driver = Command::new("chromedriver").arg("--version").output();
-    driver.map_err(|e| {
-        format!("chromedriver is missing ({e}); it is Debian's package chromium-driver")
-    })?;
+    prerequisites::programs(&["chromedriver"])?;
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     node_dir.add_properties(&format!("console.listener=localhost:{port}\n"))?;

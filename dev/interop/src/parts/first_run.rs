@@ -3,8 +3,8 @@
 
 use std::process::{Command, Stdio};
 
-use super::image::is_root;
 use super::java;
+use super::prerequisites;
 use super::server::milena;
 
 const SETTINGS: [&str; 7] = [
@@ -29,9 +29,7 @@ pub fn run_all() -> Result<(), String> {
 }
 
 fn run_with(settings: &[&str]) -> Result<(), String> {
-    if !is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
     let scratch = milena_testkit::temp_dir();
     let classpath = java::classpath(java::KAFKA)?;
     let status = Command::new("timeout")

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use super::server::milena;
-use super::{java, python};
+use super::{java, prerequisites, python};
 
 /// Helm is pinned, because 4.2.1 waits for its whole timeout whenever it deletes a hook.
 const PACKAGES: [&str; 3] = ["kubernetes-helm=4.2.0", "kubernetes-server=1.34", "etcd"];
@@ -18,6 +18,7 @@ const PROGRAMS: [&str; 5] = [
 
 /// The namespaces keep all traffic inside the test, and end all of its processes with it.
 pub fn run() -> Result<(), String> {
+    prerequisites::root()?;
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child"]);
     command.args(["python3", "-B"]);
@@ -31,6 +32,7 @@ fn programs() -> Result<PathBuf, String> {
     let prefix = java::target_dir().join("kubernetes");
     let bin = prefix.join("bin");
     if !PROGRAMS.iter().all(|program| bin.join(program).exists()) {
+        prerequisites::programs(&["micromamba"])?;
         let mut install = Command::new("micromamba");
         install.args(["create", "--yes", "--quiet", "--override-channels"]);
         install.args(["--channel", "conda-forge", "--prefix"]);

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::server::milena;
-use super::{examples, image, java, retriable};
+use super::{examples, java, prerequisites, retriable};
 
 /// The arguments of the long part, as `run.py` takes them.
 const SELECTION_VARIABLE: &str = "MILENA_HISTORIES";
@@ -29,9 +29,8 @@ pub fn run() -> Result<(), String> {
 }
 
 fn run_script(arguments: &str) -> Result<(), String> {
-    if !image::is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
+    prerequisites::programs(&["nft", "faketime"])?;
     // A failed download of the jars may be retried.
     java::classpath(java::KAFKA)?;
     let mut script = Command::new(examples::python()?);
@@ -40,7 +39,8 @@ fn run_script(arguments: &str) -> Result<(), String> {
     let status = script.env("MILENA_BIN", milena()?).status();
     let status = status.map_err(|error| format!("histories/run.py: {error}"))?;
     match status.code() {
-        Some(0 | UNSUPPORTED) => Ok(()),
+        Some(0) => Ok(()),
+        Some(UNSUPPORTED) => Err(prerequisites::not_run("it needs namespaces")),
         Some(code) if code == i32::from(retriable::STATUS) => {
             Err(retriable::timeout("a run could not begin: see above"))
         }

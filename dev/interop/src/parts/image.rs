@@ -8,6 +8,7 @@ use std::process::Command;
 use milena_xtask::release::run_checked;
 use milena_xtask::{files, licenses};
 
+use super::prerequisites;
 use super::server::milena;
 use super::testcontainers;
 
@@ -245,20 +246,8 @@ wait $server
 echo "ended: $?"
 "#;
 
-/// Prints a note if this is not root.
-pub fn is_root() -> bool {
-    let id = Command::new("id").arg("-u").output();
-    let is_root = !id.is_ok_and(|id| id.stdout != b"0\n");
-    if !is_root {
-        println!("  not run: only root can create namespaces and change the owners of files");
-    }
-    is_root
-}
-
 pub fn run() -> Result<(), String> {
-    if !is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
     let temp_dir = milena_testkit::temp_dir();
     let root = build_root(temp_dir.path())?;
     for (image, start, variables) in IMAGES {

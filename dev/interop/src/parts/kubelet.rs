@@ -7,7 +7,7 @@ use std::process::Command;
 use milena_xtask::release::run_checked;
 
 use super::server::milena;
-use super::{image, java};
+use super::{java, prerequisites};
 
 /// Selects checks or scenarios by their names, separated by spaces.
 const SELECTED: &str = "MILENA_KUBELET_CHECKS";
@@ -41,14 +41,11 @@ pub fn run_scenarios() -> Result<(), String> {
 
 pub fn run_strimzi() -> Result<(), String> {
     let Some(strimzi) = std::env::var_os(STRIMZI_DIR) else {
-        println!(
-            "  not run: {STRIMZI_DIR} does not name a directory with the jars of Strimzi's operators"
-        );
-        return Ok(());
+        return Err(prerequisites::not_run(format!(
+            "{STRIMZI_DIR} does not name a directory with the jars of Strimzi's operators"
+        )));
     };
-    if !can_run_kubelets() {
-        return Ok(());
-    }
+    check_machine()?;
     let strimzi =
         std::fs::canonicalize(strimzi).map_err(|error| format!("{STRIMZI_DIR}: {error}"))?;
     // An overlay's upper directory cannot be in every file system that temporary files can.
@@ -74,23 +71,17 @@ pub fn run_strimzi() -> Result<(), String> {
     })
 }
 
-/// Prints the reason if this machine cannot run the cluster.
-fn can_run_kubelets() -> bool {
-    if !image::is_root() {
-        return false;
+fn check_machine() -> Result<(), String> {
+    prerequisites::root()?;
+    if !Path::new("/sys/fs/cgroup/memory").is_dir() {
+        return Err(prerequisites::not_run("the kubelets need cgroups v1"));
     }
-    let has_cgroups_v1 = Path::new("/sys/fs/cgroup/memory").is_dir();
-    if !has_cgroups_v1 {
-        println!("  not run: the kubelets need cgroups v1");
-    }
-    has_cgroups_v1
+    Ok(())
 }
 
 /// Builds the image, and runs a test while a cluster with that image is up.
 fn with_cluster(test: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    if !can_run_kubelets() {
-        return Ok(());
-    }
+    check_machine()?;
     let temp_dir = milena_testkit::temp_dir();
     let _lock = java::lock("kubelet")?;
     let binary = milena()?;
@@ -109,7 +100,8 @@ fn with_image(archive: &Path, test: impl FnOnce() -> Result<(), String>) -> Resu
 
 fn selected() -> Option<Vec<String>> {
     let names = std::env::var(SELECTED).ok()?;
-    Some(names.split_whitespace().map(str::to_owned).collect())
+    let names: Vec<String> = names.split_whitespace().map(str::to_owned).collect();
+    (!names.is_empty()).then_some(names)
 }
 
 fn all_checks() -> Result<Vec<String>, String> {

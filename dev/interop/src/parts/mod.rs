@@ -42,6 +42,7 @@ mod offset_mirror;
 mod operations;
 mod package;
 mod power_cuts;
+pub mod prerequisites;
 mod python;
 mod quorum;
 mod quotas;
@@ -567,29 +568,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// System programs that a part requires. If one is missing, the default run skips the part, except in CI.
-const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
-    ("kerberos", "krb5kdc"),
-    ("zookeeper-login", "krb5kdc"),
-    ("console-short", "chromedriver"),
-    ("helm", "micromamba"),
-    ("histories-short", "nft"),
-    ("histories-short", "faketime"),
-];
-
-fn missing_program(part: &str) -> Option<&'static str> {
-    let is_installed = |program: &str| {
-        let path = std::env::var("PATH").unwrap_or_default();
-        let dirs = path.split(':').chain(["/usr/sbin", "/sbin"]);
-        dirs.map(|dir| std::path::Path::new(dir).join(program))
-            .any(|file| file.exists())
-    };
-    let needed = REQUIRED_PROGRAMS.iter().filter(|(name, _)| *name == part);
-    needed
-        .map(|(_, program)| *program)
-        .find(|program| !is_installed(program))
-}
-
 /// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once. `--list` only prints
 /// the parts that CI does not run.
 pub fn run(arguments: &[String]) -> Result<(), String> {
@@ -611,7 +589,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     let named = names.iter().map(|name| Ok(find(name)?.0));
     let mut parts = named.collect::<Result<Vec<_>, String>>()?;
     if parts.is_empty() {
-        parts.extend(PARTS.iter().map(|part| part.0).filter(|name| can_run(name)));
+        parts.extend(PARTS.iter().map(|part| part.0));
     }
     java::check_prerequisites()?;
     runner::run_all(&parts, jobs)
@@ -621,9 +599,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 pub fn run_part(name: &str) -> Result<(), String> {
     let (name, description, part) = find(name)?;
     println!("interop {name}: {description}");
-    if let Some(program) = missing_program(name) {
-        return Err(format!("{program} is not installed"));
-    }
+
     crashes::apply(part()).map_err(|reason| format!("{}{reason}", runner::ERROR_PREFIX))
 }
 
@@ -633,13 +609,4 @@ fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), Strin
         let names: Vec<&str> = all().map(|part| part.0).collect();
         format!("unknown part {name:?}; the parts are {}", names.join(", "))
     })
-}
-
-fn can_run(part: &str) -> bool {
-    // In CI the part runs and fails, because a skipped part would count as passed.
-    let missing = missing_program(part).filter(|_| std::env::var_os("CI").is_none());
-    if let Some(program) = missing {
-        println!("interop {part}: skipped, because {program} is not installed");
-    }
-    missing.is_none()
 }

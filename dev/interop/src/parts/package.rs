@@ -6,6 +6,7 @@ use std::process::Command;
 use milena_xtask::package;
 use milena_xtask::release::Binaries;
 
+use super::prerequisites;
 use super::server::milena;
 
 const ARCH: &str = match std::env::consts::ARCH.as_bytes() {
@@ -56,11 +57,8 @@ echo all-is-well
 "#;
 
 pub fn run() -> Result<(), String> {
-    let found = Command::new("sh").args(["-c", package::CAN_BOOT]).output();
-    if !found.is_ok_and(|found| found.status.success()) {
-        println!("  not run: it takes root, dpkg and systemd-nspawn");
-        return Ok(());
-    }
+    prerequisites::root()?;
+    prerequisites::programs(&["dpkg", "systemd-nspawn"])?;
     let temp_dir = milena_testkit::temp_dir();
     let package = build(temp_dir.path())?;
     let output = package::boot(&package, CHECK_SCRIPT, temp_dir.path())?;

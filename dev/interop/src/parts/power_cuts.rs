@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::server::milena;
-use super::{examples, image, java};
+use super::{examples, java, prerequisites};
 
 /// The script's exit status on a machine that cannot create namespaces or mount an image.
 const UNSUPPORTED: i32 = 3;
@@ -21,14 +21,15 @@ pub fn run() -> Result<(), String> {
 }
 
 fn run_script(args: &[&str]) -> Result<(), String> {
-    if !image::is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
     let mut script = Command::new(examples::python()?);
     script.arg(java::root().join("dev/interop/python/power_cuts.py"));
     let status = script.args(args).env("MILENA_BIN", milena()?).status();
     match status.map_err(|error| format!("power_cuts.py: {error}"))? {
-        status if status.success() || status.code() == Some(UNSUPPORTED) => Ok(()),
+        status if status.success() => Ok(()),
+        status if status.code() == Some(UNSUPPORTED) => Err(prerequisites::not_run(
+            "it needs namespaces and loop devices",
+        )),
         status => Err(format!("power_cuts.py: {status}")),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A wrong result is final, because its cause may be a race in Milena. Only a part that could not be set up or that
 //! timed out runs again, alone and after all others. The summary lists it as RETRIED, with the first failure.
+//! A part that lacks a prerequisite is listed as NOT RUN, which also fails the command.
 
 use std::io::{self, Read, Seek};
 use std::num::NonZeroUsize;
@@ -9,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::{retriable, server};
+use super::{prerequisites, retriable, server};
 
 /// Parts spend much of their time waiting for timeouts, so this is more than the two cores of CI.
 pub const JOBS_DEFAULT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
@@ -31,6 +32,7 @@ struct Attempt {
     /// An excerpt of the output, if the part failed.
     failure: Option<String>,
     is_retriable: bool,
+    has_run: bool,
 }
 
 /// A part's first attempt, and the second if the first could be retried.
@@ -40,14 +42,16 @@ struct Outcome {
 }
 
 impl Outcome {
+    fn last(&self) -> &Attempt {
+        self.second.as_ref().unwrap_or(&self.first)
+    }
+
     fn verdict(&self) -> &'static str {
-        match (
-            &self.first.failure,
-            self.second.as_ref().map(|second| &second.failure),
-        ) {
-            (None, _) => "ok",
-            (Some(_), Some(None)) => "RETRIED",
-            (Some(_), _) => "FAILED",
+        match &self.last().failure {
+            None if self.second.is_some() => "RETRIED",
+            None => "ok",
+            Some(_) if self.last().has_run => "FAILED",
+            Some(_) => "NOT RUN",
         }
     }
 }
@@ -65,14 +69,22 @@ pub fn run_all(parts: &[&'static str], jobs: NonZeroUsize) -> Result<(), String>
     let outcomes = run_with_retries(parts, jobs, attempt);
     let outcomes = outcomes.map_err(|error| format!("cannot run a part: {error}"))?;
     print!("{}", summary(&outcomes));
-    let failed = outcomes
+    require_all_passed(&outcomes)
+}
+
+fn require_all_passed(outcomes: &[Outcome]) -> Result<(), String> {
+    let failed: Vec<String> = outcomes
         .iter()
-        .filter(|outcome| outcome.verdict() == "FAILED");
-    let failed: Vec<&str> = failed.map(|outcome| outcome.first.part).collect();
+        .filter(|outcome| outcome.last().failure.is_some())
+        .map(|outcome| format!("{} ({})", outcome.first.part, outcome.verdict()))
+        .collect();
     if failed.is_empty() {
         Ok(())
     } else {
-        Err(format!("error: these parts failed: {}", failed.join(", ")))
+        Err(format!(
+            "error: these parts did not pass: {}",
+            failed.join(", ")
+        ))
     }
 }
 
@@ -134,6 +146,7 @@ fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
         duration,
         failure,
         is_retriable: status.code() == Some(retriable::STATUS.into()),
+        has_run: status.code() != Some(prerequisites::STATUS.into()),
     })
 }
 
@@ -164,6 +177,16 @@ fn summary(outcomes: &[Outcome]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_that_did_not_run_is_listed_and_fails_the_command() {
+        let script = format!("echo it needs root; exit {}", prerequisites::STATUS);
+        let run = |part| attempt(part, Command::new("sh").args(["-c", &script]));
+        let outcomes = run_with_retries(&["image"], JOBS_DEFAULT, run).unwrap();
+        assert!(summary(&outcomes).contains("NOT RUN image, first failure:\nit needs root\n"));
+        let error = require_all_passed(&outcomes).unwrap_err();
+        assert!(error.ends_with("image (NOT RUN)"), "{error}");
+    }
 
     #[test]
     fn a_timeout_is_retried_and_a_wrong_result_is_not() {

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::image::{build_root, run_container};
 use super::java;
+use super::prerequisites;
 use super::quorum::cluster::tool_with_input;
 use super::server::{End, Server, Vendor, command, with_options};
 use super::tool_host::ToolHost;
@@ -136,8 +137,8 @@ pub fn start_all(version: &str, nodes: &mut [OldBroker]) -> Result<(), String> {
 }
 
 pub fn run() -> Result<(), String> {
-    compose_volume()?;
-    three_nodes()
+    three_nodes()?;
+    compose_volume()
 }
 
 pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(), String> {
@@ -201,11 +202,7 @@ fn populate(at: &str) -> Result<(), String> {
 
 /// Migrates a wurstmeister volume written by 2.5.0. Only the image and the container name change.
 fn compose_volume() -> Result<(), String> {
-    let is_root = Command::new("id").arg("-u").output();
-    if is_root.is_ok_and(|id| id.stdout != b"0\n") {
-        println!("  the classic file is left out: only root can make namespaces");
-        return Ok(());
-    }
+    prerequisites::root()?;
     let temp_dir = milena_testkit::temp_dir();
     let root = build_root(temp_dir.path())?;
     let zookeeper_dir = PathBuf::from(format!("{}.zookeeper", root.display()));

@@ -9,7 +9,8 @@ use std::process::Command;
 
 use milena_xtask::release::run_checked;
 
-use super::image::{build_root, clear_data, is_root, run_container};
+use super::image::{build_root, clear_data, run_container};
+use super::prerequisites;
 use super::server::milena;
 
 /// The start sequence of one module.
@@ -190,9 +191,7 @@ const MODULES: &[Module] = &[
 ];
 
 pub fn run() -> Result<(), String> {
-    if !is_root() {
-        return Ok(());
-    }
+    prerequisites::root()?;
     let temp_dir = milena_testkit::temp_dir();
     let root = build_root(temp_dir.path())?;
     let secrets = root.join("etc/kafka/secrets");

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use super::prerequisites;
 use super::quorum::cluster::{Cluster, Roles, run_tool};
 use super::replace::{self, Load, NODES, PROPERTIES, Workload};
 use super::server::{End, Vendor, milena};
@@ -14,8 +15,9 @@ const RECORDS_BETWEEN: u64 = 300;
 
 pub fn run() -> Result<(), String> {
     let Some(previous) = std::env::var_os(PREVIOUS_BIN) else {
-        println!("  not run: {PREVIOUS_BIN} does not name the binary of the previous release");
-        return Ok(());
+        return Err(prerequisites::not_run(format!(
+            "{PREVIOUS_BIN} does not name the binary of the previous release"
+        )));
     };
     let previous = Path::new(&previous);
     if version(previous)? == version(&milena()?)? {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::kerberos::realm::{self, Realm, by_keytab};
+use super::kerberos::realm::{Realm, by_keytab};
 use super::server::{End, Server, Vendor, command};
 use super::zookeeper::{NEW, OLD};
 use crate::parts::retriable;
@@ -31,12 +31,7 @@ pub fn run() -> Result<(), String> {
     );
     with_certificates()?;
     println!("  ZooKeeper {NEW}: a node shows its certificate");
-    if let Some(program) = realm::missing() {
-        println!(
-            "  Kerberos left out: {program} is missing (apt-get install krb5-kdc krb5-admin-server krb5-user)"
-        );
-        return Ok(());
-    }
+
     let names = ["zookeeper/localhost", "kafka/localhost"];
     let realm = Realm::start(&names)?;
     let [server_login, client_login] = names.map(|name| by_keytab(&realm.keytab(name), name));

@@ -25,12 +25,6 @@ const GSSAPI: &str =
 
 // Sees: sasl.kerberos.service.name
 pub fn run() -> Result<(), String> {
-    if let Some(program) = realm::missing() {
-        println!(
-            "  left out: {program} is missing (apt-get install krb5-kdc krb5-admin-server krb5-user)"
-        );
-        return Ok(());
-    }
     let realm = Realm::start(&[NODE, ALICE])?;
     let expected = results_on(Vendor::Kafka, &realm)?;
     let actual = results_on(Vendor::Milena, &realm)?;

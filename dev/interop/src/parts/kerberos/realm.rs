@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use crate::parts::prerequisites;
+
 const PROGRAMS: [&str; 4] = ["kdb5_util", "kadmin.local", "krb5kdc", "kinit"];
 pub const NAME: &str = "EXAMPLE.COM";
 
@@ -22,17 +24,10 @@ impl Drop for Realm {
     }
 }
 
-/// Returns the first required program that is not installed.
-pub fn missing() -> Option<&'static str> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_installed =
-        |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
-    PROGRAMS.into_iter().find(|name| !is_installed(name))
-}
-
 impl Realm {
     /// Starts a realm with these principals and a keytab for each.
     pub fn start(principals: &[&str]) -> Result<Realm, String> {
+        prerequisites::programs(&PROGRAMS)?;
         let mut realm = Realm {
             root: milena_testkit::temp_dir(),
             kdc: None,
