@@ -74,6 +74,6 @@ jobs:
           sudo apt-get update
           sudo apt-get install --yes debian-archive-keyring xfsprogs
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
-      # Several parts create namespaces and mounts.
+      # Several parts create namespaces and mounts. PART is not quoted, because it can end in `--long`.
       - name: Run the part
-        run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop "$PART"
+        run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop $PART

@@ -1,4 +1,4 @@
-// Uses the installed npm package as its users do. The part `embedded-long` runs this.
+// Uses the installed npm package as its users do. The part `embedded --long` runs this.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

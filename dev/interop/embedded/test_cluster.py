@@ -1,4 +1,4 @@
-"""Uses the installed wheel as its users do. The part `embedded-long` runs this under pytest-xdist."""
+"""Uses the installed wheel as its users do. The part `embedded --long` runs this under pytest-xdist."""
 
 import json
 import os

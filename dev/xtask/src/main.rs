@@ -128,7 +128,8 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "interop",
-        "[--jobs N] [PART…] | --list  tests against Apache Kafka; runs the named parts or those of CI, or lists the others",
+        "[--jobs N] [--long] [PART…] | --list  tests against Apache Kafka; runs the named parts or those of CI, with \
+         --long their long forms, or lists what CI leaves out",
         interop::run,
     ),
     (

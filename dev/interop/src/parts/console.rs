@@ -20,11 +20,11 @@ const TOPICS: usize = 10_000;
 const TOPICS_PER_REQUEST: usize = 1000;
 
 /// The short case for CI: every page, without the large cluster.
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     browse(false)
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     browse(true)
 }
 

@@ -14,7 +14,7 @@ use super::server::{self, End, Server, Vendor};
 const SETTINGS: &str = include_str!("../../java/differential/broker.properties");
 /// As a profile, this asks for a restart within each sequence. As a line of output, it asks for the restart itself.
 const RESTART: &str = "restart";
-/// Selects the seeds and profiles of `differential-long`, for example `7 9 transactions restart`.
+/// Selects the seeds and profiles of `differential --long`, for example `7 9 transactions restart`.
 const SELECTION_VARIABLE: &str = "MILENA_DIFFERENTIAL";
 /// The profiles that need three nodes.
 const CLUSTER_PROFILES: [&str; 2] = ["leaders", "coordinators"];

@@ -23,7 +23,7 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Each setting alone, and then all together.
-pub fn run_all() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     SETTINGS.chunks(1).try_for_each(run_with)?;
     run_with(&SETTINGS)
 }

@@ -18,11 +18,11 @@ const SHORT: &str = "1 seconds=15 gap_s=3 pace=3 nodes=3 voters=3 disks=1 kafka=
 const CONTROL: &str =
     "1 seconds=20 nodes=1 kafka= faults=pause isolation=read_uncommitted --expect aborted-read";
 
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     run_script(SHORT)
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     run_script(CONTROL)?;
     let selection = std::env::var(SELECTION_VARIABLE);
     run_script(selection.as_deref().unwrap_or(SELECTION_DEFAULT))

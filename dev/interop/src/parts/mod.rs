@@ -55,6 +55,7 @@ mod runner;
 mod sasl;
 mod scaling;
 mod secured;
+mod selection;
 mod server;
 mod share_cluster;
 mod shared_cluster;
@@ -127,19 +128,19 @@ const PARTS: &[(&str, &str, Part)] = &[
         dirs::run,
     ),
     (
-        "power-cuts-short",
+        "power-cuts",
         "three power cuts of one node on ext4, the last during transactions on flushed topics",
-        power_cuts::run_short,
+        power_cuts::run,
     ),
     (
-        "histories-short",
+        "histories",
         "Java's and librdkafka's clients on three nodes with TLS and tiered topics, under faults; their history is checked",
-        histories::run_short,
+        histories::run,
     ),
     (
         "walk",
         "a cluster with backups: a kill during writes, milena undo, and a restore, against a model of the manual",
-        walk::run_short,
+        walk::run,
     ),
     (
         "quorum",
@@ -287,14 +288,14 @@ const PARTS: &[(&str, &str, Part)] = &[
         chains::run,
     ),
     (
-        "secured-short",
+        "secured",
         "a mixed cluster with TLS, SASL and ACLs together",
-        secured::run_short,
+        secured::run,
     ),
     (
-        "console-short",
+        "console",
         "every page of the console in Chromium, and its figures against a known cluster",
-        console::run_short,
+        console::run,
     ),
     (
         "dashboards",
@@ -304,7 +305,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "backlogs",
         "Java's consumer, librdkafka and Milena's tool read a backlog above fetch.max.bytes, and aborted transactions",
-        backlogs::run_short,
+        backlogs::run,
     ),
     (
         "kcat",
@@ -348,8 +349,81 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// Parts that run only if named: longer variants of other parts, parts with uncommon dependencies, and parts that wait
-/// for timeouts.
+/// What `--long` runs instead of a part.
+const LONG_FORMS: &[(&str, &str, Part)] = &[
+    (
+        "registry --long",
+        "the schema registry with clients for Python, JavaScript and Go",
+        registry::run_long,
+    ),
+    (
+        "power-cuts --long",
+        "112 power cuts of one and of three nodes under load, on ext4 and XFS, against docs/durability.md",
+        power_cuts::run_long,
+    ),
+    (
+        "histories --long",
+        "all faults, on the clusters of ten seeds or of those in MILENA_HISTORIES",
+        histories::run_long,
+    ),
+    (
+        "walk --long",
+        "random steps of an operator, with losses, restores, mirrors and undo. WALK_SEEDS=1..10 selects the seeds",
+        walk::run_long,
+    ),
+    (
+        "tiered --long",
+        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `tiered-stores`",
+        tiered::run_long,
+    ),
+    (
+        "operations --long",
+        "the commands of docs/operations that add and remove a broker, restore a backup, and secure the cluster",
+        operations::run_long,
+    ),
+    (
+        "first-run --long",
+        "each setting alone: dual stack, no IPv6, unknown host name, limits, proxy, odd paths",
+        first_run::run_long,
+    ),
+    (
+        "embedded --long",
+        "a broker for each of 100 tests, with confluent-kafka under pytest-xdist and with kafkajs; nothing is left",
+        embedded::run_long,
+    ),
+    (
+        "chains --long",
+        "6,000 certificate chains",
+        chains::run_long,
+    ),
+    (
+        "secured --long",
+        "mixed clusters with 4.3.1 and 4.4.0 that combine TLS, SASL and ACLs, under either controller",
+        secured::run_long,
+    ),
+    (
+        "console --long",
+        "the same pages, also with 5,000 and 10,000 topics",
+        console::run_long,
+    ),
+    (
+        "backlogs --long",
+        "nine clients read nine seeded logs, also over TLS, with a quota, from a follower and from a mirror",
+        backlogs::run_long,
+    ),
+    (
+        "txn --long",
+        "the exactly-once copies with 100,000 records and 4 kills of the node and the copier per client",
+        txn::copy::run_long,
+    ),
+    (
+        "differential --long",
+        "about 100,000 requests from new seeds, on one node and on three",
+        differential::run_long,
+    ),
+];
+
+/// Parts that run only if named, because they are slow or have uncommon dependencies.
 const MORE_PARTS: &[(&str, &str, Part)] = &[
     (
         "silent",
@@ -360,21 +434,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "shared-cluster",
         "the topic policy, groups in ACLs and the audit log with Java's admin client and librdkafka, in a mixed cluster",
         shared_cluster::run,
-    ),
-    (
-        "registry-clients",
-        "the schema registry with clients for Python, JavaScript and Go",
-        registry::run_all,
-    ),
-    (
-        "secured",
-        "mixed clusters with 4.3.1 and 4.4.0 that combine TLS, SASL and ACLs, under either controller",
-        secured::run,
-    ),
-    (
-        "first-run-all",
-        "the part `first-run` in each setting alone: dual stack, no IPv6, unknown host name, limits, proxy, odd paths",
-        first_run::run_all,
     ),
     (
         "testcontainers",
@@ -392,11 +451,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         differential::run_cluster,
     ),
     (
-        "differential-long",
-        "the parts `differential` and `differential-cluster` with about 100,000 requests from new seeds",
-        differential::run_long,
-    ),
-    (
         "kubelet",
         "the image and the chart on real kubelets: new and reused addresses, evictions, full volumes and signals",
         kubelet::run,
@@ -407,34 +461,9 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         kubelet::run_strimzi,
     ),
     (
-        "power-cuts",
-        "112 power cuts of one and of three nodes under load, on ext4 and XFS, against docs/durability.md",
-        power_cuts::run,
-    ),
-    (
-        "histories",
-        "the part `histories-short` with all faults, and with the clusters of ten seeds or of those in MILENA_HISTORIES",
-        histories::run,
-    ),
-    (
-        "walk-long",
-        "random steps of an operator, with losses, restores, mirrors and undo. WALK_SEEDS=1..10 selects the seeds",
-        walk::run,
-    ),
-    (
-        "chains-long",
-        "the part `chains` with 6,000 certificate chains",
-        chains::run_long,
-    ),
-    (
         "exporters",
         "the group and topic data that exporter libraries read matches the metrics of three nodes",
         dashboards::exporters::run,
-    ),
-    (
-        "console",
-        "the part `console-short`, and the same pages with 5,000 and 10,000 topics",
-        console::run,
     ),
     (
         "share-cluster",
@@ -467,11 +496,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         jmx_rules::run,
     ),
     (
-        "exactly-once",
-        "the copies of the part `txn` with 100,000 records and 4 kills of the node and the copier per client",
-        txn::copy::run_long,
-    ),
-    (
         "zookeeper-cluster",
         "three nodes with ZooKeeper: founders are killed, ZooKeeper restarts under load, all addresses change",
         zookeeper::run_long,
@@ -482,19 +506,9 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         groups::shares::run,
     ),
     (
-        "backlogs-all",
-        "nine clients read nine seeded logs, also over TLS, with a quota, from a follower and from a mirror",
-        backlogs::run,
-    ),
-    (
         "usage",
         "typical uses of confluent-kafka, aiokafka and kafkajs, on Apache Kafka and on Milena",
         usage::run,
-    ),
-    (
-        "embedded-long",
-        "a broker for each of 100 tests, with confluent-kafka under pytest-xdist and with kafkajs; nothing is left",
-        embedded::run_long,
     ),
     (
         "spring",
@@ -537,19 +551,9 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         offset_mirror::run_wide,
     ),
     (
-        "operations-long",
-        "the commands of docs/operations that add and remove a broker, restore a backup, and secure the cluster",
-        operations::run_long,
-    ),
-    (
         "scaling",
         "three nodes become five and three again under load, and three Milena nodes replace three of Apache Kafka",
         scaling::run,
-    ),
-    (
-        "tiered-long",
-        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `tiered-stores`",
-        tiered::run_long,
     ),
     (
         "tiered-stores",
@@ -568,45 +572,22 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
 ];
 
-/// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once. `--list` only prints
-/// the parts that CI does not run.
+/// Runs the parts that the arguments select. `--list` only prints the arguments of each run that CI leaves out.
 pub fn run(arguments: &[String]) -> Result<(), String> {
-    let (jobs, names) = match arguments {
-        [flag] if flag == "--list" => {
-            for (name, _, _) in MORE_PARTS {
-                println!("{name}");
-            }
-            return Ok(());
+    if arguments == ["--list"] {
+        for (name, _, _) in LONG_FORMS.iter().chain(MORE_PARTS) {
+            println!("{name}");
         }
-        [flag, jobs, names @ ..] if flag == "--jobs" => {
-            let jobs = jobs
-                .parse()
-                .map_err(|_| "--jobs requires a positive number")?;
-            (jobs, names)
-        }
-        names => (runner::JOBS_DEFAULT, names),
-    };
-    let named = names.iter().map(|name| Ok(find(name)?.0));
-    let mut parts = named.collect::<Result<Vec<_>, String>>()?;
-    if parts.is_empty() {
-        parts.extend(PARTS.iter().map(|part| part.0));
+        return Ok(());
     }
+    let selection = selection::parse(arguments)?;
     java::check_prerequisites()?;
-    runner::run_all(&parts, jobs)
+    runner::run_all(&selection.parts, selection.jobs)
 }
 
 /// Runs one part in this process.
 pub fn run_part(name: &str) -> Result<(), String> {
-    let (name, description, part) = find(name)?;
+    let (name, description, part) = selection::find(name)?;
     println!("interop {name}: {description}");
-
     crashes::apply(part()).map_err(|reason| format!("{}{reason}", runner::ERROR_PREFIX))
-}
-
-fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), String> {
-    let all = || PARTS.iter().chain(MORE_PARTS);
-    all().find(|part| part.0 == name).ok_or_else(|| {
-        let names: Vec<&str> = all().map(|part| part.0).collect();
-        format!("unknown part {name:?}; the parts are {}", names.join(", "))
-    })
 }

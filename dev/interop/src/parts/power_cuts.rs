@@ -8,7 +8,7 @@ use super::{examples, java, prerequisites};
 /// The script's exit status on a machine that cannot create namespaces or mount an image.
 const UNSUPPORTED: i32 = 3;
 
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     run_script(&[
         "--file-systems=ext4",
         "--scenes=one-transactions",
@@ -16,7 +16,7 @@ pub fn run_short() -> Result<(), String> {
     ])
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     run_script(&[])
 }
 

@@ -31,7 +31,7 @@ pub fn run() -> Result<(), String> {
 }
 
 /// The JavaScript and Go clients, after the Python one.
-pub fn run_all() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     run()?;
     let packages = java::target_dir().join("registry-npm");
     if !packages.join("node_modules/@kafkajs").exists() {

@@ -22,11 +22,11 @@ super.users=User:node;User:CN=node1,O=Example
 ";
 
 /// The short case for CI: one cluster, under a Milena controller.
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     mixed_cluster(java::KAFKA, Vendor::Milena, tls::certificates()?.path())
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     let dir = tls::certificates()?;
     for release in ["4.3.1", java::KAFKA] {
         for controller in [Vendor::Milena, Vendor::Kafka] {

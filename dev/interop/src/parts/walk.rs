@@ -5,12 +5,12 @@ use std::process::Command;
 use super::server::milena;
 use super::{examples, java};
 
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     let script = java::root().join("dev/interop/walk/short.script");
     run_script(&["--replay", &script.to_string_lossy()])
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     run_script(&[&std::env::var("WALK_SEEDS").unwrap_or("1..10".into())])
 }
 

@@ -29,7 +29,7 @@ struct Log {
     expected: Digest,
 }
 
-pub fn run_short() -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     let brokers = Brokers::start()?;
     for shape in [logs::SHORT_BACKLOG, logs::ABORTED] {
         let log = write(&brokers, shape)?;
@@ -45,7 +45,7 @@ pub fn run_short() -> Result<(), String> {
     Ok(())
 }
 
-pub fn run() -> Result<(), String> {
+pub fn run_long() -> Result<(), String> {
     let mut brokers = Brokers::start()?;
     let logs = logs::ALL.map(|shape| write(&brokers, shape));
     let logs = logs.into_iter().collect::<Result<Vec<Log>, String>>()?;
