@@ -96,6 +96,14 @@ def atomicity(history: History) -> Anomalies:
             yield "zombie-commit", str(transaction)
 
 
+def fencing(history: History) -> Anomalies:
+    """Once its successor is initialized, a producer cannot append. Values are numbered in the order of their sends."""
+    last_values = {event["txn"]: event["last_value"] for event in history.of("fenced")}
+    for value, send in history.sends.items():
+        if send["type"] == "ok" and value > last_values.get(send["txn"], value):
+            yield "zombie-write", str(send)
+
+
 def exactly_once(history: History) -> Anomalies:
     """Each value below the copier's committed offsets has one copy, and the others have none."""
     if not history.is_complete:
@@ -120,8 +128,10 @@ def exactly_once(history: History) -> Anomalies:
 def poll_order(history: History) -> Anomalies:
     logs = {partition: sorted(log) for partition, log in history.final.items()}
     positions: dict[tuple[str, str], int] = {}
-    for event in history.of("poll", "assigned"):
+    for event in history.of("poll", "assigned", "seek"):
         who = event["who"]
+        if event["op"] == "seek":
+            positions[who, event["partition"]] = event["offset"]
         for partition in event.get("partitions", []):
             positions.pop((who, partition), None)
         for partition, offset, _ in event.get("records", []):
@@ -181,6 +191,7 @@ CHECKS = (
     lost_writes,
     isolation,
     atomicity,
+    fencing,
     exactly_once,
     poll_order,
     unseen,

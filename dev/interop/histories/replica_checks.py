@@ -103,11 +103,13 @@ def replicas(history: History) -> Anomalies:
     if not isrs:
         yield "harness", "the in-sync replicas are unknown"
         return
+    compared = 0
     for partition, isr in {**isrs, METADATA: list(range(1, history.options.nodes + 1))}.items():
         if len(isr) < 2:
             continue
         logs = [_read_log(history.folder, node_id, partition) for node_id in isr]
         comparable = _comparable_offsets(history, partition, logs)
+        compared += sum(offset in comparable for offset in logs[0])
         is_compacted = topic_of(partition) in COMPACTED
         for node_id, other in zip(isr[1:], logs[1:]):
             names = f"{partition} on {isr[0]} and {node_id}"
@@ -117,6 +119,8 @@ def replicas(history: History) -> Anomalies:
                 entries = _table(logs[0], comparable.stop).items() ^ _table(other, comparable.stop).items()
                 if entries:
                     yield "compacted-replicas-differ", f"{names}: {[key for key, _ in entries][:5]}"
+    if history.options.nodes > 1 and not compared:
+        yield "harness", "the disks have no record to compare"
 
 
 CHECKS = (replicas,)

@@ -68,7 +68,15 @@ final class Reader extends Worker implements ConsumerRebalanceListener {
         }
         if (isMember()) {
             commitPositions(records);
+        } else if (!group().equals("follower") && !isHealed() && chance(0.05)) {
+            records.nextOffsets().forEach((partition, next) -> rewind(partition, random.nextLong(next.offset() + 1)));
         }
+    }
+
+    /** Reads records again, from a position that can be inside a batch or a transaction. */
+    private void rewind(TopicPartition partition, long offset) {
+        consumer.seek(partition, offset);
+        Events.log(who, "seek", "partition", partition.toString(), "offset", offset);
     }
 
     /** After the healing, it also commits without new records, to show that commits work. */

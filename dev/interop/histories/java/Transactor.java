@@ -1,12 +1,16 @@
 import java.time.Duration;
+import java.util.Iterator;
+import java.util.List;
 import java.util.function.LongConsumer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.common.errors.TimeoutException;
 
-/** Commits, aborts, crashes within a transaction, or is replaced and then tries to commit as a zombie. */
+/** Commits, aborts, crashes within a transaction, or is replaced and then tries to write or commit as a zombie. */
 class Transactor extends Worker {
     Producer<String, String> producer;
     private volatile boolean hasRecovered;
+    /** Even the shortest run has an aborted transaction and the write of a zombie. */
+    private final Iterator<String> firstPlans = List.of("abort", "zombie").iterator();
 
     Transactor(String name) {
         super(name, 150);
@@ -65,7 +69,8 @@ class Transactor extends Worker {
     final boolean transact(LongConsumer body) {
         long txn = NUMBERS.incrementAndGet();
         double began = Events.now();
-        String plan = choosePlan();
+        boolean isScripted = firstPlans.hasNext();
+        String plan = isScripted ? firstPlans.next() : choosePlan();
         String owner = who;
         String outcome = "fail";
         String error = null;
@@ -73,7 +78,7 @@ class Transactor extends Worker {
         try {
             current.beginTransaction();
             body.accept(txn);
-            if (!plan.equals("commit") && chance(0.8)) {
+            if (!plan.equals("commit") && (isScripted || chance(0.8))) {
                 current.flush();
             }
             if (plan.equals("crash")) {
@@ -83,6 +88,11 @@ class Transactor extends Worker {
             } else {
                 if (plan.equals("zombie")) {
                     producer = initializedProducer();
+                    Events.log(owner, "fenced", "txn", txn, "last_value", NUMBERS.get());
+                    // After a refused write, the client would not send its commit.
+                    if (isScripted || chance(0.5)) {
+                        send(current, "txn", null, txn);
+                    }
                 }
                 Events.log(owner, "txn", "type", "invoke", "txn", txn);
                 outcome = "info";

@@ -26,7 +26,9 @@ class ChecksTest(unittest.TestCase):
         self.events = []
         self.final = {"plain-0": {0: 1, 1: 2, 2: 3}, "txn-0": {0: 4, 1: 5}}
         self.add("cluster", "fault", name="kill")
-        self.add("cluster", "replicas", of={"plain-0": [1, 2], "compact-0": [1, 2]})
+        self.add("cluster", "replicas", of={"plain-0": [1, 2], "compact-0": [1, 2], "txn-0": [1, 2]})
+        for node in (1, 2):
+            self.store(node, "txn-0", batch(0, b"k", b"a"))
         for offset, value in self.final["plain-0"].items():
             self.send(value, "plain-0", offset)
         self.transaction(100, "ok", {0: 4, 1: 5})
@@ -133,6 +135,14 @@ class ChecksTest(unittest.TestCase):
         self.transaction(101, "ok", {}, plan="zombie")
         self.expect("zombie-commit")
 
+    def test_the_write_of_a_zombie(self):
+        self.send(6, "txn-0", 3, txn=101)
+        self.add("txn-0", "fenced", txn=101, last_value=6)
+        self.invoke(7, "txn-0", txn=101)
+        self.expect()
+        self.add("send-0", "send", type="ok", value=7, offset=5)
+        self.expect("zombie-write")
+
     def test_missing_and_repeated_copies(self):
         self.add("final", "committed", group="copy", offsets={"plain-0": 1}, began=0)
         self.expect("not-exactly-once")
@@ -151,6 +161,15 @@ class ChecksTest(unittest.TestCase):
         self.poll("a-0", "plain-0", {0: 1, 1: 2})
         self.poll("a-0", "plain-0", {1: 2})
         self.expect("nonmonotonic-poll")
+
+    def test_a_reader_continues_exactly_where_it_seeks(self):
+        self.poll("a-0", "plain-0", {0: 1, 1: 2})
+        self.add("a-0", "seek", partition="plain-0", offset=1)
+        seek = self.events[-1]
+        self.poll("a-0", "plain-0", {1: 2})
+        self.expect()
+        seek["offset"] = 0
+        self.expect("poll-skip")
 
     def test_a_group_that_misses_a_value(self):
         self.add("a-0", "reader", group="a", topic="plain")
@@ -219,6 +238,11 @@ class ChecksTest(unittest.TestCase):
         self.expect()
         self.store(2, "compact-0", batch(0, b"k", b"a"))
         self.expect("compacted-replicas-differ")
+
+    def test_disks_without_records(self):
+        for node in (1, 2):
+            self.store(node, "txn-0")
+        self.expect("harness")
 
     def test_liveness(self):
         self.expect("no-final-read", is_complete=False)
