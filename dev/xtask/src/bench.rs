@@ -21,7 +21,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments.split_first() {
         Some((first, rest)) if first == "--micro" => benchmark("costs", rest),
         Some((first, rest)) if first == "--metadata" => benchmark("metadata", rest),
-        Some((first, rest)) if first == "--soak" => run_script("bench/soak", &build()?, rest),
+        Some((first, _)) if first == "--soak" => Err("The soak is now `cargo xtask soak`.".into()),
         Some((first, rest)) if first == "--growth" => run_script("bench/growth", &build()?, rest),
         Some((first, rest)) if first == "--binary" => match rest.split_first() {
             Some((binary, rest)) => compare(Some(Path::new(binary)), rest),

@@ -12,7 +12,6 @@ mod floors;
 mod fuzz;
 mod interop;
 mod lint;
-mod long_test;
 mod mutants;
 mod prerequisites;
 mod program;
@@ -74,8 +73,7 @@ const TASKS: &[(&str, &str, Task)] = &[
         "[OPTION…] [ROW…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
          --binary BINARY (as the first option)  measures that binary without building; \
          --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
-         --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size; --soak  \
-         checks for drift over time",
+         --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size",
         bench::run,
     ),
     (
@@ -140,8 +138,8 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "soak",
-        "[--nodes 1|3] [--minutes N] [--seed N]  creates, closes and expires all kinds of state concurrently, then \
-         checks for leaks",
+        "[--nodes 1|3] [--minutes N] [--seed N] [--rate N]  creates, closes and expires all kinds of state beside a \
+         stream of N records per second, and checks for leaks; one node must not drift, and three get faults",
         soak::run,
     ),
 ];

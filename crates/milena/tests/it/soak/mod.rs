@@ -1,7 +1,11 @@
-//! A soak test that runs all workloads together with shortened expiry times. Afterwards, no acknowledged record may be
-//! missing, and memory, open files and disk usage must be back at their baseline. `cargo xtask soak` runs it.
+//! A soak test that runs all workloads together with shortened expiry times. Under the load, resource usage and latency
+//! must not drift. Afterwards, no acknowledged record may be missing, and memory, open files and disk usage must be back
+//! at their baseline. `cargo xtask soak` runs it.
 
-mod history;
+mod drift;
+mod faults;
+mod nodes;
+mod stream;
 mod table;
 mod usage;
 mod workloads;
@@ -15,10 +19,11 @@ use milena_base::Prng;
 use milena_protocol::{ListGroupsRequest, ListTransactionsRequest};
 
 use crate::replication::cluster::Client;
-use crate::transactional::{TV2, eventually};
-use history::faults::Faults;
-use history::nodes::Nodes;
-use history::{Plan, World, env_number};
+use crate::transactional::eventually;
+use drift::Window;
+use faults::Faults;
+use nodes::Nodes;
+use stream::Stream;
 use usage::Sample;
 use workloads::{FEED, WORKLOADS, Workload};
 
@@ -62,6 +67,8 @@ const REMOVAL: Duration = Duration::from_secs(30);
 /// The interval between faults in a cluster.
 const FAULT_EVERY: Duration = Duration::from_secs(60);
 
+const WINDOW: Duration = Duration::from_secs(10);
+
 #[test]
 #[ignore = "long: cargo xtask soak"]
 fn transient_clients_leak_no_resources() {
@@ -69,25 +76,16 @@ fn transient_clients_leak_no_resources() {
     let duration = Duration::from_secs(60 * env_number("MILENA_SOAK_MINUTES", 4));
     let mut nodes = Nodes::start(count, SHORT_EXPIRY_KEYS);
     let client = nodes.client();
-    nodes.create_topic(&client);
+    stream::create(&client, count);
     workloads::prepare(&client, count);
     table::create(&client, count);
-    let plan = Plan {
-        seed: env_number("MILENA_SOAK_SEED", 1),
-        versions: TV2,
-        pause: Duration::from_millis(20),
-    };
-    let (mut early, mut table) = (BTreeMap::new(), table::Table::default());
-    let ops = history::run(&plan, &mut nodes, |world, nodes, prng| {
-        early = load(world, nodes, duration, prng, &mut table);
-    });
-    history::assert_no_anomalies(&ops, "soak");
-    drop(ops);
+    let mut table = table::Table::default();
+    let early = load(&mut nodes, duration, &mut table);
     println!("soak: the load has ended; waiting {EXPIRY:?} for all that expires");
     thread::sleep(EXPIRY);
     table.check(&client);
     assert_nothing_is_listed(&client);
-    for topic in [history::TOPIC, FEED, table::TOPIC] {
+    for topic in [stream::TOPIC, FEED, table::TOPIC] {
         workloads::delete(&client, topic).expect("the topic is deleted");
     }
     thread::sleep(REMOVAL);
@@ -102,37 +100,39 @@ fn transient_clients_leak_no_resources() {
     assert!(grown.is_empty(), "it is not back: {grown:#?}");
 }
 
-/// Runs all clients while a cluster's nodes are killed, stopped and paused. Returns the usage at the halfway point.
-fn load(
-    world: &World,
-    nodes: &mut Nodes,
-    duration: Duration,
-    mut prng: Prng,
-    table: &mut table::Table,
-) -> BTreeMap<i32, Sample> {
-    let client = &world.client;
-    let is_stopped = AtomicBool::new(false);
+fn env_number(key: &str, default: u64) -> u64 {
+    std::env::var(key).map_or(default, |text| text.parse().expect("a number"))
+}
+
+/// Stops the clients even if a check fails, because their scope waits for them.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs all clients, and returns the usage at the halfway point.
+fn load(nodes: &mut Nodes, duration: Duration, table: &mut table::Table) -> BTreeMap<i32, Sample> {
+    let client = &nodes.client();
+    let is_stopped = &AtomicBool::new(false);
+    let stream = &Stream::default();
+    let rate = env_number("MILENA_SOAK_RATE", 500) as u32;
     thread::scope(|scope| {
-        let is_stopped = &is_stopped;
+        let stop = StopOnDrop(is_stopped);
         scope.spawn(move || table.write(client, is_stopped));
+        scope.spawn(move || stream.run(client, rate, is_stopped));
         let threads = WORKLOADS
             .iter()
             .map(|workload| scope.spawn(move || repeat(client, workload, is_stopped)));
         let threads: Vec<_> = threads.collect();
-        let mut injected = Faults::default();
-        let mut run_half = |nodes: &mut Nodes| {
-            let end = Instant::now() + duration / 2;
-            while Instant::now() < end {
-                thread::sleep(FAULT_EVERY.min(end - Instant::now()));
-                if nodes.node_dirs().len() > 1 {
-                    injected.inject(&mut prng, nodes, world);
-                }
-            }
+        // A restart resets what has drifted, so a run has either faults or that check.
+        let early = match nodes {
+            Nodes::One { .. } => check_drift(nodes, duration, stream),
+            Nodes::Three(_) => inject_faults(nodes, duration, stream),
         };
-        run_half(nodes);
-        let early = Sample::of_all(nodes);
-        run_half(nodes);
-        is_stopped.store(true, Ordering::Relaxed);
+        drop(stop);
         for (workload, count) in WORKLOADS.iter().zip(threads) {
             let (completed, failed) = count.join().expect("they come and go");
             println!(
@@ -141,9 +141,55 @@ fn load(
             );
             assert!(completed > 3, "{}: {completed} times", workload.description);
         }
-        println!("soak: {}", injected.summary());
+        println!(
+            "soak: the stream has delivered {} records",
+            stream.delivered()
+        );
         early
     })
+}
+
+fn check_drift(nodes: &Nodes, duration: Duration, stream: &Stream) -> BTreeMap<i32, Sample> {
+    let windows_in = |time: Duration| (time.as_secs() / WINDOW.as_secs()) as usize;
+    let mut windows = Vec::new();
+    for _ in 0..windows_in(duration) {
+        thread::sleep(WINDOW);
+        let window = Window {
+            usage: Sample::of_all(nodes)[&1],
+            p999: stream.take_p999(),
+        };
+        println!("  {window:?}");
+        windows.push(window);
+    }
+    // The state grows until its oldest entries expire.
+    let warm_up = windows_in(EXPIRY.max(duration / 4));
+    let steady = windows.get(warm_up..).unwrap_or_default();
+    if steady.len() < drift::WINDOWS_MIN {
+        println!("soak: drift is NOT CHECKED in a run of under 4 minutes");
+    } else {
+        let drifted = drift::find(steady);
+        assert!(drifted.is_empty(), "drift: {drifted:#?}");
+    }
+    BTreeMap::from([(1, windows[windows.len() / 2].usage)])
+}
+
+fn inject_faults(nodes: &mut Nodes, duration: Duration, stream: &Stream) -> BTreeMap<i32, Sample> {
+    let mut prng = Prng::new(env_number("MILENA_SOAK_SEED", 1));
+    let mut faults = Faults::default();
+    let mut run_half = |nodes: &mut Nodes| {
+        let end = Instant::now() + duration / 2;
+        while let Nodes::Three(cluster) = nodes
+            && Instant::now() < end
+        {
+            thread::sleep(FAULT_EVERY.min(end - Instant::now()));
+            faults.inject(&mut prng, cluster, stream);
+        }
+    };
+    run_half(nodes);
+    let early = Sample::of_all(nodes);
+    run_half(nodes);
+    println!("soak: {}", faults.summary());
+    early
 }
 
 /// Repeats a visit, and returns how often it completed and how often a node was unavailable.

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use super::history::nodes::Nodes;
+use super::nodes::Nodes;
 
 /// Memory in KiB, bytes on disk, and counts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
-    memory: u64,
-    open_files: u64,
+    pub memory: u64,
+    pub open_files: u64,
     threads: u64,
     disk: u64,
-    files: u64,
+    pub files: u64,
 }
 
 impl Sample {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 
-use super::nodes::Nodes;
-use super::{TOPIC, World};
+use super::stream::{Stream, TOPIC};
 use crate::cluster::until;
+use crate::replication::cluster::{Client, Cluster};
 
-/// The number of client operations before a fault ends.
-const OPS_DURING_FAULT: u64 = 100;
+/// The number of records that the stream delivers before a fault ends.
+const RECORDS_DURING_FAULT: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -46,7 +46,7 @@ pub struct Faults {
 impl Faults {
     /// Injects one fault and waits for the node to return. Two times in three, it also waits for its replicas to be in
     /// sync.
-    pub fn inject(&mut self, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
+    pub fn inject(&mut self, prng: &mut Prng, nodes: &mut Cluster, stream: &Stream) {
         if self.kinds.is_empty() {
             self.kinds = FAULTS.to_vec();
             prng.shuffle(&mut self.kinds);
@@ -54,14 +54,14 @@ impl Faults {
         let fault = self.kinds.pop().expect("there are some");
         let targets = [Target::Leader, Target::Controller, Target::Follower];
         let target = targets[prng.below(3) as usize];
-        let id = node_of(target, prng, world);
+        let id = node_of(target, &nodes.client());
         *self.counts.entry((fault, target)).or_default() += 1;
         println!("  {fault:?} of a {target:?}, node {id}");
         let started_at = Instant::now();
-        apply(fault, id, prng, nodes, world);
+        apply(fault, id, prng, nodes, stream);
         self.slowest = self.slowest.max(started_at.elapsed());
         if prng.chance(2, 3) {
-            until("all in sync", || world.client.all_in_sync(TOPIC));
+            until("all in sync", || nodes.client().all_in_sync(TOPIC));
         }
     }
 
@@ -74,10 +74,8 @@ impl Faults {
     }
 }
 
-fn node_of(target: Target, prng: &mut Prng, world: &World) -> i32 {
-    let partition = prng.below(3) as i32;
-    let client = &world.client;
-    let leader = || until("a leader", || client.leader(TOPIC, partition)).0;
+fn node_of(target: Target, client: &Client) -> i32 {
+    let leader = || until("a leader", || client.leader(TOPIC, 0)).0;
     match target {
         Target::Leader => leader(),
         Target::Follower => leader() % 3 + 1,
@@ -85,8 +83,8 @@ fn node_of(target: Target, prng: &mut Prng, world: &World) -> i32 {
     }
 }
 
-fn apply(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
-    let await_progress = || world.await_ops(OPS_DURING_FAULT);
+fn apply(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Cluster, stream: &Stream) {
+    let await_progress = || stream.await_records(RECORDS_DURING_FAULT);
     match fault {
         Fault::Kill => {
             nodes.take(id).kill();
@@ -109,5 +107,5 @@ fn apply(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Worl
             nodes.node(id).resume();
         }
     }
-    world.await_ops(OPS_DURING_FAULT);
+    stream.await_records(RECORDS_DURING_FAULT);
 }

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::TOPIC;
 use crate::node::{Node, NodeDir};
 use crate::replication::cluster::{Client, Cluster};
 
@@ -14,11 +13,7 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 pub enum Nodes {
-    One {
-        node_dir: NodeDir,
-        node: Option<Node>,
-        address: Arc<Mutex<Vec<Option<String>>>>,
-    },
+    One { node_dir: NodeDir, node: Node },
     Three(Cluster),
 }
 
@@ -31,11 +26,7 @@ impl Nodes {
         let with_key = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
         let node_dir = KEYS.iter().chain(keys).fold(NodeDir::new(), with_key);
         let node = node_dir.start();
-        Nodes::One {
-            address: Arc::new(Mutex::new(vec![Some(node.address.clone())])),
-            node: Some(node),
-            node_dir,
-        }
+        Nodes::One { node_dir, node }
     }
 
     fn start_three(keys: &[(&str, &str)]) -> Nodes {
@@ -49,22 +40,10 @@ impl Nodes {
 
     pub fn client(&self) -> Client {
         match self {
-            Nodes::One { address, .. } => Client::new(address.clone()),
+            Nodes::One { node, .. } => {
+                Client::new(Arc::new(Mutex::new(vec![Some(node.address.clone())])))
+            }
             Nodes::Three(cluster) => cluster.client(),
-        }
-    }
-
-    /// Creates the topic that the clients use.
-    pub fn create_topic(&self, client: &Client) {
-        match self {
-            Nodes::One { .. } => {
-                let replicas: [&[i32]; 4] = [&[1]; 4];
-                client.create_topic(TOPIC, &replicas, 1);
-            }
-            Nodes::Three(_) => {
-                let replicas: [&[i32]; 4] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2], &[1, 3, 2]];
-                client.create_topic(TOPIC, &replicas, 2);
-            }
         }
     }
 
@@ -76,32 +55,9 @@ impl Nodes {
         }
     }
 
-    pub fn take(&mut self, id: i32) -> Node {
-        match self {
-            Nodes::One { node, .. } => node.take().expect("it runs"),
-            Nodes::Three(cluster) => cluster.take(id),
-        }
-    }
-
-    pub fn restart(&mut self, id: i32) {
-        match self {
-            Nodes::One {
-                node_dir,
-                node,
-                address,
-            } => {
-                let started = node_dir.start();
-                let at = Some(started.address.clone());
-                *address.lock().expect("no thread panics") = vec![at];
-                *node = Some(started);
-            }
-            Nodes::Three(cluster) => cluster.restart(id),
-        }
-    }
-
     pub fn node(&self, id: i32) -> &Node {
         match self {
-            Nodes::One { node, .. } => node.as_ref().expect("it runs"),
+            Nodes::One { node, .. } => node,
             Nodes::Three(cluster) => cluster.node(id),
         }
     }
