@@ -36,8 +36,12 @@ final class Exchange {
     final JsonNode request;
     Consumer<JsonNode> onResponse = response -> {};
     JsonNode response;
+    /** The request and the response as {@link View} shows them, once they are compared. */
+    JsonNode shownRequest, shownResponse;
     String sender;
     boolean odd;
+    /** Whether both brokers held the request beyond its step. */
+    boolean wasHeld;
     int line = -1;
 
     Exchange(Socket socket, String clientId, ApiKeys api, int version, Map<String, Object> fields) {
@@ -57,6 +61,10 @@ final class Exchange {
         } catch (Exception error) {
             throw new IllegalStateException(api.name + " v" + version + " " + fields, error);
         }
+    }
+
+    boolean isFromGuest() {
+        return sender.contains(" as guest");
     }
 
     boolean ready() {
@@ -96,6 +104,7 @@ final class Exchange {
         var view = new View(session.prefix);
         view.aliases.putAll(session.view.aliases);
         view.counts.putAll(session.view.counts);
-        return sender + (odd ? " (odd): " : ": ") + api.name + " v" + version + " " + brief(view.of("", request), 700);
+        shownRequest = view.of("", request);
+        return sender + (odd ? " (odd): " : ": ") + api.name + " v" + version + " " + brief(shownRequest, 700);
     }
 }

@@ -1,10 +1,12 @@
 package differential;
 
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.INCREMENTAL_ALTER_CONFIGS;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 import org.apache.kafka.common.protocol.ApiKeys;
 
 /**
@@ -31,14 +33,56 @@ record Finding(Exchange exchange, Mismatch mismatch, JsonNode kafka, JsonNode mi
         return mismatch.milena().asLong();
     }
 
-    boolean follows(ApiKeys api) {
-        return follows(earlier -> earlier.api == api);
+    /** The structure of Apache Kafka's response that has the field. */
+    JsonNode theirEntry() {
+        return mismatch.parent().kafka();
     }
 
-    /** Whether an earlier change of a configuration mentions this key or value. */
-    boolean followsConfig(String text) {
-        return follows(earlier -> earlier.api == INCREMENTAL_ALTER_CONFIGS
-                && earlier.request.toString().contains(text));
+    JsonNode ourEntry() {
+        return mismatch.parent().milena();
+    }
+
+    /** The topic of a partition's field. */
+    String topic() {
+        return PartitionEntry.topic(theirEntry(), PartitionEntry.topic(mismatch.parent().parent().kafka(), ""));
+    }
+
+    String partition() {
+        return PartitionEntry.all(theirEntry(), topic()).findFirst().orElseThrow().partition();
+    }
+
+    /** The group that the field belongs to, or else that of the request. */
+    JsonNode group() {
+        for (Mismatch outer = mismatch.parent(); outer != null; outer = outer.parent())
+            if (outer.kafka().has("groupId")) return outer.kafka().get("groupId");
+        return exchange.shownRequest.path("groupId");
+    }
+
+    Stream<Exchange> earlier(ApiKeys api) {
+        return history.stream().filter(other -> other != exchange && other.api == api);
+    }
+
+    /** The exchanges about {@link #group}, including this one. */
+    Stream<Exchange> inGroup(ApiKeys api) {
+        return history.stream().filter(other -> other.api == api && other.shownRequest.path("groupId").equals(group()));
+    }
+
+    /** The offset to which DeleteRecords has last moved the partition's log start, or 0. */
+    long logStart(String partition) {
+        return earlier(DELETE_RECORDS)
+                .flatMap(deletion -> PartitionEntry.of(deletion.shownResponse, partition))
+                .filter(Values::ok)
+                .mapToLong(result -> result.get("lowWatermark").asLong())
+                .reduce(0, (older, newer) -> newer);
+    }
+
+    /** The values that a key of a topic or a group has been set to. */
+    Stream<String> configs(String resource, String key) {
+        return earlier(INCREMENTAL_ALTER_CONFIGS)
+                .filter(change -> change.shownRequest.findPath("resourceName").asText().equals(resource))
+                .flatMap(change -> change.request.findParents("value").stream())
+                .filter(config -> config.get("name").asText().equals(key))
+                .map(config -> config.get("value").asText());
     }
 
     boolean follows(Predicate<Exchange> earlier) {

@@ -149,7 +149,7 @@ public final class Main {
         else System.out.printf("Not confirmed: %s (%s)%n", signature, sequence.origin);
     }
 
-    /** Returns whether no difference is confirmed. */
+    /** Returns whether the run has passed. */
     private boolean printSummary() {
         tally.print();
         verdicts.entrySet().stream()
@@ -158,6 +158,7 @@ public final class Main {
                         "%-11s %4d  %s%n", entry.getValue(), counts.get(entry.getKey()), entry.getKey()));
         int confirmed = Collections.frequency(verdicts.values(), CONFIRMED);
         System.out.printf("%d distinct differences in %d requests%n", confirmed, tally.requests);
-        return confirmed == 0 && tally.requests > 0;
+        if (!tally.hasComparedEnough()) System.out.println("too many sequences ended early");
+        return confirmed == 0 && tally.hasComparedEnough();
     }
 }

@@ -7,27 +7,32 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.util.ArrayList;
 import java.util.List;
 
-/** A field whose values differ. If both are lists, each holds only the items that the other lacks. */
-record Mismatch(String path, JsonNode kafka, JsonNode milena) {
+/**
+ * A field whose values differ. If both are lists, each holds only the items that the other lacks.
+ *
+ * @param parent the structures that contain the field, or null for the whole responses
+ */
+record Mismatch(String path, JsonNode kafka, JsonNode milena, Mismatch parent) {
     /** Of a structure whose error codes differ, only these are reported. */
-    static void find(String path, JsonNode kafka, JsonNode milena, List<Mismatch> found) {
+    static void find(String path, JsonNode kafka, JsonNode milena, Mismatch parent, List<Mismatch> found) {
         if (kafka.equals(milena)) return;
+        var whole = new Mismatch(path, kafka, milena, parent);
         if (kafka.isObject() && milena.isObject()) {
             if (!kafka.path("errorCode").equals(milena.path("errorCode"))) {
-                found.add(new Mismatch(path + "/errorCode", kafka.path("errorCode"), milena.path("errorCode")));
+                found.add(new Mismatch(path + "/errorCode", kafka.path("errorCode"), milena.path("errorCode"), whole));
                 return;
             }
             String here = kafka.path("errorCode").asText("NONE").equals("NONE")
                     ? path
                     : path + "(" + kafka.get("errorCode").asText() + ")";
             kafka.fieldNames()
-                    .forEachRemaining(name -> find(here + "/" + name, kafka.get(name), milena.path(name), found));
+                    .forEachRemaining(name -> find(here + "/" + name, kafka.get(name), milena.path(name), whole, found));
         } else if (kafka.isArray() && milena.isArray() && kafka.size() == milena.size()) {
-            for (int i = 0; i < kafka.size(); i++) find(path, kafka.get(i), milena.get(i), found);
+            for (int i = 0; i < kafka.size(); i++) find(path, kafka.get(i), milena.get(i), parent, found);
         } else if (kafka.isArray() && milena.isArray()) {
-            found.add(new Mismatch(path, without(kafka, milena), without(milena, kafka)));
+            found.add(new Mismatch(path, without(kafka, milena), without(milena, kafka), parent));
         } else {
-            found.add(new Mismatch(path, kafka, milena));
+            found.add(whole);
         }
     }
 

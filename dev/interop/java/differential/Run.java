@@ -67,7 +67,10 @@ final class Run implements AutoCloseable {
                 pair.kafka.line = transcript.size();
                 transcript.add("  " + pair.kafka.describe(kafka.session));
             }
-            if (!pair.kafka.ready() && !pair.milena.ready()) continue;
+            if (!pair.kafka.ready() && !pair.milena.ready()) {
+                pair.kafka.wasHeld = true;
+                continue;
+            }
             open.remove(pair);
             compare(
                     pair.kafka,
@@ -77,10 +80,11 @@ final class Run implements AutoCloseable {
     }
 
     private void compare(Exchange exchange, JsonNode theirs, JsonNode ours) {
+        exchange.shownResponse = theirs;
         compared.add(exchange);
         transcript.set(exchange.line, transcript.get(exchange.line) + "\n      -> " + brief(theirs, 300));
         var mismatches = new ArrayList<Mismatch>();
-        Mismatch.find("", theirs, ours, mismatches);
+        Mismatch.find("", theirs, ours, null, mismatches);
         if (mismatches.isEmpty()) equal++;
         boolean reads = READS.matcher(exchange.api.name).find()
                 && exchange.request.path("sessionEpoch").asInt(-1) == -1;

@@ -7,6 +7,9 @@ import java.util.TreeSet;
 
 /** Counts what was compared. */
 final class Tally {
+    /** A few sequences can end early by chance. */
+    private static final int SEQUENCES_JUDGED = 10;
+
     private final Set<String> apis = new TreeSet<>(), versions = new TreeSet<>(), errors = new TreeSet<>();
     private final Map<String, Integer> known = new TreeMap<>();
     private int sequences, complete, accepted, equal;
@@ -24,6 +27,11 @@ final class Tally {
             errors.addAll(exchange.errors());
             if (exchange.errors().isEmpty()) accepted++;
         }
+    }
+
+    /** A known or unconfirmed difference can end a sequence, so Milena could otherwise pass by ending them all at once. */
+    boolean hasComparedEnough() {
+        return requests > 0 && (sequences < SEQUENCES_JUDGED || requests >= sequences * Profile.STEPS / 2);
     }
 
     void print() {

@@ -1,0 +1,105 @@
+package differential;
+
+import static differential.Values.ok;
+import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_HEARTBEAT;
+import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
+import static org.apache.kafka.common.protocol.ApiKeys.STREAMS_GROUP_HEARTBEAT;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.function.Function;
+import java.util.stream.Stream;
+
+/** The conditions of the {@link KnownDifferences} in classic, consumer and streams groups. */
+final class GroupConditions {
+    private static final String SHUTDOWN_APPLICATION = "4";
+
+    private GroupConditions() {}
+
+    /** The member is static, and Milena names the client that has received its id, unless that join is still held. */
+    static boolean namesReplacingClient(Finding finding) {
+        JsonNode member = finding.ourEntry();
+        return member.get("memberId").asText().startsWith("i#")
+                && finding.inGroup(JOIN_GROUP)
+                        .filter(join -> ok(join.response) && join.shownResponse.get("memberId").equals(member.get("memberId")))
+                        .limit(1)
+                        .allMatch(join -> join.sender.equals(member.get("clientId").asText()));
+    }
+
+    /** Both brokers have replaced the leader of the previous join. */
+    static boolean hasNewLeader(Finding finding) {
+        return finding.inGroup(JOIN_GROUP)
+                .filter(join -> join != finding.exchange() && ok(join.response))
+                .map(join -> join.shownResponse.get("leader"))
+                .reduce((older, newer) -> newer)
+                .filter(previous -> !previous.equals(finding.mismatch().kafka()))
+                .filter(previous -> !previous.equals(finding.mismatch().milena()))
+                .isPresent();
+    }
+
+    /** If the request is a join, the instance ids with which its member has joined before. */
+    static Stream<JsonNode> earlierInstanceIds(Finding finding) {
+        JsonNode join = finding.request();
+        return finding.history().stream()
+                .filter(earlier -> earlier != finding.exchange()
+                        && earlier.api == finding.exchange().api
+                        && ok(earlier.response)
+                        && join.get("memberEpoch").asInt() == 0
+                        && earlier.request.get("memberEpoch").asInt() == 0
+                        && earlier.request.get("groupId").equals(join.get("groupId"))
+                        && earlier.response.get("memberId").equals(join.get("memberId")))
+                .map(earlier -> earlier.request.path("instanceId"));
+    }
+
+    /** The join changed no subscription, and it was the first heartbeat after a leave or a new regular expression. */
+    static boolean followsJoinWithoutTopics(Finding finding) {
+        boolean isPending = false;
+        for (Exchange earlier : finding.inGroup(CONSUMER_GROUP_HEARTBEAT).toList()) {
+            if (!ok(earlier.response)) continue;
+            JsonNode request = earlier.request;
+            int epoch = request.get("memberEpoch").asInt();
+            boolean hasRegex = !request.path("subscribedTopicRegex").asText("").isEmpty();
+            if (isPending && epoch == 0 && !hasRegex && request.path("subscribedTopicNames").isEmpty()) return true;
+            isPending = epoch < 0 || hasRegex;
+        }
+        return false;
+    }
+
+    static boolean hasUnassignedTopic(Finding finding) {
+        JsonNode group = finding.theirEntry();
+        return finding.exchange().isFromGuest()
+                && group.findValues("subscribedTopicNames").stream()
+                        .flatMap(Values::stream)
+                        .anyMatch(name -> !group.findValues("topicName").contains(name));
+    }
+
+    static boolean creatorHadEndpoint(Finding finding) {
+        return creations(finding).anyMatch(join -> join.hasNonNull("userEndpoint"));
+    }
+
+    static boolean followsShutdownByCreator(Finding finding) {
+        return finding.mismatch().milena().findValuesAsText("statusCode").equals(List.of(SHUTDOWN_APPLICATION))
+                && creations(finding).anyMatch(join -> join.path("shutdownApplication").asBoolean());
+    }
+
+    /** Only the first heartbeat of a streams group returns member epoch 2. */
+    private static Stream<JsonNode> creations(Finding finding) {
+        return finding.inGroup(STREAMS_GROUP_HEARTBEAT)
+                .filter(join -> join.request.get("memberEpoch").asInt() == 0 && join.response.path("memberEpoch").asInt() == 2)
+                .map(join -> join.request);
+    }
+
+    /** Milena returns the tasks that Apache Kafka has sent last, and the member has reported others. */
+    static boolean repeatsAssignment(Finding finding) {
+        Function<JsonNode, List<JsonNode>> tasks = message -> Stream.of("activeTasks", "standbyTasks", "warmupTasks")
+                .map(message::path)
+                .toList();
+        List<JsonNode> assigned = finding.inGroup(STREAMS_GROUP_HEARTBEAT)
+                .filter(heartbeat -> heartbeat.response.hasNonNull("activeTasks"))
+                .map(heartbeat -> tasks.apply(heartbeat.shownResponse))
+                .reduce(List.of(), (older, newer) -> newer);
+        return finding.request().path("activeTasks").isArray()
+                && assigned.equals(tasks.apply(finding.milena()))
+                && !assigned.equals(tasks.apply(finding.exchange().shownRequest));
+    }
+}

@@ -1,0 +1,115 @@
+package differential;
+
+import static differential.Values.ok;
+import static org.apache.kafka.common.protocol.ApiKeys.END_TXN;
+import static org.apache.kafka.common.protocol.ApiKeys.INIT_PRODUCER_ID;
+import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
+
+/** The conditions of the {@link KnownDifferences} in producers and transactions. */
+final class ProducerConditions {
+    private ProducerConditions() {}
+
+    /** The abort was the producer's own, or that of a later InitProducerId. */
+    static boolean commitsAbortedTransaction(Finding finding) {
+        JsonNode commit = finding.request();
+        return finding.exchange().version >= 5
+                && commit.get("committed").asBoolean()
+                && finding.follows(earlier -> earlier.request.path("transactionalId").equals(commit.get("transactionalId"))
+                        && (earlier.api == INIT_PRODUCER_ID && earlier.errors().contains("CONCURRENT_TRANSACTIONS")
+                                || !earlier.request.path("committed").asBoolean(true)
+                                        && ok(earlier.response)
+                                        && earlier.request.get("producerEpoch").asInt() >= commit.get("producerEpoch").asInt()));
+    }
+
+    /** Apache Kafka has already given the next epoch to a request with this one, so Milena's response is a repetition. */
+    static boolean retriesEpochBump(Finding finding) {
+        JsonNode retry = finding.request();
+        return finding.milena().get("producerEpoch").asInt() == retry.get("producerEpoch").asInt() + 1
+                && finding.follows(earlier -> (earlier.api == INIT_PRODUCER_ID || earlier.api == END_TXN)
+                        && Stream.of("transactionalId", "producerId", "producerEpoch")
+                                .allMatch(field -> earlier.request.path(field).equals(retry.get(field))));
+    }
+
+    static boolean followsMisroutedBatch(Finding finding) {
+        return lowerBatches(finding)
+                .flatMap(earlier -> earlier.errors().stream())
+                .anyMatch(List.of("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID", "NOT_LEADER_OR_FOLLOWER")::contains);
+    }
+
+    /** The rejected batch has a lower sequence number, and a higher epoch, a wrong sequence, or one that the log has. */
+    static boolean followsUnrelatedBatch(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        return lowerBatches(finding)
+                        .anyMatch(earlier -> !ok(earlier.response)
+                                && isTransactional(earlier)
+                                && (!isTransactional(finding.exchange())
+                                        || batch(earlier).path("epoch").asInt() > batch.get("epoch").asInt()
+                                        || earlier.errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER")))
+                || sincePredecessor(finding).anyMatch(earlier -> !ok(earlier.response));
+    }
+
+    static boolean repeatsStoredBatch(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        return producerBatches(finding)
+                .filter(earlier -> earlier != finding.exchange() && ok(earlier.response))
+                .filter(earlier -> earlier.response.findPath("baseOffset").equals(finding.ourEntry().get("baseOffset")))
+                .anyMatch(earlier -> Stream.of("epoch", "sequence", "last")
+                        .allMatch(field -> batch(earlier).path(field).equals(batch.get(field))));
+    }
+
+    static boolean followsDuplicate(Finding finding) {
+        return sincePredecessor(finding).anyMatch(earlier -> ok(earlier.response));
+    }
+
+    /** Produce implies `transaction.version` 2 from version 12 on. */
+    static boolean followsOlderProtocol(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        return finding.exchange().version >= 12
+                && isTransactional(finding.exchange())
+                && batch.get("sequence").asInt() > 0
+                && producerBatches(finding)
+                        .anyMatch(earlier -> earlier.version < 12
+                                && isTransactional(earlier)
+                                && !ok(earlier.response)
+                                && batch(earlier).get("epoch").asInt() < batch.get("epoch").asInt());
+    }
+
+    /** The transactional ones of {@link #lowerBatches} after the accepted batch whose sequence this one continues. */
+    private static Stream<Exchange> sincePredecessor(Finding finding) {
+        JsonNode batch = batch(finding.exchange());
+        Predicate<JsonNode> precedes = earlier -> earlier.get("epoch").equals(batch.get("epoch"))
+                && earlier.get("sequence").asInt() + earlier.get("last").asInt() + 1
+                        == batch.get("sequence").asInt();
+        return lowerBatches(finding)
+                .dropWhile(earlier -> !ok(earlier.response) || !precedes.test(batch(earlier)))
+                .skip(1)
+                .filter(ProducerConditions::isTransactional);
+    }
+
+    /** The earlier requests of this batch's producer and partition with a lower sequence. */
+    private static Stream<Exchange> lowerBatches(Finding finding) {
+        int sequence = batch(finding.exchange()).path("sequence").asInt();
+        return producerBatches(finding)
+                .filter(earlier -> batch(earlier).get("sequence").asInt() < sequence);
+    }
+
+    private static Stream<Exchange> producerBatches(Finding finding) {
+        return finding.history().stream()
+                .filter(earlier -> earlier.api == PRODUCE
+                        && PartitionEntry.of(earlier.shownRequest, finding.partition()).findAny().isPresent()
+                        && batch(earlier).path("producerId").equals(batch(finding.exchange()).get("producerId")));
+    }
+
+    private static boolean isTransactional(Exchange produce) {
+        return batch(produce).path("transactional").asBoolean();
+    }
+
+    private static JsonNode batch(Exchange produce) {
+        return produce.request.findPath("records").path(0);
+    }
+}

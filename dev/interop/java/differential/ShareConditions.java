@@ -1,0 +1,157 @@
+package differential;
+
+import static differential.Values.ok;
+import static differential.Values.stream;
+import static org.apache.kafka.common.protocol.ApiKeys.ALTER_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.CREATE_PARTITIONS;
+import static org.apache.kafka.common.protocol.ApiKeys.CREATE_TOPICS;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_GROUPS;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
+import static org.apache.kafka.common.protocol.ApiKeys.SHARE_GROUP_HEARTBEAT;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.Set;
+import java.util.stream.LongStream;
+
+/** The conditions of the {@link KnownDifferences} in share groups. */
+final class ShareConditions {
+    private ShareConditions() {}
+
+    /** Since the member's previous heartbeat, a subscription, a topic or the group's offsets may have changed. */
+    static boolean mayInitializePartitions(Finding finding) {
+        var changes = Set.of(CREATE_TOPICS, CREATE_PARTITIONS, ALTER_SHARE_GROUP_OFFSETS, DELETE_SHARE_GROUP_OFFSETS);
+        int previous = finding.inGroup(SHARE_GROUP_HEARTBEAT)
+                .filter(other -> other != finding.exchange() && other.sender.equals(finding.exchange().sender) && ok(other.response))
+                .mapToInt(finding.history()::indexOf)
+                .max()
+                .orElse(-1);
+        return finding.history().stream()
+                .skip(previous + 1)
+                .anyMatch(later -> changes.contains(later.api) || later.request.hasNonNull("subscribedTopicNames"));
+    }
+
+    /** Milena delivers records too, and lacks only some that are delivered for at least the third time. */
+    static boolean isolatesSooner(Finding finding) {
+        return finding.mismatch().milena().isEmpty()
+                && finding.milena().findValues("acquiredRecords").stream().anyMatch(records -> !records.isEmpty())
+                && stream(finding.mismatch().kafka())
+                        .allMatch(delivery -> delivery.asText().matches("\\d+x([3-9]|\\d\\d)"));
+    }
+
+    static boolean acknowledgesAcrossDeliveries(Finding finding) {
+        return finding.milena().toString().contains("INVALID_RECORD_STATE")
+                && finding.request().findPath("firstOffset").asLong() < finding.request().findPath("lastOffset").asLong();
+    }
+
+    /** Each offset that only Milena has passed was deleted, acknowledged, or delivered as often as the limit allows. */
+    static boolean advancesStartOffset(Finding finding) {
+        long theirs = finding.theirEntry().get("startOffset").asLong();
+        long ours = finding.ourEntry().get("startOffset").asLong();
+        List<String> limit = finding.configs(finding.group().asText(), "share.delivery.count.limit").toList();
+        return theirs < ours
+                && finding.inGroup(SHARE_FETCH).findAny().isPresent()
+                && LongStream.range(Math.max(theirs, finding.logStart(finding.partition())), ours)
+                        .allMatch(offset -> limit.contains(Integer.toString(deliveries(finding, offset)))
+                                || finding.follows(earlier -> acknowledges(earlier, offset)));
+    }
+
+    /** The lag is lower by at most the records that only Milena has passed. */
+    static boolean lowersLag(Finding finding) {
+        long passed = finding.ourEntry().get("startOffset").asLong() - finding.theirEntry().get("startOffset").asLong();
+        return advancesStartOffset(finding)
+                && Math.max(0, finding.theirs() - passed) <= finding.ours()
+                && finding.ours() < finding.theirs();
+    }
+
+    static boolean isFirstFetchAfterDeletion(Finding finding) {
+        boolean isPending = false;
+        for (Exchange earlier : finding.history()) {
+            isPending |= PartitionEntry.of(earlier.shownResponse, requestedPartition(finding))
+                    .anyMatch(result -> result.path("lowWatermark").asLong() > 0);
+            if (!ShareSteps.acquiredRanges(earlier.response).isEmpty()) isPending = false;
+        }
+        return isPending && finding.kafka().get("responses").isEmpty() && ok(finding.milena());
+    }
+
+    /**
+     * The range begins with a deleted record, or with one of the acknowledged records that directly follow those. Milena
+     * ignores them, because they precede its start offset.
+     */
+    static boolean acknowledgesBeforeStartOffset(Finding finding) {
+        long logStart = finding.logStart(requestedPartition(finding));
+        long first = finding.request().findPath("firstOffset").asLong();
+        return logStart > 0
+                && finding.exchange().errors().equals(List.of("INVALID_RECORD_STATE"))
+                && acknowledges(finding.exchange(), first)
+                && LongStream.rangeClosed(logStart, first)
+                        .allMatch(offset -> finding.follows(
+                                earlier -> earlier.errors().isEmpty() && acknowledges(earlier, offset)));
+    }
+
+    static boolean acknowledges(Exchange exchange, long offset) {
+        return stream(exchange.request.findPath("acknowledgementBatches"))
+                .anyMatch(range -> range.get("firstOffset").asLong() <= offset
+                        && offset <= range.get("lastOffset").asLong());
+    }
+
+    /** The highest delivery count of an offset, or 0. */
+    private static int deliveries(Finding finding, long offset) {
+        return finding.earlier(SHARE_FETCH)
+                .flatMap(fetch -> ShareSteps.acquiredRanges(fetch.response).stream())
+                .filter(range -> range.get("firstOffset").asLong() <= offset && offset <= range.get("lastOffset").asLong())
+                .mapToInt(range -> range.get("deliveryCount").asInt())
+                .max()
+                .orElse(0);
+    }
+
+    /** A share request of the tester has one partition. */
+    private static String requestedPartition(Finding finding) {
+        return PartitionEntry.all(finding.exchange().shownRequest).findFirst().orElseThrow().partition();
+    }
+
+    /** The tester's group has state only for partition 0. */
+    static boolean lacksOnlyPartitionsWithoutState(Finding finding) {
+        return finding.mismatch().milena().isEmpty()
+                && stream(finding.mismatch().kafka())
+                        .allMatch(part -> part.get("errorCode").asText().equals("UNKNOWN_SERVER_ERROR")
+                                && part.get("partitionIndex").asInt() != 0);
+    }
+
+    static boolean followsResetOfMissingPartitions(Finding finding) {
+        return finding.ours() == -1
+                && finding.theirEntry().get("startOffset").asLong() == 0
+                && finding.inGroup(ALTER_SHARE_GROUP_OFFSETS)
+                        .flatMap(reset -> stream(reset.shownResponse.path("responses")))
+                        .filter(topic -> PartitionEntry.topic(topic, "").equals(finding.topic()))
+                        .anyMatch(topic -> !topic.findValuesAsText("errorCode").contains("NONE"));
+    }
+
+    static boolean lacksGroupOfFailedReset(Finding finding) {
+        return isCreatedByFailedReset(finding, finding.group());
+    }
+
+    static boolean listsGroupOfFailedReset(Finding finding) {
+        return finding.mismatch().milena().isEmpty()
+                && stream(finding.mismatch().kafka()).allMatch(group -> isCreatedByFailedReset(finding, group.get("groupId")));
+    }
+
+    /** Since the group was last deleted, a reset has failed for all partitions, and nothing else has created it. */
+    private static boolean isCreatedByFailedReset(Finding finding, JsonNode group) {
+        boolean hasFailedReset = false, exists = false;
+        for (Exchange earlier : finding.history().subList(0, finding.history().size() - 1)) {
+            JsonNode response = earlier.shownResponse;
+            if (earlier.api == DELETE_GROUPS
+                    && stream(response.path("results")).anyMatch(result -> result.get("groupId").equals(group) && ok(result)))
+                hasFailedReset = exists = false;
+            if (!earlier.shownRequest.path("groupId").equals(group)) continue;
+            if (earlier.api == ALTER_SHARE_GROUP_OFFSETS && response.get("errorCode").asText().equals("NONE")) {
+                hasFailedReset = true;
+                exists |= PartitionEntry.all(response).anyMatch(result -> ok(result.fields()));
+            }
+            exists |= earlier.api == SHARE_GROUP_HEARTBEAT && ok(response);
+        }
+        return hasFailedReset && !exists;
+    }
+}
