@@ -309,29 +309,29 @@ public final class ShareFacts {
         // These were accepted at least once, with or without a confirmation.
         Set<String> handled = Collections.synchronizedSet(new HashSet<>());
         List<String> again = Collections.synchronizedList(new ArrayList<>());
-        // Both are unknown until the producer stops.
-        AtomicInteger total = new AtomicInteger(Integer.MAX_VALUE);
-        AtomicLong end = new AtomicLong(Long.MAX_VALUE);
+        AtomicBoolean isStopped = new AtomicBoolean();
         List<Thread> threads = new ArrayList<>();
         for (int i = 0; i < 4; i++) {
             Thread thread = new Thread(() -> {
                 try (KafkaShareConsumer<String, String> consumer = consumer(topic, topic, "explicit", 50)) {
-                    while (handled.size() < total.get() && System.currentTimeMillis() < end.get()) handled.addAll(accept(consumer, accepted, again));
+                    while (!isStopped.get()) handled.addAll(accept(consumer, accepted, again));
                 }
             });
             thread.start();
             threads.add(thread);
         }
-        total.set(produceUntilInputEnds(topic, records));
-        end.set(System.currentTimeMillis() + 4 * PATIENCE_MS);
+        Scanner lines = new Scanner(System.in);
+        int total = produceUntilLine(lines, topic, records);
+        say("produced", total);
+        lines.hasNextLine(); // The consumers continue until the input is closed.
+        isStopped.set(true);
         for (Thread thread : threads) thread.join();
-        System.err.println("  " + topic + ": " + (handled.size() - accepted.size()) + " records were accepted without a confirmation");
-        say("storm", total.get() - handled.size(), again);
+        say("storm", total - handled.size(), handled.size() - accepted.size(), again);
     }
 
-    /** Produces until standard input is closed, and at least this many records. Returns their number. */
-    static int produceUntilInputEnds(String topic, int records) throws Exception {
-        Thread input = new Thread(() -> new Scanner(System.in).hasNextLine());
+    /** Produces until it has read a line, and at least this many records. Returns their number. */
+    static int produceUntilLine(Scanner lines, String topic, int records) throws Exception {
+        Thread input = new Thread(lines::nextLine);
         input.start();
         Map<String, Object> config = config("acks", "all", "delivery.timeout.ms", 200_000);
         int sent = 0;

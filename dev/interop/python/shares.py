@@ -1,12 +1,11 @@
 """librdkafka's share consumers at work while brokers come and go: each record is accepted until that was answered without an error, and may not come
 again after that.
 
-    shares.py BOOTSTRAP TOPIC RECORDS       prints: storm: MISSING [REPEATED…]
+    shares.py BOOTSTRAP TOPIC RECORDS       prints: produced: COUNT, and then storm: MISSING UNCONFIRMED [REPEATED…]
 
-It produces until standard input is closed, and at least RECORDS records.
+It produces until it has read a line, and at least RECORDS records. It consumes until standard input is closed.
 """
 
-import math
 import sys
 import threading
 import time
@@ -30,7 +29,7 @@ def set_up(servers, topic):
 
 def produce(servers, topic, records):
     producer = Producer({"bootstrap.servers": servers, "acks": "all", "message.timeout.ms": 200_000, "log_level": 3})
-    reader = threading.Thread(target=sys.stdin.read, daemon=True)
+    reader = threading.Thread(target=sys.stdin.readline, daemon=True)
     reader.start()
     number = 0
     while number < records or reader.is_alive():
@@ -43,11 +42,11 @@ def produce(servers, topic, records):
     return number
 
 
-def work(servers, topic, accepted, handled, again, limits):
+def work(servers, topic, accepted, handled, again, stopped):
     settings = {"bootstrap.servers": servers, "group.id": topic, "share.acknowledgement.mode": "explicit", "log_level": 3}
     with ShareConsumer(settings) as consumer:
         consumer.subscribe([topic])
-        while len(handled) < limits["records"] and time.monotonic() < limits["time"]:
+        while not stopped.is_set():
             polled = {}
             try:
                 for record in consumer.poll(0.5):
@@ -72,15 +71,17 @@ def main():
     servers, topic, records = sys.argv[1], sys.argv[2], int(sys.argv[3])
     set_up(servers, topic)
     accepted, handled, again = set(), set(), []
-    limits = {"records": math.inf, "time": math.inf}
-    workers = [threading.Thread(target=work, args=(servers, topic, accepted, handled, again, limits), daemon=True) for _ in range(3)]
+    stopped = threading.Event()
+    workers = [threading.Thread(target=work, args=(servers, topic, accepted, handled, again, stopped), daemon=True) for _ in range(3)]
     for worker in workers:
         worker.start()
     produced = produce(servers, topic, records)
-    limits.update(records=produced, time=time.monotonic() + PATIENCE_S)
+    print(f"produced: {produced}", flush=True)
+    sys.stdin.read()
+    stopped.set()
     for worker in workers:
         worker.join()
-    print(f"storm: {produced - len(handled)} {again}", flush=True)
+    print(f"storm: {produced - len(handled)} {len(handled - accepted)} {again}", flush=True)
 
 
 if __name__ == "__main__":

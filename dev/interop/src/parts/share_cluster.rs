@@ -2,18 +2,18 @@
 //! leaders and coordinators move from Apache Kafka to Milena and back. Each record must be accepted and never
 //! redelivered afterwards.
 
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
-use super::quorum::cluster::{Cluster, Roles, Voters};
+use super::quorum::cluster::{Cluster, Roles, Voters, tool};
 use super::server::{End, Vendor};
-use super::{examples, java};
+use super::{examples, java, retriable};
 
 use Vendor::{Kafka, Milena};
 
-/// Each producer sends at least this many records, 100 every half second, and continues until its input is closed.
+/// Each producer sends at least this many records, 100 every half second, and continues until it reads a line.
 const RECORDS: &str = "12000";
-/// The output of a workload if no record is missing and none was redelivered.
-const EXPECTED: &str = "storm: 0 []";
+
 const OLDER_CLIENTS: &str = "4.3.1";
 const CONTROLLER: u16 = 4;
 const BROKERS: [(u16, Vendor); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
@@ -42,10 +42,7 @@ pub fn run() -> Result<(), String> {
         .iter()
         .try_for_each(|workload| cluster.wait_for_leader(1, workload.topic, "", "1,2,3"))
         .and_then(|()| move_leaders(&mut cluster, &mut workloads));
-    for workload in &mut workloads {
-        drop(workload.child.stdin.take());
-    }
-    let ended = moved.and_then(|()| workloads.iter_mut().try_for_each(Workload::end));
+    let ended = moved.and_then(|()| finish(&cluster, &mut workloads));
     for workload in &mut workloads {
         // It is still running if the test failed.
         let _ended = workload.child.kill();
@@ -90,22 +87,77 @@ fn workloads(cluster: &Cluster) -> Result<Vec<Workload>, String> {
     ])
 }
 
+/// The consumers continue until the brokers have completed every record, because a failed commit leaves some locked.
+fn finish(cluster: &Cluster, workloads: &mut [Workload]) -> Result<(), String> {
+    for workload in &mut *workloads {
+        let input = workload.child.stdin.as_mut().ok_or("no pipe")?;
+        writeln!(input).map_err(|e| format!("{}: {e}", workload.topic))?;
+    }
+    workloads.iter_mut().try_for_each(|workload| {
+        workload
+            .end(cluster)
+            .map_err(|reason| format!("{}: {reason}", workload.topic))
+    })
+}
+
 impl Workload {
-    /// Waits for completion and checks that every record was accepted and not redelivered.
-    fn end(&mut self) -> Result<(), String> {
-        let mut output = String::new();
-        if let Some(mut pipe) = self.child.stdout.take() {
-            std::io::Read::read_to_string(&mut pipe, &mut output).map_err(|e| e.to_string())?;
-        }
+    fn end(&mut self, cluster: &Cluster) -> Result<(), String> {
+        let output = BufReader::new(self.child.stdout.take().ok_or("no pipe")?);
+        let mut lines = output.lines().map_while(Result::ok);
+        let produced = lines
+            .next()
+            .and_then(|line| line.strip_prefix("produced: ")?.parse().ok());
+        let produced = produced.ok_or("the producer has failed")?;
+        let completed = cluster.until("the group's start offsets reach the end", || {
+            let server = ["--bootstrap-server", &cluster.broker(1)];
+            let ends = tool(
+                "kafka-get-offsets",
+                &[&server[..], &["--topic", self.topic]].concat(),
+            )?;
+            let starts = tool(
+                "kafka-share-groups",
+                &[&server[..], &["--describe", "--group", self.topic]].concat(),
+            )?;
+            check_start_offsets(&starts, &ends, produced).map(Some)
+        });
+        completed.map_err(retriable::wrong_result)?;
+        drop(self.child.stdin.take());
+        let report = lines.next().unwrap_or_default();
         let status = self.child.wait().map_err(|e| e.to_string())?;
-        if status.success() && output.trim() == EXPECTED {
-            Ok(())
-        } else {
-            Err(format!(
-                "{}: {status}, {output}, not {EXPECTED}",
-                self.topic
-            ))
+        if !status.success() {
+            return Err(format!("{status}: {report}"));
         }
+        println!("  {}: {produced} records; {report}", self.topic);
+        check_report(&report, produced)
+    }
+}
+
+/// Compares the output of `kafka-share-groups --describe` with that of `kafka-get-offsets`.
+fn check_start_offsets(starts: &str, ends: &str, produced: u64) -> Result<(), String> {
+    let start = |row: &str| row.split_whitespace().nth(3)?.parse::<u64>().ok();
+    let end = |row: &str| row.rsplit(':').next()?.parse::<u64>().ok();
+    let completed: u64 = starts.lines().filter_map(start).sum();
+    let stored: u64 = ends.lines().filter_map(end).sum();
+    if completed != stored || stored < produced {
+        return Err(format!(
+            "{produced} records were produced:\n{starts}\n{ends}"
+        ));
+    }
+    Ok(())
+}
+
+/// The report is `storm: MISSING UNCONFIRMED [REDELIVERED…]`. A move fails only the commits in flight. If all failed,
+/// the delivery limit would still take the start offsets to the end.
+fn check_report(report: &str, produced: u64) -> Result<(), String> {
+    let unconfirmed = report
+        .strip_prefix("storm: 0 ")
+        .and_then(|rest| rest.strip_suffix(" []"));
+    match unconfirmed.and_then(|count| count.parse::<u64>().ok()) {
+        Some(count) if count <= produced / 4 => Ok(()),
+        Some(count) => Err(format!(
+            "no commit succeeded for {count} of {produced} records"
+        )),
+        None => Err(format!("records are missing or were redelivered: {report}")),
     }
 }
 
@@ -141,4 +193,24 @@ fn move_leaders(cluster: &mut Cluster, workloads: &mut [Workload]) -> Result<(),
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_whose_commits_fail_does_not_pass() {
+        let ends = "t:0:60\nt:1:40\n";
+        let starts = |second| {
+            format!("GROUP TOPIC PARTITION START-OFFSET LAG\nt t 0 60 0\nt t 1 {second} 0\n")
+        };
+        assert_eq!(check_start_offsets(&starts("40"), ends, 100), Ok(()));
+        assert!(check_start_offsets(&starts("39"), ends, 100).is_err());
+        assert!(check_start_offsets("", "", 100).is_err());
+        assert_eq!(check_report("storm: 0 3 []", 100), Ok(()));
+        for report in ["storm: 0 100 []", "storm: 1 0 []", "storm: 0 0 [v1/2]", ""] {
+            assert!(check_report(report, 100).is_err(), "{report}");
+        }
+    }
 }
