@@ -148,7 +148,9 @@ public final class Answers {
         if (tells) {
             System.out.println(title + "\n  " + line + "\n    " + wanted);
         }
-        if (differences.isEmpty() != (reason == null)) {
+        // A text stands for a closed connection, a timeout or surplus bytes, which no declared difference excuses.
+        boolean isExcused = reason != null && !seen.isTextual();
+        if (differences.isEmpty() ? reason != null : !isExcused) {
             different++;
             System.out.println(title + "\n  " + line);
             differences.forEach(difference -> System.out.println("    " + difference));

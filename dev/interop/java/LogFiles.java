@@ -166,7 +166,10 @@ public final class LogFiles {
     private String aborted(long from, int bytes) throws Exception {
         FetchDataInfo info = log.read(from, bytes, FetchIsolation.TXN_COMMITTED, true);
         StringJoiner aborted = new StringJoiner(",");
-        info.abortedTransactions.orElse(java.util.List.of()).forEach(t -> aborted.add(t.producerId() + "@" + t.firstOffset()));
+        long last = -1;
+        for (var batch : info.records.batches()) last = batch.lastOffset();
+        for (var t : info.abortedTransactions.orElse(java.util.List.of()))
+            aborted.add(t.producerId() + "@" + t.firstOffset() + (t.firstOffset() > last ? "?" : ""));
         return info.records.sizeInBytes() + " " + aborted;
     }
 

@@ -131,7 +131,7 @@ public final class RecordBatches {
         Throwable thrown = append(version, sent, indexes);
         Errors code = thrown == null ? Errors.NONE : Errors.forException(thrown);
         String what = "case " + seed + " " + (sent.length > 22 ? CompressionType.values()[(sent[22] & 7) % 5] : "?") + " " + thrown;
-        if (isProducerState(code)) {
+        if (isProducerState(code) && ourCode == Errors.NONE.code()) {
             count("left to producer state");
         } else if (ourCode == Errors.INVALID_RECORD.code() && ourIndexes.isEmpty() && !(code == Errors.INVALID_RECORD && indexes.isEmpty())
             && isAccident(code, sent)) {
@@ -172,10 +172,26 @@ public final class RecordBatches {
         if (code == Errors.UNKNOWN_SERVER_ERROR)
             return true;
         try {
-            boolean gzipHead = only(sent).compressionType() == CompressionType.GZIP; // Java looks at little of it
-            return gzipHead || !countsUp(list(only(sent)));
+            boolean isGzip = only(sent).compressionType() == CompressionType.GZIP;
+            return isGzip && !isPlainGzip(sent) || !countsUp(list(only(sent)));
         } catch (RuntimeException e) {
             return true;
+        }
+    }
+
+    /** Java ignores the reserved flags of a gzip header, and any bytes after the trailer. */
+    private static boolean isPlainGzip(byte[] sent) {
+        int flagsAt = 64, dataAt = 71, trailerBytes = 8;
+        var inflater = new java.util.zip.Inflater(true);
+        inflater.setInput(sent, dataAt, only(sent).sizeInBytes() - dataAt);
+        try {
+            byte[] output = new byte[1 << 16];
+            while (inflater.inflate(output) > 0) continue;
+            return sent[flagsAt] == 0 && inflater.finished() && inflater.getRemaining() == trailerBytes;
+        } catch (java.util.zip.DataFormatException e) {
+            return false;
+        } finally {
+            inflater.end();
         }
     }
 

@@ -30,6 +30,8 @@ public final class Workload {
     static final Set<String> aborted = ConcurrentHashMap.newKeySet();
     static final Set<String> read = ConcurrentHashMap.newKeySet();
     static final AtomicLong again = new AtomicLong(), sent = new AtomicLong(), committed = new AtomicLong();
+    /** The records whose offsets the group has committed. */
+    static final AtomicLong consumed = new AtomicLong();
     static final AtomicLong failed = new AtomicLong(), slowestMs = new AtomicLong();
 
     public static void main(String[] arguments) throws Exception {
@@ -44,7 +46,7 @@ public final class Workload {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             if (line.equals("progress")) {
-                System.out.println("sent " + sent + " committed " + committed + " read " + read.size());
+                System.out.println("sent " + sent + " committed " + committed + " read " + read.size() + " consumed " + consumed);
             } else if (line.equals("mixed")) {
                 isMixed = true;
                 System.out.println(line);
@@ -172,7 +174,8 @@ public final class Workload {
                 for (ConsumerRecord<String, String> record : records)
                     if (!read.add(record.value())) again.incrementAndGet();
                 if (records.isEmpty()) continue;
-                try { consumer.commitSync(); }
+                try { consumer.commitSync();
+                    consumed.addAndGet(records.count()); }
                 catch (CommitFailedException | RebalanceInProgressException | TimeoutException why) {
                     System.err.println("a commit failed: " + why);
                 }
@@ -202,6 +205,10 @@ public final class Workload {
                 for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200)))
                     found.merge(record.value(), 1, Integer::sum);
                 done = ends.entrySet().stream().allMatch(e -> consumer.position(e.getKey()) >= e.getValue());
+            }
+            if (!done) {
+                failed.incrementAndGet();
+                System.err.println("the final read has not reached " + ends);
             }
         }
         long lost = acked.stream().filter(value -> !found.containsKey(value)).count();

@@ -476,7 +476,7 @@ def play(folder, nodes, scene, rounds, counts):
             command = [sys.executable, __file__, "--load", servers, str(round_number)]
             load = subprocess.Popen(command, stdout=facts, stderr=errors)
         try:
-            awaited = ['"record"', '"acl"'] + ['"committed"'] * are_transactions_promised
+            awaited = ['"record"', '"acl"'] + ['"committed"'] * are_transactions_promised + ['"offset"'] * is_all_promised
             wait_for_facts(journal, awaited)
             time.sleep(random.uniform(0.5, 3))
             require(are_ready(nodes), "a node does not serve")

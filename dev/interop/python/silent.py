@@ -72,12 +72,13 @@ def silent(number: int, first: bytes) -> socket.socket:
 
 _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
 resource.setrlimit(resource.RLIMIT_NOFILE, (min(files_max, 4 * COUNT), files_max))
-count = min(COUNT, files_max // 2)
+if files_max < 2 * COUNT:
+    sys.exit(f"[not run] it needs a limit of {2 * COUNT} open files")
 renewing, alone_ms = log_in()
 time.sleep(1.1)  # a session is not renewed sooner
 begin_login(renewing)
 first_message = hello()
-all_silent = [silent(number, first_message) for number in range(count)]
+all_silent = [silent(number, first_message) for number in range(COUNT)]
 log_in()  # it is accepted behind all of them
 _, beside_ms = log_in()
 for one in all_silent:
@@ -89,5 +90,5 @@ for one in all_silent:
 end_login(renewing)
 with open(f"/proc/{pid}/status", encoding="ascii") as status:
     mib = next(int(line.split()[1]) for line in status if line.startswith("VmHWM")) // 1024
-print(f"{count} silent connections took {mib} MiB and were closed; a login took {beside_ms:.0f} ms beside them, {alone_ms:.0f} ms alone")
+print(f"{COUNT} silent connections took {mib} MiB and were closed; a login took {beside_ms:.0f} ms beside them, {alone_ms:.0f} ms alone")
 sys.exit(mib >= MIB_MAX)

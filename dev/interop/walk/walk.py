@@ -63,10 +63,11 @@ def choose(seed: int, without: set[str], favored: set[str]) -> Iterator[Line]:
         yield random.choices(names, [weights[name] for name in names])[0], random.randrange(10**6)
 
 
-def walk(seed: int, lines: Iterable[Line], count: int, keeps_folder: bool = True) -> str | None:
+def walk(seed: int, lines: Iterable[Line], count: int, is_shrinking: bool = False) -> str | None:
     """Returns the failure, if there is one."""
     shell = Shell(Path(tempfile.mkdtemp(prefix=f"walk{seed}.")))
     done: list[Line] = []
+    keeps_folder = not is_shrinking
     try:
         world = begin(seed, shell)
         for name, step_seed in lines:
@@ -82,6 +83,8 @@ def walk(seed: int, lines: Iterable[Line], count: int, keeps_folder: bool = True
             print(f"{len(done):4} {name} {result} ({time.monotonic() - began:.0f} s)", flush=True)
             if len(done) == count:
                 break
+        if len(done) < count and not is_shrinking:
+            raise Failure(f"only {len(done)} of {count} steps could be taken")
         done.append(("drain", 0))
         disasters.drain(world)
     except (Failure, KafkaException, LaunchError, OSError, Unavailable) as failure:
@@ -112,7 +115,7 @@ def shrink(script: Path, trials: int) -> None:
     seed, lines = parse(script)
 
     def kind(candidate: list[Line]) -> str:
-        return re.sub(r"\d+", "", walk(seed, candidate, len(candidate), keeps_folder=False) or "")[:30]
+        return re.sub(r"\d+", "", walk(seed, candidate, len(candidate), is_shrinking=True) or "")[:30]
     wanted, size = kind(lines), max(len(lines) - 1, 1)
     while wanted and size and trials:
         at = 0
@@ -134,7 +137,7 @@ def walk_each(seeds: range, flags: list[str], jobs: int) -> int:
     with ThreadPoolExecutor(jobs) as pool:
         failed = [seed for seed, result in zip(seeds, pool.map(has_failed, seeds)) if result]
     print(f"{len(seeds) - len(failed)} of {len(seeds)} seeds passed. Failed: {failed or 'none'}")
-    return 1 if failed else 0
+    return 1 if failed or not seeds else 0
 
 
 def main() -> int:

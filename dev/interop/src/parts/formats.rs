@@ -96,7 +96,10 @@ fn compare_dumps(old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
     let args = ["--print-data-log", "--files", &files.join(",")];
     let expected = kafka_tools.ok("kafka-dump-log", &args, "")?.out;
     let actual = tool("kafka-dump-log", &args)?;
-    if let Some((actual, expected)) = actual.lines().zip(expected.lines()).find(|(a, b)| a != b) {
+    if actual != expected {
+        let difference = actual.lines().zip(expected.lines()).find(|(a, b)| a != b);
+        let (actual, expected) =
+            difference.unwrap_or(("another number of lines", "the same beginning"));
         return Err(format!(
             "kafka-dump-log: {actual}\nApache Kafka's: {expected}"
         ));

@@ -9,7 +9,6 @@ mod cases;
 mod masks;
 mod worlds;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cases::{Case, Comparable, SETUP};
@@ -55,11 +54,11 @@ const PREFIXES: &[&str] = &[
 /// Kafka commands that these files do not cover yet, with the reason unless the tool is simply not implemented yet.
 const NOT_COVERED: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
 
-/// One world's output for each command, or `None` if the tool is missing.
-type Outputs = Vec<Option<CaseOutput>>;
+/// One world's output for each command.
+type Outputs = Vec<CaseOutput>;
 
 pub fn run() -> Result<(), String> {
-    let cases = cases::read(&chosen())?;
+    let cases = cases::read(&chosen()?)?;
     let [
         kafka,
         milena,
@@ -99,12 +98,20 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Returns the prefixes selected by `GOLDENS`, if it is set, after the setup that all of them need.
-fn chosen() -> Vec<&'static str> {
+fn chosen() -> Result<Vec<&'static str>, String> {
     let named = std::env::var("GOLDENS").unwrap_or_default();
+    if let Some(name) = named
+        .split_whitespace()
+        .find(|name| !PREFIXES.contains(name))
+    {
+        return Err(format!(
+            "GOLDENS names {name}, which is not one of {PREFIXES:?}"
+        ));
+    }
     let is_selected = |prefix: &&&str| {
         named.is_empty() || **prefix == SETUP || named.split(' ').any(|name| name == **prefix)
     };
-    PREFIXES.iter().filter(is_selected).copied().collect()
+    Ok(PREFIXES.iter().filter(is_selected).copied().collect())
 }
 
 /// Runs every case in both worlds, one after the other.
@@ -117,7 +124,7 @@ fn run_cases(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], Str
     for case in cases {
         for (world, outputs) in worlds.iter_mut().zip(&mut outputs) {
             let output = world.run_case(case, host.as_mut())?;
-            if case.prefix == SETUP && output.as_ref().is_some_and(|output| output.status != 0) {
+            if case.prefix == SETUP && output.status != 0 {
                 return Err(format!("{}: {}: {output:?}", world.name(), case.command));
             }
             outputs.push(output);
@@ -138,16 +145,10 @@ fn report(
     let mut found = GoldenResults::default();
     slowest(cases, reference, others);
     for (at, case) in cases.iter().enumerate() {
-        let expected = reference[at].as_ref().ok_or("no reference")?;
-        let expected = case.comparable(expected, &masks)?;
+        let expected = case.comparable(&reference[at], &masks)?;
         for (tools, broker, outputs) in others {
-            match &outputs[at] {
-                None => found.missing(case.tool()),
-                Some(output) => {
-                    let actual = case.comparable(output, &masks)?;
-                    found.compare(case, (*tools, *broker), &expected, &actual);
-                }
-            }
+            let actual = case.comparable(&outputs[at], &masks)?;
+            found.compare(case, (*tools, *broker), &expected, &actual);
         }
     }
     found.report(cases.len())
@@ -162,10 +163,7 @@ fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Vendor, Output
     let mut times: Vec<(Duration, String)> = Vec::new();
     for (tools, broker, outputs) in all {
         for (case, output) in cases.iter().zip(outputs) {
-            let elapsed = output
-                .as_ref()
-                .map_or(Duration::ZERO, |output| output.elapsed);
-            times.push((elapsed, label(case, (tools, broker))));
+            times.push((output.elapsed, label(case, (tools, broker))));
         }
     }
     times.sort_unstable_by(|a, b| b.cmp(a));
@@ -185,15 +183,9 @@ struct GoldenResults {
     equal: usize,
     failures: Vec<String>,
     intentional: Vec<String>,
-    pending: Vec<String>,
-    missing: BTreeMap<String, usize>,
 }
 
 impl GoldenResults {
-    fn missing(&mut self, tool: &str) {
-        *self.missing.entry(tool.to_owned()).or_default() += 1;
-    }
-
     fn compare(
         &mut self,
         case: &Case,
@@ -209,11 +201,10 @@ impl GoldenResults {
                 None => self.equal += 1,
                 Some(_) => self.failures.push(format!("{name}: no longer differs")),
             }
-        } else if let Some(reason) = intentional {
-            let status = cases::status(expected, actual);
-            self.intentional.push(format!("{name}: {reason}{status}"));
-        } else if let Some(reason) = case.pending(tools, broker) {
-            self.pending.push(format!("{name}: {reason}"));
+        } else if let Some(reason) = intentional
+            && case.may_differ_so(tools, expected, actual)
+        {
+            self.intentional.push(format!("{name}: {reason}"));
         } else {
             let difference = cases::difference(expected, actual);
             self.failures
@@ -222,19 +213,14 @@ impl GoldenResults {
     }
 
     fn report(self, commands: usize) -> Result<(), String> {
-        for (tool, count) in self.missing {
-            println!("  {tool} is not here yet: {} commands", count / 2);
+        for line in &self.intentional {
+            println!("  meant: {line}");
         }
-        let print =
-            |mark, lines: &[String]| lines.iter().for_each(|line| println!("  {mark}: {line}"));
-        print("meant", &self.intentional);
-        print("not yet", &self.pending);
         println!("  not yet: {}", NOT_COVERED.join(", "));
-        let (equal, intentional, pending) =
-            (self.equal, self.intentional.len(), self.pending.len());
+        let (equal, intentional) = (self.equal, self.intentional.len());
         println!(
-            "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {intentional} differ and are meant to, {pending} differ still",
-            equal + intentional + pending + self.failures.len(),
+            "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {intentional} differ and are meant to",
+            equal + intentional + self.failures.len()
         );
         match self.failures.len() {
             0 => Ok(()),

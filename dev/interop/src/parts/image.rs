@@ -8,9 +8,8 @@ use std::process::Command;
 use milena_xtask::release::run_checked;
 use milena_xtask::{files, licenses};
 
-use super::prerequisites;
 use super::server::milena;
-use super::testcontainers;
+use super::{prerequisites, python, testcontainers};
 
 /// Each image with its start command and the variables from its examples.
 const IMAGES: &[(&str, &str, &[&str])] = &[
@@ -263,11 +262,7 @@ pub fn run() -> Result<(), String> {
     }
     for (description, setup, variables, script) in CASES {
         clear_data(&root)?;
-        let prepared = Command::new("sh")
-            .args(["-c", setup])
-            .current_dir(&root)
-            .status();
-        prepared.map_err(|error| format!("{description}: {error}"))?;
+        python::run(Command::new("sh").args(["-ec", setup]).current_dir(&root))?;
         let output = run_container(
             &root,
             "milena container",

@@ -12,6 +12,8 @@ const VERSION: &str = "3.0.12";
 const TESTS: &[&str] = &["admin", "consumer", "producer"];
 /// Tests of unsupported features, and one that requires the broker to be node 0.
 const EXCLUDED: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
+/// pytest also succeeds if tests skip themselves.
+const PASSING: usize = 1;
 /// The tests require short sessions and transactions on a single broker.
 const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
     transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
@@ -58,7 +60,7 @@ pub fn run() -> Result<(), String> {
         .output()
         .map_err(|e| e.to_string())?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    if !output.status.success() {
+    if !output.status.success() || !stdout.contains(&format!("\n{PASSING} passed")) {
         let broker = server.log_tail();
         return Err(format!("{stdout}\n-- the broker said:\n{broker}"));
     }

@@ -42,7 +42,10 @@ impl Kcat {
     fn check(&mut self) -> Result<(), String> {
         let lines: Vec<String> = (1..=LINES).map(|n| n.to_string()).collect();
         let input = lines.join("\n") + "\n";
-        self.expect_output("brokers:", &["-L"], "")?;
+        let metadata = self.run(&["-L"], "")?;
+        if !metadata.contains(&format!("broker 1 at {}", self.bootstrap)) {
+            return Err(format!("kcat does not list the broker:\n{metadata}"));
+        }
         for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
             let topic = format!("codec-{codec}");
             self.run(&["-P", "-t", &topic, "-p", "0", "-z", codec], &input)?;
@@ -87,7 +90,7 @@ impl Kcat {
         self.expect_output("k2 v2 a=1,b=2 0 1\n", &from("1"), "")?;
         for (at, offset) in [("-1", "2"), ("-2", "0"), ("1", "0")] {
             self.expect_output(
-                &format!("offset {offset}"),
+                &format!("keys [0] offset {offset}\n"),
                 &["-Q", "-t", &format!("keys:0:{at}")],
                 "",
             )?;
@@ -139,7 +142,7 @@ impl Kcat {
 
     fn expect_output(&mut self, expected: &str, args: &[&str], input: &str) -> Result<(), String> {
         let output = self.run(args, input)?;
-        if output.contains(expected) {
+        if output == expected {
             Ok(())
         } else {
             Err(format!(

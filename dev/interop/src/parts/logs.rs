@@ -289,16 +289,11 @@ impl Run {
         is_known
     }
 
-    /// If a slice ends at an index entry, Kafka's search may use the next entry and return one extra transaction.
     fn aborted(&mut self, kafka: &mut Kafka, from: i64, bytes: u64) -> Result<(), String> {
         let command = format!("aborted {from} {bytes}");
         let expected = kafka.execute(&command)?;
         let actual = self.milena.execute(&command, None)?;
-        let (size, milena_txns) = actual.split_once(' ').unwrap_or((&actual, ""));
-        let (kafka_size, kafka_txns) = expected.split_once(' ').unwrap_or((&expected, ""));
-        let is_in_kafka =
-            |txn: &str| txn.is_empty() || kafka_txns.split(',').any(|other| txn == other);
-        if size == kafka_size && milena_txns.split(',').all(is_in_kafka) {
+        if lists_aborted(&actual, &expected) {
             Ok(())
         } else {
             self.check_equal(&command, &actual, &expected)
@@ -485,6 +480,17 @@ impl Run {
     }
 }
 
+/// Compares two results of the form `SIZE TRANSACTION,…`. If a slice ends at an index entry, Kafka's search may use the
+/// next entry. Only the transactions that begin after the slice, which Java marks with `?`, may therefore be missing.
+fn lists_aborted(actual: &str, expected: &str) -> bool {
+    let mut actual = actual.trim_end().split([' ', ',']).peekable();
+    let has_all = expected.split([' ', ',']).all(|word| {
+        let is_listed = actual.next_if_eq(&word.trim_end_matches('?')).is_some();
+        is_listed || word.ends_with('?')
+    });
+    has_all && actual.next().is_none()
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -545,4 +551,19 @@ fn epochs_with_records(checkpoint: &[u8], end: i64) -> String {
     let entries = text.lines().skip(2);
     let with_records = entries.filter(|line| starts(line).is_none_or(|start| start < end));
     with_records.flat_map(|line| [line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_transaction_after_the_slice_may_be_missing() {
+        for actual in ["90 1@4", "90 1@4,2@9"] {
+            assert!(lists_aborted(actual, "90 1@4,2@9?"), "{actual}");
+        }
+        for actual in ["90 ", "90 2@9", "80 1@4", "90 1@4,3@5"] {
+            assert!(!lists_aborted(actual, "90 1@4,2@9?"), "{actual}");
+        }
+    }
 }

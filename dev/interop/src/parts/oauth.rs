@@ -180,6 +180,14 @@ impl Clients<'_> {
                 (true, _) => "let in",
                 (false, _) => "refused",
             };
+            let is_valid = !CLIENTS[1..].contains(&name);
+            for (tool, result) in [("Java", &*java_result), ("Milena", milena_result)] {
+                logins::expect(
+                    &format!("{tool}'s tool, {name}"),
+                    result == "let in",
+                    is_valid,
+                )?;
+            }
             all += &format!("{name}: Java {java_result}, Milena's tools {milena_result}\n");
         }
         Ok(all)
@@ -326,7 +334,7 @@ fn mixed_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
     }
     let client = clients.file(&clients.secret_properties("alice"))?;
     let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
-    let mut topics = |args: &[&str]| {
+    let run_tool = |name: &str, args: &[&str], input: &str| {
         let server = [
             "--bootstrap-server",
             &addresses,
@@ -336,10 +344,10 @@ fn mixed_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
         let args = [&server[..], args].concat();
         clients
             .tools
-            .ok("kafka-topics", &args, "")
+            .ok(name, &args, input)
             .map(|output| output.out)
     };
-    logins::check_replication(&cluster, &mut topics)?;
+    logins::check_replication(&cluster, run_tool)?;
     println!(
         "  a Milena and an Apache Kafka node log in to one another by tokens, and copy both ways"
     );

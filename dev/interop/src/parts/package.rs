@@ -46,13 +46,15 @@ dpkg --remove milena
 install
 reads
 dpkg --purge milena
-[ -d /var/lib/kafka/data/test-0 ] && [ ! -e /etc/kafka ]
+[ -d /var/lib/kafka/data/test-0 ]
+[ ! -e /etc/kafka ]
 
 : unused data is purged
 rm -r /var/lib/kafka
 install
 dpkg --purge milena
-[ ! -e /var/lib/kafka ] && [ ! -e /var/lib/milena ]
+[ ! -e /var/lib/kafka ]
+[ ! -e /var/lib/milena ]
 echo all-is-well
 "#;
 

@@ -77,7 +77,7 @@ pub fn command(arguments: &[String]) -> Result<(), String> {
         }
     }
     println!("replace: Apache Kafka {} by Milena, and back", load.kafka);
-    replace(&load)
+    super::crashes::apply(replace(&load))
 }
 
 /// The clients' process.
@@ -87,8 +87,8 @@ pub(super) struct Workload {
     stdout: BufReader<ChildStdout>,
 }
 
-/// Records sent by the idempotent producer, committed by the transactional one, and read by the group.
-type Progress = [u64; 3];
+/// Records sent by the idempotent producer, committed by the transactional one, and read and committed by the group.
+type Progress = [u64; 4];
 
 impl Workload {
     pub(super) fn start(
@@ -124,7 +124,12 @@ impl Workload {
     fn progress(&mut self) -> Result<Progress, String> {
         let line = self.request("progress")?;
         let number = |name: &str| number(&line, name);
-        Ok([number("sent")?, number("committed")?, number("read")?])
+        Ok([
+            number("sent")?,
+            number("committed")?,
+            number("read")?,
+            number("consumed")?,
+        ])
     }
 
     /// Lets the transactional producer restart after a fatal error, which Apache Kafka's coordinator can return when it

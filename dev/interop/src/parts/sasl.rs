@@ -141,7 +141,7 @@ fn mixed_cluster(tools: &mut ToolHost) -> Result<(), String> {
     let client = client_file(dir.path(), "PLAIN", "alice", "alice-pw")?;
     let client = client.display().to_string();
     let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
-    let mut topics = |args: &[&str]| {
+    let run_tool = |name: &str, args: &[&str], input: &str| {
         let server = [
             "--bootstrap-server",
             &addresses,
@@ -149,9 +149,9 @@ fn mixed_cluster(tools: &mut ToolHost) -> Result<(), String> {
             &client,
         ];
         let args = [&server[..], args].concat();
-        tools.ok("kafka-topics", &args, "").map(|output| output.out)
+        tools.ok(name, &args, input).map(|output| output.out)
     };
-    logins::check_replication(&cluster, &mut topics)?;
+    logins::check_replication(&cluster, run_tool)?;
     println!("  a Milena and an Apache Kafka node log in to one another, and copy both ways");
     for (id, ..) in nodes {
         cluster.end(id, End::Killed)?;

@@ -25,6 +25,7 @@ use milena_raft::{
 };
 
 use super::java;
+use super::tool_host::ToolHost;
 use crate::parts::retriable;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -259,14 +260,10 @@ fn dump(node_dir: &NodeDir) -> Result<(), String> {
         .filter(readable)
         .map(|p| p.display().to_string())
         .collect();
-    let output = java::script(&[
-        java::KAFKA,
-        "tool",
-        "kafka-dump-log",
-        "--cluster-metadata-decoder",
-        "--files",
-        &files.join(","),
-    ])?;
+    let arguments = ["--cluster-metadata-decoder", "--files", &files.join(",")];
+    let output = ToolHost::start(java::KAFKA)?.ok("kafka-dump-log", &arguments, "")?;
+    // The tool reports the mismatches of indexes on standard error, and still exits with 0.
+    let output = output.out + &output.err;
     let error_markers = [
         "isvalid: false",
         "rror",

@@ -164,7 +164,11 @@ fn compare_tools(node_dir: &NodeDir) -> Result<(), String> {
         let actual = Command::new(milena()?).arg(tool).args(&args).output();
         let actual = actual.map_err(|e| e.to_string())?;
         let stdout = String::from_utf8_lossy(&actual.stdout);
-        if sorted(&expected.out) != sorted(&stdout) {
+        // Both tools ask Milena, so they would also agree if it refused their requests.
+        let must_succeed = command.starts_with("--list") || command.starts_with("--describe");
+        let has_succeeded =
+            expected.status == 0 && actual.status.success() && stdout.trim().lines().count() > 1;
+        if sorted(&expected.out) != sorted(&stdout) || must_succeed && !has_succeeded {
             return Err(format!(
                 "{tool} {command}: Kafka's tool says\n{}{}\nours\n{stdout}{}",
                 expected.out,

@@ -104,7 +104,7 @@ pub const GO: Module = Module {
     steps: &[ADVERTISE, APPEND_FORMAT, EMPTY_ENSURE, STEP_BY_STEP],
     ready: RUNNING,
     // Apache's default id would show that the appended command did not format the directory.
-    check: "test -z \"$(grep 5L6g3nShT /var/lib/kafka/data/meta.properties)\"",
+    check: "grep ^cluster.id= /var/lib/kafka/data/meta.properties | grep -v 5L6g3nShT",
 };
 
 /// The part `image` replays this module too. It changes the address after the start, and waits for a line in the log.

@@ -106,15 +106,15 @@ impl Lifecycle<'_> {
         self.until_listed(tools, &token, Some("carols"))?;
         self.transcript += &format!("{tools:?}: its holder sees the owner's topics\n");
         let own_token_args = ["--create", "--max-life-time-period", "-1"];
-        self.record(tools, "and makes a token", &token, &own_token_args)?;
-        self.record(tools, "and shows tokens", &token, &["--describe"])?;
+        self.record(tools, "and makes a token", &token, &own_token_args, false)?;
+        self.record(tools, "and shows tokens", &token, &["--describe"], false)?;
         let renew = ["--renew", "--renew-time-period", "-1", "--hmac", hmac];
         let expire = ["--expire", "--expiry-time-period", "-1", "--hmac", hmac];
         let [bob, dora] = ["bob", "dora"].map(|user| self.user(user));
         let (bob, dora) = (bob?, dora?);
-        self.record(tools, "dora asks for one of carol's", &dora, &create)?;
-        self.record(tools, "dora renews it", &dora, &renew)?;
-        self.record(tools, "bob renews it", &bob, &renew)?;
+        self.record(tools, "dora asks for one of carol's", &dora, &create, false)?;
+        self.record(tools, "dora renews it", &dora, &renew, false)?;
+        self.record(tools, "bob renews it", &bob, &renew, true)?;
         let visible = self.run(
             tools,
             "kafka-delegation-tokens",
@@ -122,9 +122,12 @@ impl Lifecycle<'_> {
             &[&["--describe"], &owner[..]].concat(),
         )?;
         let visible = visible.out.matches(id).count();
+        if visible == 0 {
+            return Err(format!("{tools:?}: the renewer does not see the token"));
+        }
         self.transcript += &format!("{tools:?}: bob sees {visible}\n");
-        self.record(tools, "dora ends it", &dora, &expire)?;
-        self.record(tools, "bob ends it", &bob, &expire)?;
+        self.record(tools, "dora ends it", &dora, &expire, false)?;
+        self.record(tools, "bob ends it", &bob, &expire, true)?;
         self.until_listed(tools, &token, None)?;
         self.transcript += &format!("{tools:?}: it no longer authenticates\n");
         Ok(())
@@ -191,8 +194,14 @@ impl Lifecycle<'_> {
         description: &str,
         client: &str,
         args: &[&str],
+        is_permitted: bool,
     ) -> Result<(), String> {
         let output = self.run(tools, "kafka-delegation-tokens", client, args)?;
+        logins::expect(
+            &format!("{tools:?}: {description}"),
+            output.status == 0,
+            is_permitted,
+        )?;
         let lines = output.out.lines().chain(output.err.lines());
         let reason = lines
             .filter_map(|line| Some(line.split_once("errors.")?.1))

@@ -16,6 +16,7 @@ use crate::parts::retriable;
 pub const OLD: &str = "3.4.13";
 pub const NEW: &str = "3.8.4";
 const TIMEOUT: Duration = Duration::from_secs(180);
+const RECORDS: usize = 4000;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A ZooKeeper server that keeps its data across restarts.
@@ -253,7 +254,14 @@ pub fn run_long() -> Result<(), String> {
     println!("  ZooKeeper was away: a topic was made, a killed node came back");
     let ended = producer.wait().map_err(|e| e.to_string())?;
     let acknowledged = acknowledged(&written)?;
-    println!("  {} records acknowledged ({ended})", acknowledged.len());
+    // The kill of a node can fail some records.
+    if !ended.success() || acknowledged.len() < RECORDS / 2 {
+        return Err(format!(
+            "{} of {RECORDS} records were acknowledged ({ended})",
+            acknowledged.len()
+        ));
+    }
+    println!("  {} records acknowledged", acknowledged.len());
     for node in &mut nodes {
         node.end(End::Killed)?;
     }
@@ -273,7 +281,12 @@ fn write(address: &str, written: &Path) -> Result<Child, String> {
     let producer = Command::new(milena()?)
         .args(["kafka-verifiable-producer", "--topic", "t"])
         .args(["--bootstrap-server", address])
-        .args(["--throughput", "200", "--max-messages", "4000"])
+        .args([
+            "--throughput",
+            "200",
+            "--max-messages",
+            &RECORDS.to_string(),
+        ])
         .stdout(out)
         .stderr(Stdio::null())
         .spawn();

@@ -1,7 +1,6 @@
 //! Real clients read the same seeded logs to their end. `MILENA_SEED` selects other logs.
 //!
-//! A third-party client that fails on a log gets the same log from Apache Kafka. If it fails there too, that is listed
-//! as a limit of the client.
+//! kafka-go cannot read a log with aborted transactions. That is accepted if it fails on Apache Kafka too.
 
 mod cluster;
 mod digest;
@@ -75,9 +74,8 @@ pub fn run_long() -> Result<(), String> {
         );
     }
     for (log, (client, reason)) in failures {
-        let is_comparable =
-            log.shape.kind != Kind::Tiered && !matches!(client, Client::Java(_) | Client::Milena);
-        if is_comparable
+        let is_known = log.shape.kind == Kind::Transactional && client == Client::Go("kafka-go");
+        if is_known
             && client
                 .check(&route(&brokers), &log.shape, &log.expected)
                 .is_err()
@@ -123,10 +121,8 @@ fn write(brokers: &Brokers, shape: Shape) -> Result<Log, String> {
         Kind::Tiered => {
             let arguments = format!("--topic {} --time earliest-local", shape.topic);
             let offsets = brokers.tool("kafka-get-offsets", &arguments)?;
-            Ok(offsets
-                .lines()
-                .all(|line| !line.ends_with(":0"))
-                .then_some(()))
+            let uploaded = offsets.lines().filter(|line| !line.ends_with(":0"));
+            Ok((uploaded.count() as u64 == shape.partitions).then_some(()))
         }
         _ => Ok(Some(())),
     };

@@ -11,13 +11,14 @@
 //! any order of configs
 //! mask REGEX
 //! differs WHO: reason
-//! not yet WHO: reason
+//! status N
 //! ```
 //!
 //! `BROKER`, `CONTROLLER`, `DATA` and `WORK` are replaced with the world's values. `any order` sorts the lines of
 //! stdout, and `any order of configs` sorts the list after `Configs: `. `mask` excludes matching stdout from the
 //! comparison. `differs` declares a difference that must occur. WHO is one or more of `tool` (Milena's tools), `broker`
-//! (Milena) and `both` (only Milena's tools against Milena). `not yet` is similar, but the difference may be absent.
+//! (Milena) and `both` (only Milena's tools against Milena). It does not cover the exit status, unless
+//! `status` gives that of Milena's tool.
 
 use std::fmt::Write;
 
@@ -45,7 +46,8 @@ pub struct Case {
     masks: Vec<String>,
     /// Pairs of WHO and reason.
     differs: Vec<(String, String)>,
-    pending: Vec<(String, String)>,
+    /// The exit status of Milena's tool, if it is not that of Apache Kafka's.
+    status: Option<i32>,
 }
 
 /// The parts of an output that are compared.
@@ -90,14 +92,6 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
     match cases.iter().find(|case| case.command.is_empty()) {
         Some(case) => Err(case.title.clone()),
         None => Ok(cases),
-    }
-}
-
-/// Returns a note if the exit status differs as well.
-pub fn status(expected: &Comparable, actual: &Comparable) -> String {
-    match (expected.status, actual.status) {
-        (expected, actual) if expected == actual => String::new(),
-        (expected, actual) => format!(" (and the status is {actual}, not {expected})"),
     }
 }
 
@@ -159,8 +153,8 @@ impl Case {
             self.members.push(named(rest)?);
         } else if let Some(rest) = line.strip_prefix("differs ") {
             self.differs.push(named(rest)?);
-        } else if let Some(rest) = line.strip_prefix("not yet ") {
-            self.pending.push(named(rest)?);
+        } else if let Some(rest) = line.strip_prefix("status ") {
+            self.status = Some(rest.parse().ok()?);
         } else if let Some(regex) = line.strip_prefix("mask ") {
             self.masks.push(regex.to_owned());
         } else if line == "any order" {
@@ -177,19 +171,16 @@ impl Case {
         format!("{} {}", self.prefix, self.title)
     }
 
-    /// The script's name.
-    pub fn tool(&self) -> &str {
-        self.command.split(' ').next().unwrap_or_default()
-    }
-
     /// The reason why this world's output must differ, if any.
     pub fn differs(&self, tools: Tools, broker: Vendor) -> Option<&str> {
         reason(&self.differs, tools, broker)
     }
 
-    /// The reason why this world's output may still differ, if any.
-    pub fn pending(&self, tools: Tools, broker: Vendor) -> Option<&str> {
-        reason(&self.pending, tools, broker)
+    /// Whether a declared difference covers this output. A tool that crashes or stays silent differs too.
+    pub fn may_differ_so(&self, tools: Tools, expected: &Comparable, actual: &Comparable) -> bool {
+        let declared = self.status.filter(|_| tools == Tools::Milena);
+        let is_silent = actual.out.is_empty() && actual.error.is_empty();
+        actual.status == declared.unwrap_or(expected.status) && !is_silent
     }
 
     /// The parts of an output that are compared.
@@ -284,7 +275,7 @@ differs tool: it says more
             split_args(&case.command),
             ["kafka-x.sh", "--topic", "a b", "--empty", ""]
         );
-        assert_eq!((case.name().as_str(), case.tool()), ("x one", "kafka-x.sh"));
+        assert_eq!(case.name(), "x one");
         assert_eq!(case.input, "typed\tline\n");
         assert_eq!(case.files, [("in.json".into(), "{\"a\":1}\n".into())]);
         assert_eq!(
@@ -294,6 +285,24 @@ differs tool: it says more
         assert_eq!(case.differs(Tools::Kafka, Vendor::Milena), None);
         assert_eq!(parse("x", "== one\n").unwrap_err(), "one");
         assert_eq!(parse("x", "== one\nwhat\n").unwrap_err(), "what");
+    }
+
+    #[test]
+    fn a_declared_difference_covers_neither_a_crash_nor_silence() {
+        let output = |status, error: &str| Comparable {
+            status,
+            out: Vec::new(),
+            error: error.into(),
+        };
+        let covers = |file: &str, actual| {
+            parse("x", file).unwrap()[0].may_differ_so(Tools::Milena, &output(0, "a"), &actual)
+        };
+        assert!(covers(FILE, output(0, "b")));
+        assert!(!covers(FILE, output(101, "panicked")));
+        assert!(!covers(FILE, output(0, "")));
+        let with_status = format!("{FILE}status 1\n");
+        assert!(covers(&with_status, output(1, "b")));
+        assert!(!covers(&with_status, output(0, "b")));
     }
 
     #[test]

@@ -86,12 +86,11 @@ impl World {
         self.server.end(End::Clean)
     }
 
-    /// Runs a case. Returns `None` if Milena lacks the tool.
     pub fn run_case(
         &mut self,
         case: &Case,
         host: Option<&mut ToolHost>,
-    ) -> Result<Option<CaseOutput>, String> {
+    ) -> Result<CaseOutput, String> {
         if self.prefix != case.prefix {
             self.members.stop_all();
             self.prefix.clone_from(&case.prefix);
@@ -126,15 +125,14 @@ impl World {
                 let output = host.run(tool, &args, &input)?;
                 (output.status, output.out, output.err)
             }
-            None if !is_supported(tool) => return Ok(None),
             None => self.run_milena_tool(tool, &args[1..], &input)?,
         };
-        Ok(Some(CaseOutput {
+        Ok(CaseOutput {
             status: output.0,
             out: self.mask(output.1),
             err: self.mask(output.2),
             elapsed: started_at.elapsed(),
-        }))
+        })
     }
 
     fn work_dir(&self) -> PathBuf {
@@ -273,10 +271,6 @@ impl Drop for Members {
     fn drop(&mut self) {
         self.stop_all();
     }
-}
-
-fn is_supported(tool: &str) -> bool {
-    tool == "kafka-server-start" || milena_tools::NAMES.contains(&tool)
 }
 
 /// Returns the exit status (128 or more for a signal), or kills the process if it does not exit in time.

@@ -50,6 +50,8 @@ struct Member {
     has_left: bool,
     /// A static member that is in the group. It must leave before it can rejoin.
     is_present: bool,
+    /// It has sent no heartbeat yet.
+    is_new: bool,
 }
 
 struct History {
@@ -165,6 +167,7 @@ impl History {
             instance,
             has_left: false,
             is_present: false,
+            is_new: true,
         });
         self.heartbeat(self.members.len() - 1, out)
     }
@@ -252,6 +255,11 @@ impl History {
             }
         );
         let has_new_target = self.send_heartbeat(request)?;
+        // Java computes a target only if Milena has, so a coordinator that never did would pass the comparison.
+        let is_new = std::mem::take(&mut self.members[at].is_new);
+        if is_new && !topics.is_empty() && !has_new_target {
+            return Err(std::io::Error::other(format!("no new target after {line}")));
+        }
         let target = if has_new_target { "assign" } else { "keep" };
         writeln!(out, "{line} {target}")?;
         self.write_members(out)?;

@@ -53,6 +53,7 @@ fn check_protocol(node: &Node, protocol: &str) -> Result<(), String> {
     client.request("add 1")?;
     client.request("wait 0,1,1,1,1,1,1")?;
     client.request(&format!("read {RECORDS}"))?;
+    node.wait_for_commits(&group, RECORDS)?;
     client.request("close 4")?;
     client.request("wait 2,2,2")?;
     let mut victims = start()?;

@@ -3,6 +3,7 @@
 use crate::parts::node_dir::NodeDir;
 use crate::parts::quorum::cluster::tool;
 use crate::parts::server::{End, Server, Vendor};
+use crate::parts::zookeeper::wait;
 
 /// An assignor that lets classic members keep their unchanged partitions during a rebalance.
 pub const COOPERATIVE: &str =
@@ -86,6 +87,15 @@ impl Node {
             "-1",
         ])
         .map(drop)
+    }
+
+    /// Waits until the group's committed offsets add up to `records`. Its members ignore a commit that fails.
+    pub fn wait_for_commits(&self, group: &str, records: u64) -> Result<(), String> {
+        let offset = |row: &str| row.split_whitespace().nth(3)?.parse::<u64>().ok();
+        wait(&format!("{group} has committed {records} records"), || {
+            let rows = self.tool(&["kafka-consumer-groups", "--describe", "--group", group]);
+            rows.is_ok_and(|rows| rows.lines().filter_map(offset).sum::<u64>() == records)
+        })
     }
 
     /// Runs a Milena tool and returns its output.

@@ -41,12 +41,14 @@ pub fn run() -> Result<(), String> {
             before.rebalances, after.rebalances
         ));
     }
+    if after.duplicates > 0 {
+        return Err(format!("{} records were read twice", after.duplicates));
+    }
     // Members that join and leave now are handled based on the state that Kafka wrote.
     client.request("add 3")?;
     client.request("wait 1,1,1,1,1,1")?;
     println!(
-        "  3 members under Milena, Apache Kafka and Milena: {produced} records read, {} twice, no rebalance",
-        after.duplicates
+        "  3 members under Milena, Apache Kafka and Milena: {produced} records read once, no rebalance"
     );
     client.end()?;
     node.stop()
@@ -56,6 +58,7 @@ fn check_after_swap(node: &Node, client: &mut Client, records: u64) -> Result<()
     node.produce("moved", RECORDS)?;
     client.request(&format!("read {records}"))?;
     client.request("wait 2,2,2")?;
+    node.wait_for_commits("moving", records)?;
     let described = node.tool(&[
         "kafka-consumer-groups",
         "--describe",

@@ -13,6 +13,7 @@ use super::logins;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Server, Vendor, command, milena, with_options};
+use super::tls::run_program;
 use realm::{Realm, by_keytab};
 
 const NODE: &str = "kafka/localhost";
@@ -91,11 +92,11 @@ fn login_results(node_dir: &NodeDir, port: u16, realm: &Realm) -> Result<String,
     // Wait for the shortest possible ticket lifetime to pass.
     std::thread::sleep(Duration::from_secs(2));
     let mut all = String::new();
-    for (description, service, line) in [
-        ("a keytab", "kafka", &line),
-        ("tickets of kinit", "kafka", &lasting),
-        ("tickets that have expired", "kafka", &short),
-        ("an unknown service", "other", &line),
+    for (description, service, line, is_valid) in [
+        ("a keytab", "kafka", &line, true),
+        ("tickets of kinit", "kafka", &lasting, true),
+        ("tickets that have expired", "kafka", &short, false),
+        ("an unknown service", "other", &line, false),
     ] {
         let file = node_dir.root.path().join("client.properties");
         fs::write(
@@ -104,10 +105,10 @@ fn login_results(node_dir: &NodeDir, port: u16, realm: &Realm) -> Result<String,
         )
         .map_err(|error| error.to_string())?;
         for vendor in [Vendor::Kafka, Vendor::Milena] {
-            all += &format!(
-                "{vendor:?}'s tool, {description}: {}\n",
-                list(vendor, port, &file, realm)?
-            );
+            let attempt = format!("{vendor:?}'s tool, {description}");
+            let listed = list(vendor, port, &file, realm)?;
+            logins::expect(&attempt, listed == "hers", is_valid)?;
+            all += &format!("{attempt}: {listed}\n");
         }
     }
     Ok(all)
@@ -160,20 +161,13 @@ fn mixed_cluster(realm: &Realm) -> Result<(), String> {
     let line = by_keytab(&realm.keytab(ALICE), ALICE);
     fs::write(&client, format!("{GSSAPI}kafka\nsasl.jaas.config={line}\n"))
         .map_err(|error| error.to_string())?;
-    let mut topics = |args: &[&str]| {
+    let run_tool = |name: &str, args: &[&str], input: &str| {
         let mut tool = Command::new(milena()?);
-        tool.args(["kafka-topics", "--bootstrap-server", &cluster.broker(1)]);
+        tool.args([name, "--bootstrap-server", &cluster.broker(1)]);
         tool.arg("--command-config").arg(&client).args(args);
-        let output = with_options(tool, &options(realm)).output();
-        let output = output.map_err(|error| error.to_string())?;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        output
-            .status
-            .success()
-            .then_some(stdout.clone())
-            .ok_or(stdout)
+        run_program(with_options(tool, &options(realm)), input)
     };
-    logins::check_replication(&cluster, &mut topics)?;
+    logins::check_replication(&cluster, run_tool)?;
     println!(
         "  a Milena and an Apache Kafka node log in to one another by tickets, and copy both ways"
     );

@@ -31,9 +31,16 @@ fn read(dir: &Path) -> Result<BTreeMap<i64, Vec<u8>>, String> {
 /// Returns the number of compared batches. The last batch of each log may be uncommitted and may differ.
 pub fn agree(dirs: &[PathBuf]) -> Result<usize, String> {
     let logs: Result<Vec<_>, String> = dirs.iter().map(|dir| read(dir)).collect();
-    let logs = logs?;
+    compare(&logs?, dirs)
+}
+
+fn compare(logs: &[BTreeMap<i64, Vec<u8>>], dirs: &[PathBuf]) -> Result<usize, String> {
     let common_end = logs.iter().filter_map(|log| log.last_key_value());
     let common_end = common_end.map(|(base, _)| *base).min().unwrap_or(0);
+    let mut bases = logs[0].range(..common_end).map(|(base, _)| base);
+    if !bases.any(|base| logs.iter().all(|log| log.contains_key(base))) {
+        return Err("the metadata logs have no batch in common".into());
+    }
     let mut compared = 0;
     let mut seen: BTreeMap<i64, (usize, &Vec<u8>)> = BTreeMap::new();
     for (at, log) in logs.iter().enumerate() {
@@ -52,4 +59,19 @@ pub fn agree(dirs: &[PathBuf]) -> Result<usize, String> {
         }
     }
     Ok(compared)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_that_do_not_overlap_do_not_agree() {
+        let log = |bases: &[i64]| bases.iter().map(|base| (*base, vec![1])).collect();
+        let dirs = ["a", "b"].map(PathBuf::from);
+        let beside = |bases| compare(&[log(&[0, 1, 2]), log(bases)], &dirs);
+        assert_eq!(beside(&[1, 2]), Ok(1));
+        assert!(beside(&[]).is_err());
+        assert!(beside(&[5, 6]).is_err());
+    }
 }

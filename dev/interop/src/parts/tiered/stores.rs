@@ -26,13 +26,21 @@ pub fn run() -> Result<(), String> {
         "--",
         "--ignored",
     ];
-    python::run(
-        Command::new("cargo")
-            .current_dir(java::root())
-            .args(tests)
-            .env("MINIO_BIN", server.trim())
-            .env("AZURITE_BIN", azurite()?),
-    )
+    let mut cargo = Command::new("cargo");
+    cargo
+        .current_dir(java::root())
+        .args(tests)
+        .stderr(Stdio::inherit());
+    cargo
+        .env("MINIO_BIN", server.trim())
+        .env("AZURITE_BIN", azurite()?);
+    let output = cargo.output().map_err(|e| format!("cargo: {e}"))?;
+    let report = String::from_utf8_lossy(&output.stdout);
+    print!("{report}");
+    if !output.status.success() || report.contains("running 0 tests") {
+        return Err("the tests of the object stores failed, or there are none: see above".into());
+    }
+    Ok(())
 }
 
 fn script() -> Command {
