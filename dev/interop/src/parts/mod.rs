@@ -17,6 +17,7 @@ mod doctor;
 mod embedded;
 mod examples;
 mod first_run;
+mod flood;
 mod formats;
 mod go;
 mod goldens;
@@ -316,6 +317,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "librdkafka",
         "a current librdkafka: codecs, a group, transactions, fencing, a login and client metrics",
         librdkafka::run,
+    ),
+    (
+        "flood",
+        "a librdkafka producer outruns replication on a capped link; each record is stored once",
+        flood::run,
     ),
     (
         "kafka-python",
