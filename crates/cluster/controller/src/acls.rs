@@ -371,6 +371,20 @@ mod tests {
     }
 
     #[test]
+    fn a_request_may_always_scan_all_acls_sixteen_times() {
+        let acl = &acls(1)[0];
+        let count = COMPARISONS_MAX / 16 + 1;
+        let mut search = AclSearch::new(vec![acl; count], 16);
+        let no_match = AclFilter {
+            resource_type: ResourceType::Group,
+            ..filter(None, None)
+        };
+        search.comparisons = 15 * count;
+        assert!(search.find(&no_match).is_ok());
+        assert!(search.find(&no_match).is_err());
+    }
+
+    #[test]
     fn too_many_broad_filters_are_rejected() {
         let acls = acls(10_000);
         let no_match = AclFilter {

@@ -227,6 +227,14 @@ mod tests {
     }
 
     #[test]
+    fn the_partitions_of_a_leader_fail_over_to_all_other_brokers() {
+        let mut pairs = place(&brokers(4, 0, &[]), 200, 2, &mut Prng::new(1)).unwrap();
+        pairs.sort_unstable();
+        pairs.dedup();
+        assert_eq!(pairs.len(), 4 * 3);
+    }
+
+    #[test]
     fn a_replica_that_cannot_be_placed_gives_kafkas_error() {
         let error_of = |brokers: &[UsableBroker], factor| {
             place(brokers, 1, factor, &mut Prng::new(1)).unwrap_err()

@@ -3,6 +3,7 @@
 mod it {
     pub mod comparing;
     pub mod harness;
+    pub mod invariants;
     pub mod random;
     pub mod restart;
     pub mod rollbacks;

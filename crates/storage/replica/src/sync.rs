@@ -196,3 +196,43 @@ fn record_flush(inner: &mut Inner, flush: &Flush, result: &Result<(), Fault>, no
         Err(fault) => log.flush_failed(fault),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use milena_base::TopicPartition;
+    use milena_disk::SimDisk;
+    use milena_log::{LogOptions, OpenHints};
+    use milena_records::{BatchBuilder, Codec, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_followers_records_wait_for_their_sync_as_soon_as_they_are_visible() {
+        for (flush_messages, is_transactional) in [(1, false), (i64::MAX, true)] {
+            let now = Now::from_millis(0, 0);
+            let options = LogOptions {
+                flush_messages,
+                flushes_transactions: true,
+                ..LogOptions::default()
+            };
+            let disk = Arc::new(SimDisk::new(1));
+            let name = TopicPartition::new("t", 0);
+            let opened = Log::open(disk, Path::new("/t-0"), name, options, OpenHints::NEW, now);
+            let (mut log, _) = opened.unwrap();
+            let mut builder = BatchBuilder::new(Codec::NONE)
+                .producer(7, 0, 0)
+                .transactional(is_transactional);
+            builder.append(NewRecord::default()).unwrap();
+            let mut batches = [builder.build()];
+            batches[0].stamp(Offset::ZERO, Epoch(1), None);
+
+            let state = SyncState::default();
+            state.require_in_advance(&log, &batches);
+            log.append_as_follower(&batches, now).unwrap();
+            assert!(state.is_pending(&log), "flush.messages={flush_messages}");
+        }
+    }
+}

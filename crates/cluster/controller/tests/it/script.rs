@@ -451,10 +451,13 @@ impl Script {
             };
             topics.push(delete_topics_request::DeleteTopicState { name, topic_id });
         }
-        let request = DeleteTopicsRequest {
-            topics,
-            ..DeleteTopicsRequest::default()
-        };
+        let mut request = DeleteTopicsRequest::default();
+        match self.harness.next_version {
+            Some(..6) => request
+                .topic_names
+                .extend(topics.into_iter().filter_map(|it| it.name)),
+            _ => request.topics = topics,
+        }
         let decision = self.harness.send(request, 6);
         let response: DeleteTopicsResponse = response_of(decision.clone());
         let format_result = |r: &delete_topics_response::DeletableTopicResult| {
