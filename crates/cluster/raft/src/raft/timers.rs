@@ -185,12 +185,11 @@ impl Raft {
         let steps_down = removed || (self.stopping && role.has_other_voters());
         if removed {
             reached("a leader that is no voter any more resigns");
-        } else if !steps_down && role.lost_quorum(now.mono) {
-            reached("a leader that no majority follows resigns");
         }
         if steps_down || role.lost_quorum(now.mono) {
             let epoch = role.epoch;
             if !steps_down {
+                reached("a leader that no majority follows resigns");
                 self.on_timeout(now.mono);
             }
             self.resign(epoch, now, out)?;
