@@ -9,6 +9,8 @@ use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
+use milena_base::{Plant, planted};
+
 use crate::File;
 
 /// The open files of the operating system's disk. All nodes in one process share them.
@@ -206,6 +208,7 @@ impl Slot {
         let mut state = self.state();
         match &synced {
             Ok(()) => state.synced = state.synced.max(written),
+            Err(_) if planted(Plant::Kafka10778) => {}
             Err(error) => state.failure = Some(error.to_string()),
         }
         synced

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, reached};
+use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Plant, planted, reached};
 
 use crate::Partition;
 use crate::role::{FollowerFetch, Leader, Role};
@@ -153,7 +153,8 @@ impl Partition {
         let lagging = leader.lagging(lag_max, log_end, now);
         // A follower with a full disk can stay at the high watermark, which stops below `min.insync.replicas`. If it
         // joined, it would be removed at once, and so on in a loop.
-        let may_stay = |id| !leader.is_lagging(id, lag_max, log_end, now);
+        let may_stay =
+            |id| !leader.is_lagging(id, lag_max, log_end, now) || planted(Plant::Kafka7128);
         let joining = leader.joining(high_watermark, |id, epoch| {
             may_stay(id) && eligible(id, epoch)
         });

@@ -277,7 +277,7 @@ fn is_lost(last: &Piece, leader: &LeaderPartition) -> Result<bool, Error> {
             "a later leader has backed up {partition}"
         )));
     }
-    Ok(true)
+    Ok(!planted(Plant::UnnoticedSecondWriter))
 }
 
 /// Whether a chain may have values that the log has removed, and is old enough to be replaced for that. The age limits

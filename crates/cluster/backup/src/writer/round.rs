@@ -1,6 +1,6 @@
 //! One broker's part of one backup.
 
-use milena_base::{BrokerId, Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Plant, Timestamp, TopicIdPartition, planted};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
@@ -128,7 +128,9 @@ impl<H: Host> Round<'_, H> {
                 stored = Some(StoredPositions::read(self.storage, &earlier, RECENT_PARTS).await?);
             }
             let position = stored.as_ref().and_then(|it| it.latest.get(id));
-            if position.is_some_and(|(_, it)| it.high_watermark > leader.reader.log_end()) {
+            if position.is_some_and(|(_, it)| it.high_watermark > leader.reader.log_end())
+                && !planted(Plant::UnnoticedSecondWriter)
+            {
                 return Ok(Some(name(topic, *id)));
             }
             progress.compared.insert(*id, leader.leader_epoch.0);
