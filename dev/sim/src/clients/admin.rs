@@ -177,8 +177,10 @@ impl Admin {
                 if !has_response {
                     self.deletes_after = cx.now + IN_TRANSIT_MAX;
                 }
-                true
+                // A configuration may have been sent to a broker that is down, and scenes depend on it.
+                has_response || matches!(op, AdminOp::DeleteRecords(..))
             }
+            AdminOp::Elect => has_response,
             _ => true,
         }
     }
