@@ -10,7 +10,7 @@ use milena_base::TopicIdPartition;
 use milena_disk::{Disk, Op};
 use milena_metadata::{Image, Partition};
 
-use crate::clients::admin::AdminOp;
+use crate::clients::admin::{AdminOp, topic_name};
 use crate::net::Host;
 use crate::node::{CATCH_UP, Corruption, ExitKind, FOLLOWERS, Live, Node, mailbox_of};
 use crate::plan::{Cut, Kind, MILLI, Peers, SECOND, Target, Time};
@@ -18,6 +18,8 @@ use crate::world::{Event, World};
 
 /// The free bytes left on a filled disk.
 const FREE_BYTES: u64 = 3 * 4096;
+/// A node releases its reserve in up to 16 steps, and repeats a failed write after each.
+const WRITE_ATTEMPTS: u32 = 17;
 
 impl World {
     pub fn fault(&mut self, index: usize) {
@@ -289,6 +291,7 @@ impl World {
             Kind::Configure { topic, key, value } => self.configure(topic, key, value),
             Kind::DemotionMode(mode) => self.request_admin_op(AdminOp::SetDemotionMode(mode)),
             Kind::AddPartition => self.add_partition(),
+            Kind::Assign { replicas } => self.assign(&replicas),
             _ => unreachable!("it was dealt with"),
         }
     }
@@ -309,12 +312,15 @@ impl World {
         }
     }
 
-    /// Fails the next write to a file with this suffix, even if the reserve is released for it.
+    /// Fails the next write to a file with this in its path, even if the reserve is released for it. If that write
+    /// may use only part of the reserve, some later ones fail too.
     fn fail_next_write(&mut self, node: usize, file: &str) {
         let target = &mut self.nodes[node];
         target.disk_failed = true;
         target.is_out_of_space = true;
-        target.disk.fail(Op::Write, file, ErrorKind::StorageFull, 2);
+        target
+            .disk
+            .fail(Op::Write, file, ErrorKind::StorageFull, WRITE_ATTEMPTS);
     }
 
     /// The administrator is the first client.
@@ -447,6 +453,15 @@ impl World {
         self.request_admin_op(AdminOp::Elect);
     }
 
+    fn assign(&mut self, replicas: &[usize]) {
+        // A shrunk plan may have fewer nodes.
+        let id = |node: &usize| self.nodes.get(*node).map(Node::id);
+        if let Some(ids) = replicas.iter().map(id).collect() {
+            self.request_admin_op(AdminOp::Reassign(topic_name(0), 0, ids));
+            self.request_admin_op(AdminOp::Elect);
+        }
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) {
         self.note("---", "everything heals");
@@ -493,6 +508,7 @@ fn needs_process(kind: &Kind) -> bool {
             | Kind::AddPartition
             | Kind::Permit { .. }
             | Kind::Elect
+            | Kind::Assign { .. }
             | Kind::Reorder { .. }
     )
 }

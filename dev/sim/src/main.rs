@@ -5,16 +5,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use milena_base::Plant;
 use milena_sim::branches::unreached;
-use milena_sim::hunt::{HuntResult, SEEDS_MAX, hunt};
-use milena_sim::plan::{Plan, SECOND};
+use milena_sim::plan::{Plan, SECOND, Scene};
+use milena_sim::plants::list::plant_named;
 use milena_sim::shrink::shrink;
-use milena_sim::{Outcome, Transcript, run};
+use milena_sim::{Outcome, Transcript, parallel, plants, run};
 
 const HELP: &str = "\
 milena-sim --seed N            one seed, with its transcript
@@ -26,14 +24,14 @@ milena-sim --minutes M         as many as fit into that time from the first on, 
   --disks                      only the scenes in which a disk hangs, fails, is damaged or is replaced
   --sick                       only the plans with sick brokers
   --compare                    the plans that compare demotion with broker.demotion.mode=off
-  --twice K                    the first K of them twice: same digests
+  --scene NAME                 the plans of one named scene
+  --twice K                    the first K of them twice, whatever the time limit: same digests
   --jobs N                     at a time (2)
   --shrink                     a failing seed is made smaller, and the smaller one's transcript printed
   --plant NAME                 with a known bug of Kafka in it, as KIP-101
-milena-sim --plants K|all|NAMES
-                               brings back the first K known bugs, or those of these names (KIP-101,KIP-279), one at a
-                               time, and says which seed shows it
-  --minutes M                  those that were not found by then are given up, which is no failure
+milena-sim --plants all|NAMES  runs the entries of plants.txt, or those of these names (KIP-101,KIP-279), with and
+                               without their known bugs
+  --update                     searches for the seeds that have shifted, and rewrites plants.txt
 ";
 
 /// The maximum number of runs for shrinking a failing plan.
@@ -51,14 +49,19 @@ struct Options {
     is_tiered_only: bool,
     /// Replaces [`Plan::of_seed`].
     generator: Option<fn(u64) -> Plan>,
+    scene: Option<Scene>,
     plant: Option<Plant>,
     plants: Vec<Plant>,
+    update: bool,
     minutes: Option<u64>,
 }
 
 impl Options {
     fn plan(&self, seed: u64) -> Plan {
-        let plan = self.generator.unwrap_or(Plan::of_seed)(seed);
+        let plan = match self.scene {
+            Some(scene) => scene.plan(seed),
+            None => self.generator.unwrap_or(Plan::of_seed)(seed),
+        };
         Plan {
             plant: self.plant,
             ..plan
@@ -70,10 +73,36 @@ impl Options {
         Some(Instant::now() + time)
     }
 
-    /// Whether another seed is to be run.
-    fn should_run(&self, seed: u64, seeds: &Range<u64>, deadline: Option<Instant>) -> bool {
-        let has_time = deadline.is_none_or(|at| Instant::now() < at);
-        seeds.contains(&seed) && (has_time || seed - seeds.start < SEEDS_MIN)
+    /// The seeds to run, each after its position. The time limit applies only once the required number has started.
+    fn selected(&self, seeds: Range<u64>) -> impl Iterator<Item = (u64, u64)> {
+        let deadline = self.deadline();
+        let has_time = move || deadline.is_none_or(|at| Instant::now() < at);
+        let required = SEEDS_MIN.max(self.twice);
+        let is_selected =
+            |seed: &u64| !self.is_tiered_only || self.plan(*seed).shape.tiered.is_some();
+        let numbered = (0..).zip(seeds.filter(is_selected));
+        numbered.take_while(move |(position, _)| *position < required || has_time())
+    }
+
+    /// Rejects options that would be ignored, because the run would pass without the requested check.
+    fn validate(&self) -> Result<(), &'static str> {
+        let has_plants = !self.plants.is_empty();
+        let has_series = self.seeds.is_some() || self.minutes.is_some() && !has_plants;
+        let has_other_plans = self.scene.is_some() || self.generator.is_some();
+        let has_series_option = self.twice > 0 || self.minutes.is_some();
+        if self.seed.is_some() && has_series {
+            Err("--seed excludes --seeds and --minutes")
+        } else if has_series_option && !has_series {
+            Err("--twice and --minutes apply only to a series of seeds")
+        } else if self.update && !has_plants {
+            Err("--update needs --plants")
+        } else if self.scene.is_some() && self.generator.is_some() {
+            Err("--scene excludes the other kinds of plans")
+        } else if self.is_tiered_only && has_other_plans && self.seeds.is_none() && has_series {
+            Err("--tiered needs --seeds with these plans, which may never have tiered storage")
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -95,7 +124,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let passed = hunt_all(&options) && passed;
+    let passed = (options.plants.is_empty() || check_plants(&options)) && passed;
     if passed {
         ExitCode::SUCCESS
     } else {
@@ -125,29 +154,24 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--disks" => options.generator = Some(Plan::with_disks),
             "--sick" => options.generator = Some(Plan::with_sickness),
             "--compare" => options.generator = Some(Plan::with_comparison),
+            "--scene" => options.scene = Some(Scene::named(&number()?.1)?),
+            "--update" => options.update = true,
             "--shrink" => options.shrink = true,
             "--plants" => options.plants = plants_of(&number()?.1)?,
-            "--plant" => options.plant = Some(plant_of(&number()?.1)?),
+            "--plant" => options.plant = Some(plant_named(&number()?.1)?),
             "--minutes" => options.minutes = Some(number()?.0.map_err(|e| e.to_string())?),
             "--seeds" => options.seeds = Some(range(&number()?.1)?),
             other => return Err(format!("{other} is not known")),
         }
     }
+    options.validate()?;
     Ok(options)
 }
 
-fn plant_of(name: &str) -> Result<Plant, String> {
-    let mut all = Plant::ALL.into_iter();
-    let found = all.find(|plant| plant.name() == name);
-    found.ok_or_else(|| format!("{name} is none of {:?}", Plant::ALL.map(Plant::name)))
-}
-
 fn plants_of(selection: &str) -> Result<Vec<Plant>, String> {
-    match selection.parse() {
-        _ if selection == "all" => Ok(Plant::ALL.to_vec()),
-        Ok(first) if first <= Plant::ALL.len() => Ok(Plant::ALL[..first].to_vec()),
-        Ok(_) => Err(format!("there are {} plants", Plant::ALL.len())),
-        Err(_) => selection.split(',').map(plant_of).collect(),
+    match selection {
+        "all" => Ok(Plant::ALL.to_vec()),
+        names => names.split(',').map(plant_named).collect(),
     }
 }
 
@@ -202,81 +226,45 @@ fn shrink_and_print(plan: &Plan, outcome: &Outcome) {
 
 fn run_many(seeds: Range<u64>, options: &Options) -> bool {
     let started_at = Instant::now();
-    let next = AtomicU64::new(seeds.start);
-    let (sender, outcomes) = channel();
-    let twice = seeds.start..seeds.start + options.twice;
-    let deadline = options.deadline();
-    std::thread::scope(|scope| {
-        for _ in 0..options.jobs.max(1) {
-            let (sender, next, twice, seeds) = (sender.clone(), &next, &twice, &seeds);
-            scope.spawn(move || {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if !options.should_run(seed, seeds, deadline) {
-                        return;
-                    }
-                    let plan = options.plan(seed);
-                    if options.is_tiered_only && plan.shape.tiered.is_none() {
-                        continue;
-                    }
-                    let outcome = run(&plan, Transcript::default());
-                    let again = twice
-                        .contains(&seed)
-                        .then(|| run(&plan, Transcript::recorded()));
-                    if sender.send((seed, outcome, again)).is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(sender);
-        let mut totals = Totals::default();
-        for (seed, outcome, again) in outcomes {
+    let run_seed = |(position, seed)| {
+        let plan = options.plan(seed);
+        let outcome = run(&plan, Transcript::default());
+        let again = (position < options.twice).then(|| run(&plan, Transcript::recorded()));
+        (seed, outcome, again)
+    };
+    let mut totals = Totals::default();
+    let selected = options.selected(seeds);
+    parallel::for_each(
+        selected,
+        options.jobs,
+        run_seed,
+        |(seed, outcome, again)| {
             totals.add(seed, &outcome, again.as_ref());
-        }
-        totals.print(started_at.elapsed().as_secs());
-        if let (Some(seed), true) = (totals.failed.iter().min(), options.shrink) {
-            let plan = options.plan(*seed);
-            let outcome = run(&plan, Transcript::default());
-            shrink_and_print(&plan, &outcome);
-        }
-        totals.failed.is_empty()
-    })
+        },
+    );
+    if totals.runs == 0 {
+        eprintln!("no seed was run");
+        return false;
+    }
+    totals.print(started_at.elapsed().as_secs());
+    if let (Some(seed), true) = (totals.failed.iter().min(), options.shrink) {
+        let plan = options.plan(*seed);
+        let outcome = run(&plan, Transcript::default());
+        shrink_and_print(&plan, &outcome);
+    }
+    if totals.twice < options.twice {
+        eprintln!(
+            "only {} of {} seeds were run twice",
+            totals.twice, options.twice
+        );
+        return false;
+    }
+    totals.failed.is_empty()
 }
 
-/// Checks that each of these known bugs is detected when it is reintroduced. Several searches run in parallel.
-fn hunt_all(options: &Options) -> bool {
-    let (next, deadline) = (AtomicUsize::new(0), options.deadline());
-    let is_over = || deadline.is_some_and(|at| Instant::now() >= at);
-    let hunt_some = || {
-        let mut none_escaped = true;
-        while let Some(plant) = options.plants.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let started_at = Instant::now();
-            let result = hunt(*plant, is_over);
-            let summary = match &result {
-                HuntResult::Found(seed, failure) => {
-                    format!("seed {seed}: {}", failure.violation.invariant)
-                }
-                HuntResult::Escaped => format!("not found in {SEEDS_MAX} seeds"),
-                HuntResult::GivenUp(seeds) => {
-                    format!("given up after {seeds} seeds: no time is left")
-                }
-            };
-            println!(
-                "{}: {summary} ({} s)",
-                plant.name(),
-                started_at.elapsed().as_secs()
-            );
-            none_escaped &= !matches!(result, HuntResult::Escaped);
-        }
-        none_escaped
-    };
-    std::thread::scope(|scope| {
-        let jobs = 0..options.jobs.max(1);
-        let workers: Vec<_> = jobs.map(|_| scope.spawn(hunt_some)).collect();
-        let mut done = workers.into_iter().map(|worker| worker.join());
-        done.all(|found| found.unwrap_or(false))
-    })
+fn check_plants(options: &Options) -> bool {
+    let checked = plants::check(&options.plants, options.update, options.jobs);
+    checked.inspect_err(|reason| eprintln!("{reason}")).is_ok()
 }
 
 #[derive(Default)]

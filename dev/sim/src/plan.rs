@@ -2,8 +2,10 @@
 //! value, so a failing one can be shrunk by removing faults and work ([`crate::shrink`]).
 
 mod backups;
+mod catalog;
 mod changes;
 mod comparison;
+mod directed;
 mod disks;
 mod extras;
 mod losses;
@@ -21,6 +23,7 @@ use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
+pub use catalog::Scene;
 pub use comparison::COMPARED_TOPICS;
 pub use disks::{DiskScene, SOLE_TOPIC};
 pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
@@ -252,7 +255,7 @@ pub enum Kind {
     ClockJump { millis: i64 },
     /// Its disk is full.
     DiskFull { time: Time },
-    /// The next write to a file with this suffix fails for lack of space.
+    /// The next write to a file with this in its path fails for lack of space.
     NoSpace { file: &'static str },
     /// One write or fsync of the node's partitions fails.
     Io { sync: bool },
@@ -323,6 +326,8 @@ pub enum Kind {
     Elect,
     /// A partition's replicas are rotated by this many positions, and the new preferred leader is elected.
     Reorder { partition: u64, rotation: usize },
+    /// The first partition of the first topic gets these nodes as replicas, and the first of them is elected.
+    Assign { replicas: [usize; 3] },
 }
 
 /// One fault of a plan.
@@ -393,7 +398,7 @@ impl Plan {
         if let Some(plan) = power::plan(seed, &shape).or_else(|| disks::plan(seed)) {
             return plan;
         }
-        if let Some(plan) = sickness::plan(seed) {
+        if let Some(plan) = sickness::plan(seed).or_else(|| directed::plan(seed, &shape)) {
             return plan;
         }
         if let Some(plan) = scaling::plan(seed, &shape) {
@@ -476,6 +481,7 @@ impl Kind {
             | Kind::AddPartition
             | Kind::Permit { .. }
             | Kind::Elect
+            | Kind::Assign { .. }
             | Kind::Reorder { .. } => 0,
         }
     }

@@ -68,7 +68,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replica", &["fetcher role"]),
     ("schemas", &["schema", "avro json_schema protobuf"]),
     ("share", &["partition store"]),
-    ("sim", &["histories", "clients", "partition_checks", "plan"]),
+    (
+        "sim",
+        &["histories plants", "clients", "partition_checks", "plan"],
+    ),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
     (
         "record-tools",

@@ -114,7 +114,7 @@ fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// Controllers leave the quorum and come back.
-fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+pub(super) fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.dynamic_quorum = true;
     let controllers = shape.nodes.iter().filter(|roles| roles.controller).count() as u64;
     for _ in 0..1 + prng.below(6) {
@@ -163,7 +163,7 @@ fn classic(shape: &mut Shape, _: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// A share group consumes the same topics. Leaders change, so that delivery state moves between brokers.
-fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+pub(super) fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.share_members = 2 + prng.below(3) as usize;
     for _ in 0..prng.below(5) {
         faults.push(Fault::new(
@@ -202,7 +202,11 @@ fn corruption(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// The last in-sync replica loses power, and returns before the others are unfenced.
-fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+pub(super) fn last_replica_loses_power(
+    shape: &mut Shape,
+    faults: &mut Vec<Fault>,
+    prng: &mut Prng,
+) {
     shape.flushed = false;
     let mut brokers = shape.brokers();
     let last = brokers.swap_remove(prng.below(brokers.len() as u64) as usize);

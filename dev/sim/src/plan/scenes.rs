@@ -35,7 +35,7 @@ fn fault(at: Time, trigger: Option<(Trigger, Time)>, target: Target, kind: Kind)
 }
 
 /// One leader after another is cut off from the other nodes, and clients still write to it.
-fn deposed_leaders(at: Time, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn deposed_leaders(at: Time, prng: &mut Prng) -> Vec<Fault> {
     let selector = prng.next_u64();
     let mut isolate = |trigger| {
         let time = 3 * SECOND + prng.below(5 * SECOND);
@@ -163,7 +163,7 @@ fn replaced_disk(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 }
 
 /// Client requests reach a leader after they have timed out, while the brokers stay connected.
-fn late_requests(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn late_requests(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = 2;
     shape.adds_implicitly = prng.chance(1, 4);
     let mut cut = |at| {

@@ -63,7 +63,7 @@ fn crash(at: Time, brokers: [usize; 2], prng: &mut Prng) -> [Fault; 2] {
 
 /// Leadership moves to another replica and back while no follower fetches (KIP-279). The producers retry the same
 /// batches at the interim leader, so its log ends at the same offset, in an epoch that the first leader never sees.
-fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.topics = vec![1];
     shape.transactors = 0;
     shape.bursts = false;
@@ -88,7 +88,7 @@ fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// One broker loses a log directory and keeps running. The other two crash, so the controller has to compare logs
 /// while one replica is offline.
-fn failed_directory(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn failed_directory(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let [first, second, last] = three_brokers(shape);
     shape.second_dirs = 1;
     shape.topics = vec![2, 2];
@@ -100,25 +100,30 @@ fn failed_directory(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// While one broker is down, retention or DeleteRecords empties the other replicas' logs. Then those brokers crash, so
 /// the controller has to compare two empty logs with a stale one that has records.
-fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let [first, second, last] = three_brokers(shape);
     shape.has_transient_topic = true;
     shape.expires_early = true;
-    let at = 3 * SECOND + prng.below(2 * SECOND);
+    let at = 5 * SECOND + prng.below(SECOND);
+    let rotate = |at| {
+        on_node(
+            at,
+            0,
+            Kind::Reorder {
+                partition: 0,
+                rotation: 1,
+            },
+        )
+    };
     let configure = |after, key, value| {
         let topic = TRANSIENT_TOPIC;
         on_node(at + after, 0, Kind::Configure { topic, key, value })
     };
     let mut faults = vec![
         // The stale replica gets a leader epoch above 0. The passing topic's partition is the first one by name.
-        on_node(
-            SECOND,
-            0,
-            Kind::Reorder {
-                partition: 0,
-                rotation: 1,
-            },
-        ),
+        // One rotation may change nothing, because the first leader need not be the preferred one.
+        rotate(2 * SECOND),
+        rotate(3 * SECOND),
         on_node(at, last, Kind::Restart { down: 14 * SECOND }),
         // The leader now refuses writes, so the log stays empty.
         configure(5 * SECOND, "min.insync.replicas", "3"),
@@ -162,7 +167,7 @@ fn use_all_coordinators(shape: &mut Shape) {
 
 /// A coordinator's mailbox stalls right after an append, and its broker is cut off before the records are replicated.
 /// When the mailbox resumes, the broker follows a new leader that has committed other records there (KAFKA-20634).
-fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     use_all_coordinators(shape);
     // The transactional producers finish first.
     let mailboxes = [TRANSACTIONS, GROUPS, SHARE_STATE];

@@ -124,7 +124,7 @@ fn store_fault(prng: &mut Prng) -> Kind {
 }
 
 /// A leader restarts before its directory is mounted.
-fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
+pub(super) fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
     let (at, leader) = (3 * SECOND + prng.below(6 * SECOND), Target::LeaderOf("t0"));
     let unmounted = Kind::Store {
         fault: StoreFault::Unmounted,
@@ -188,7 +188,7 @@ fn deletion_step(prng: &mut Prng) -> Trigger {
 }
 
 /// Uploads are interrupted at their steps, and leaders change meanwhile.
-fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = shape.transactors.max(1);
     let mut faults = Vec::new();
     for round in 0..6 {
@@ -209,7 +209,7 @@ fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 }
 
 /// Retention, DeleteRecords and the deletion of a topic remove remote segments, and are interrupted at their steps.
-fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.has_transient_topic = true;
     let (topic, mut faults) = (TRANSIENT_TOPIC, Vec::new());
     let configure = |key, value| Kind::Configure { topic, key, value };
@@ -266,7 +266,7 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// The follower is down while the leader uploads. Then the leader crashes and the follower takes over, so the bucket has
 /// segments of a discarded branch.
-fn unclean_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn unclean_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     if let Some(tiered) = &mut shape.tiered {
         tiered.has_unclean_topic = true;
     }
@@ -290,7 +290,7 @@ fn unclean_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 }
 
 /// Followers start from the bucket, because brokers join, lose their disks, or stay behind for long.
-fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = shape.transactors.max(1);
     if prng.chance(1, 3) {
         return scaling::faults(shape, prng);
@@ -330,7 +330,7 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// Downloads and objects are corrupt while consumers and a new follower read them. Producer snapshots, and sometimes
 /// a segment, rot on the leader's disk while they wait for their upload.
-fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+pub(super) fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.transactors = shape.transactors.max(1);
     let store = |fault, time| Kind::Store {
         fault,

@@ -2,8 +2,10 @@
 
 mod backups;
 mod checks;
+mod command;
 mod invariants;
 mod mirrors;
+mod plants;
 mod scaling;
 mod sickness;
 mod tiered;
@@ -68,6 +70,7 @@ fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
     for plan in delaying.take(sweep_size(1, 2)) {
         let outcome = run(&plan, Transcript::default());
         assert_eq!(outcome.failure, None, "seed {}", plan.seed);
+        assert!(outcome.stats.shared > 0, "seed {} ended nothing", plan.seed);
     }
 }
 
@@ -116,6 +119,12 @@ fn a_seed_gives_a_deterministic_run() {
     assert!(first.lines.is_empty() && !second.lines.is_empty());
 }
 
+/// The simulator skips faults that the cluster cannot tolerate, so a plan does not prove that they happened.
+fn has_moved_and_failed(outcome: &Outcome) -> bool {
+    let is_logged = |text| outcome.lines.iter().any(|line| line.contains(text));
+    is_logged("FAULT Move") && is_logged("log directory /more is offline")
+}
+
 #[test]
 fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_clean_stop() {
     for shift in 0..5 {
@@ -130,8 +139,9 @@ fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_cl
             moves.chain([fault(fails, Kind::BadDir { time })])
         });
         plan.faults = rounds.collect();
-        let outcome = run(&plan, Transcript::default());
+        let outcome = run(&plan, Transcript::recorded());
         assert_eq!(outcome.failure, None, "shift {shift}");
+        assert!(has_moved_and_failed(&outcome), "shift {shift}");
     }
 }
 
@@ -158,7 +168,8 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
             [fault(at, isolate), fails].into_iter().chain(moves)
         });
         plan.faults = rounds.collect();
-        let outcome = run(&plan, Transcript::default());
+        let outcome = run(&plan, Transcript::recorded());
         assert_eq!(outcome.failure, None, "seed {seed}");
+        assert!(has_moved_and_failed(&outcome), "seed {seed}");
     }
 }
