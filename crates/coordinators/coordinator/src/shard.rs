@@ -28,13 +28,6 @@ pub struct Marker {
     pub attempt: Option<Attempt>,
 }
 
-impl Marker {
-    /// Whether the producer's next transaction has another epoch, so that this marker cannot end it.
-    pub fn bumps_epoch(&self) -> bool {
-        self.transaction_version >= 2
-    }
-}
-
 /// Lets a leader recognize a marker that arrives after its own retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempt {

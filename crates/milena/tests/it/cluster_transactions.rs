@@ -170,7 +170,7 @@ fn markers_and_verifications_follow_the_successor_of_a_silent_broker() {
         connect(leader).log_end(topic);
         let wires = [leader, coordinator].map(connect);
         let mut producer = Producer::from_wires(wires, name, "g", TV1, 600_000);
-        // This opens the connections between the brokers, whose setup has a timeout of its own.
+        // This opens the connections between the brokers, and shows that the leader checks attempts.
         producer.send_ok(topic, "before");
         assert_eq!(producer.end(true), 0);
         assert_eq!(producer.add(topic), 0);

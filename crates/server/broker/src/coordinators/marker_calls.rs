@@ -71,7 +71,8 @@ impl MarkerCalls {
         self.lanes.deadline()
     }
 
-    /// Fails the markers that wait for a former leader, unless it could still apply them to a later transaction.
+    /// Fails the markers that wait for a former leader, unless it could still apply them to a later transaction. Being
+    /// fenced does not rule that out: the connection stays open, and the broker can lead again within seconds.
     pub(crate) fn abandon_replaced(
         &mut self,
         image: &Image,
@@ -82,9 +83,7 @@ impl MarkerCalls {
             let topic = image.topics.named(&entry.partition.topic);
             let partition = topic.and_then(|it| it.partitions.get(&entry.partition.partition));
             let broker = image.cluster.broker(receiver);
-            let is_safe = entry.marker.bumps_epoch()
-                || broker
-                    .is_none_or(|it| it.fenced || self.protected.get(&receiver) == Some(&it.epoch));
+            let is_safe = broker.is_some_and(|it| self.protected.get(&receiver) == Some(&it.epoch));
             is_safe && partition.is_none_or(|it| it.leader != receiver)
         });
         self.lanes.flush(now, out);
@@ -277,6 +276,16 @@ mod tests {
         assert_eq!(topic.partition_indexes, [3, 1]);
         let attempts = topic.attempts.iter().map(|it| (it.leader_epoch, it.number));
         assert_eq!(Vec::from_iter(attempts), [(5, 40), (9, 40)]);
+    }
+
+    #[test]
+    fn a_marker_waits_for_a_former_leader_that_might_accept_it_late() {
+        let mut calls = MarkerCalls::new(Owner::SINGLE_OWNER, Duration::from_secs(30));
+        let markers = vec![(TopicPartition::new("t", 0), marker(7, 0))];
+        let out = &mut Outbox::default();
+        calls.write_markers(BrokerId(2), 0, markers, Instant::ZERO, out);
+        let due = calls.deadline();
+        assert_eq!(calls.abandon_replaced(&Image::default(), due, out), []);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Writes transaction markers to locally led partitions and reports when they are replicated.
 
 use std::fmt;
-use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition, TopicPartition};
 use milena_coordinator::{Marker, build_marker};
@@ -15,11 +14,6 @@ use crate::partitions::hosted::Hosted;
 use crate::view::topics;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 use crate::waiting::wakeups::Wakeups;
-
-/// How long a marker waits for replication. Its sender waits longer, so that it gets the other partitions' results.
-fn replication_timeout(broker: &Broker) -> Duration {
-    broker.view.settings.request_timeout * 5 / 6
-}
 
 /// A marker to write to a locally led partition.
 pub(crate) struct WriteMarker {
@@ -89,7 +83,7 @@ impl WriteMarker {
                     requester,
                 };
                 let watch_keys = vec![WatchKey::Partition(id)];
-                let deadline = now.mono + replication_timeout(&broker);
+                let deadline = now.mono + broker.view.settings.request_timeout;
                 broker.waiting.park(parked, None, watch_keys, deadline, out);
             }
         }

@@ -125,10 +125,7 @@ impl ShareStates {
                 broker: broker.clone(),
                 is_persistent: view.layers().current().stores_share_state(),
                 local: BTreeMap::new(),
-                remote: Lanes::new(
-                    owner,
-                    view.settings.request_timeout.min(REQUEST_TIMEOUT_MAX),
-                ),
+                remote: Lanes::new(owner, view.settings.call_timeout().min(REQUEST_TIMEOUT_MAX)),
                 callbacks: BTreeMap::new(),
                 retries: Vec::new(),
             };
@@ -186,10 +183,7 @@ impl ShareStateHooks {
         let Some((broker, entries)) = self.remote.complete(&response, now.mono) else {
             return;
         };
-        let Some(first) = entries.first() else {
-            return;
-        };
-        let mut results = first.call.decode_results(response);
+        let mut results = entries[0].call.decode_results(response);
         if let Some(is_pipelined) = results.is_pipelined {
             self.remote.set_pipelined(broker, is_pipelined);
         }
@@ -212,19 +206,6 @@ impl ShareStateHooks {
         if let Some(call) = pending.call.on_response(response, may_retry, out) {
             self.retries
                 .push((now.mono + RETRY_BACKOFF, PendingCall { call, ..pending }));
-        }
-    }
-
-    /// Retries the calls that wait for a fenced broker. Any other could become the coordinator again, and apply a write
-    /// after a later one.
-    fn abandon_fenced(&mut self, now: Now, out: &mut Outbox) {
-        let image = self.broker.view.image();
-        let abandoned = self.remote.abandon(now.mono, |receiver, _| {
-            image.cluster.broker(receiver).is_none_or(|it| it.fenced)
-        });
-        for pending in abandoned {
-            let failure = StateResponse::Remote(Err(ErrorCode::NetworkException));
-            self.complete(pending, failure, now, out);
         }
     }
 
@@ -318,14 +299,13 @@ impl CoordinatorHooks for ShareStateHooks {
     }
 
     fn tick(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        self.abandon_fenced(now, out);
         self.retry_due(dispatcher, now, out);
         self.remote.flush(now.mono, out);
     }
 
     fn deadline(&self) -> Instant {
         let due = self.retries.iter().map(|(retry_at, _)| *retry_at);
-        due.fold(self.remote.deadline(), Instant::min)
+        due.min().unwrap_or(Instant::NEVER)
     }
 
     fn is_quick(event: &ShareStateEvent) -> bool {

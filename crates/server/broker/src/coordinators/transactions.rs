@@ -80,6 +80,7 @@ struct MarkerWrite {
 }
 
 impl MarkerWrite {
+    /// From `transaction.version` 2 on, the log recognizes a late marker by its producer epoch.
     fn attempt(&self, leader_epoch: i32, number: i64) -> Marker {
         let marker = self.markers.marker;
         let attempt = Attempt {
@@ -87,7 +88,7 @@ impl MarkerWrite {
             number,
         };
         Marker {
-            attempt: (!marker.bumps_epoch()).then_some(attempt),
+            attempt: (marker.transaction_version < 2).then_some(attempt),
             ..marker
         }
     }
@@ -142,7 +143,7 @@ impl Transactions {
                     owner,
                     options.verification_backoff,
                 ),
-                marker_calls: MarkerCalls::new(owner, view.settings.request_timeout),
+                marker_calls: MarkerCalls::new(owner, view.settings.call_timeout()),
             };
             (hooks, shared)
         })

@@ -73,7 +73,7 @@ pub(crate) struct Verifications {
 impl Verifications {
     pub(crate) fn new(view: Arc<View>, owner: Owner, retry_backoff: Duration) -> Verifications {
         Verifications {
-            remote: Lanes::new(owner, view.settings.request_timeout),
+            remote: Lanes::new(owner, view.settings.call_timeout()),
             view,
             retry_backoff,
             retries: Vec::new(),

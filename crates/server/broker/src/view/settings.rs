@@ -139,6 +139,12 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The timeout of a call whose receiver waits up to `request.timeout.ms` for replication. It is longer, so that one
+    /// slow partition does not fail the other entries of the connection.
+    pub(crate) fn call_timeout(&self) -> Duration {
+        self.request_timeout * 7 / 6
+    }
+
     /// Highest version of an API that is served.
     pub(crate) fn max_version(&self, api: ApiKey) -> i16 {
         if self.unstable_apis {
