@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use milena_base::Instant;
 
-/// Several round trips between regions, and far below the timeouts of producers, followers and demotion.
-const TARGET_WAIT: Duration = Duration::from_millis(500);
+/// An acknowledgement takes up to two round trips, and the limit grows only if that is well below the target, also
+/// between continents. The timeouts of producers and followers are far above it.
+const TARGET_WAIT: Duration = Duration::from_secs(2);
 /// One default batch of Java's producer. librdkafka sends a request for each record of a quiet topic, and their waits
 /// would add up if these were admitted one at a time.
 const BYTES_MIN: u32 = 16 * 1024;
-const INITIAL_BYTES: u32 = 256 * 1024;
+/// Less than one full request, so that many new producers together get no more than from Apache Kafka.
+const INITIAL_BYTES: u32 = 768 * 1024;
 /// A quick acknowledgement of a few bytes says little about many.
 const GROWTH_FACTOR_MAX: u32 = 4;
 

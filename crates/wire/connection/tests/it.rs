@@ -418,17 +418,17 @@ impl BusyProducer {
 fn produce_requests_are_pipelined_only_while_replication_keeps_up() {
     let mut producer = BusyProducer::new(300_000);
     let mut admitted = |millis| [(); 5].map(|()| producer.round_trip(millis));
-    assert_eq!(admitted(100), [1, 4, 16, 64, 100]);
-    assert_eq!(admitted(2000), [100, 1, 1, 1, 1]);
-    assert_eq!(admitted(100), [1, 4, 16, 64, 100]);
+    assert_eq!(admitted(100), [3, 12, 48, 100, 100]);
+    assert_eq!(admitted(4000), [100, 1, 1, 1, 1]);
+    assert_eq!(admitted(600), [1, 4, 14, 47, 100], "a distant follower");
 }
 
 #[test]
 fn a_late_produce_request_pauses_its_connection_before_its_response() {
     let mut producer = BusyProducer::new(300_000);
-    assert_eq!([(); 3].map(|()| producer.round_trip(1)), [1, 4, 16]);
+    assert_eq!([(); 3].map(|()| producer.round_trip(1)), [3, 12, 48]);
     producer.park_one();
-    producer.now += Duration::from_secs(1);
+    producer.now += Duration::from_secs(3);
     producer.park_one();
     assert!(!producer.connection.accepts_requests());
     producer.connection.set_has_reservation(true);
