@@ -50,11 +50,16 @@ pub(crate) fn check_gap_after_election(
 }
 
 fn skips_sequences(log: &Log, header: &BatchHeader) -> bool {
-    let producer = log.producer(header.producer_id());
-    let producer = producer.filter(|it| it.producer_epoch == header.producer_epoch());
-    let last = producer.and_then(|producer| producer.last_batch());
-    let distance =
-        last.and_then(|last| sequence_distance(last.last_sequence, header.base_sequence()));
+    let Some(producer) = log.producer(header.producer_id()) else {
+        return false;
+    };
+    let Some(last) = producer.last_batch() else {
+        return false;
+    };
+    if header.producer_epoch() != producer.producer_epoch {
+        return header.producer_epoch() > producer.producer_epoch && header.base_sequence() > 0;
+    }
+    let distance = sequence_distance(last.last_sequence, header.base_sequence());
     distance.is_some_and(|distance| distance > 1)
 }
 

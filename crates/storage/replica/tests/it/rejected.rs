@@ -76,10 +76,16 @@ fn a_gap_is_retriable_only_just_after_a_leader_change() {
     assert_eq!(send(&partition, 0, 14, 100), retriable);
     assert_eq!(send(&partition, 0, 10, 100), Ok(0), "a duplicate");
     assert_eq!(send(&partition, 0, 4, 100), out_of_order, "not a gap");
-    assert_eq!(send(&partition, 1, 14, 100), out_of_order, "a new epoch");
+    assert_eq!(send(&partition, 1, 1, 100), retriable, "a new epoch");
     assert_eq!(send(&partition, 0, 12, 100), Ok(2));
     assert_eq!(send(&partition, 0, 15, 104), retriable);
     assert_eq!(send(&partition, 0, 15, 105), out_of_order);
+    elect(&partition, Epoch(4), 200);
+    assert_eq!(send(&partition, 1, 0, 200), Ok(4));
+    assert_eq!(
+        send(&partition, 0, 20, 200),
+        Err(ErrorCode::InvalidProducerEpoch)
+    );
 }
 
 #[test]
