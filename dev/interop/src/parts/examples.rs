@@ -41,8 +41,9 @@ pub fn python() -> Result<PathBuf, String> {
 }
 
 struct Examples {
-    node_dir: NodeDir,
+    /// Dropped first, because its log is then searched for panics.
     server: Option<Server>,
+    node_dir: NodeDir,
     python: PathBuf,
 }
 

@@ -13,7 +13,7 @@ const TESTS: &[&str] = &["admin", "consumer", "producer"];
 /// Tests of unsupported features, and one that requires the broker to be node 0.
 const EXCLUDED: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
 /// pytest also succeeds if tests skip themselves.
-const PASSING: usize = 1;
+const PASSING: usize = 52;
 /// The tests require short sessions and transactions on a single broker.
 const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
     transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";

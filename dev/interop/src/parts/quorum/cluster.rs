@@ -81,9 +81,10 @@ pub struct Node {
 }
 
 pub struct Cluster {
+    /// Dropped first, because their logs are then searched for panics.
+    nodes: Vec<Node>,
     /// Deleted on drop.
     root: tempfile::TempDir,
-    nodes: Vec<Node>,
     is_static: bool,
     /// Whether each node has a second log directory.
     has_second_dir: bool,
