@@ -14,6 +14,7 @@ use Vendor::{Kafka, Milena};
 /// Each producer sends at least this many records, 100 every half second, and continues until it reads a line.
 const RECORDS: &str = "12000";
 
+const PARTITIONS: [&str; 2] = ["0", "1"];
 const OLDER_CLIENTS: &str = "4.3.1";
 const CONTROLLER: u16 = 4;
 const BROKERS: [(u16, Vendor); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
@@ -90,6 +91,19 @@ fn workloads(cluster: &Cluster) -> Result<Vec<Workload>, String> {
 /// The consumers continue until the brokers have completed every record, because a failed commit leaves some locked.
 fn finish(cluster: &Cluster, workloads: &mut [Workload]) -> Result<(), String> {
     for workload in &mut *workloads {
+        // The stored start offset follows an acknowledgement only with the next one, so the producer still runs here.
+        let ends = tool(
+            "kafka-get-offsets",
+            &[
+                "--bootstrap-server",
+                &cluster.broker(1),
+                "--topic",
+                workload.topic,
+            ],
+        )?;
+        workload.wait_for_group(cluster, &format!("starts at {ends:?}"), |rows| {
+            has_reached(rows, &ends)
+        })?;
         let input = workload.child.stdin.as_mut().ok_or("no pipe")?;
         writeln!(input).map_err(|e| format!("{}: {e}", workload.topic))?;
     }
@@ -101,6 +115,30 @@ fn finish(cluster: &Cluster, workloads: &mut [Workload]) -> Result<(), String> {
 }
 
 impl Workload {
+    fn wait_for_group(
+        &self,
+        cluster: &Cluster,
+        state: &str,
+        holds: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
+        let describe = [
+            "--bootstrap-server",
+            &cluster.broker(1),
+            "--describe",
+            "--group",
+            self.topic,
+        ];
+        let waited = cluster.until(&format!("the group {} {state}", self.topic), || {
+            let rows = tool("kafka-share-groups", &describe)?;
+            if holds(&rows) {
+                Ok(Some(()))
+            } else {
+                Err(rows)
+            }
+        });
+        waited.map_err(retriable::wrong_result)
+    }
+
     fn end(&mut self, cluster: &Cluster) -> Result<(), String> {
         let output = BufReader::new(self.child.stdout.take().ok_or("no pipe")?);
         let mut lines = output.lines().map_while(Result::ok);
@@ -108,19 +146,7 @@ impl Workload {
             .next()
             .and_then(|line| line.strip_prefix("produced: ")?.parse().ok());
         let produced = produced.ok_or("the producer has failed")?;
-        let completed = cluster.until("the group's start offsets reach the end", || {
-            let server = ["--bootstrap-server", &cluster.broker(1)];
-            let ends = tool(
-                "kafka-get-offsets",
-                &[&server[..], &["--topic", self.topic]].concat(),
-            )?;
-            let starts = tool(
-                "kafka-share-groups",
-                &[&server[..], &["--describe", "--group", self.topic]].concat(),
-            )?;
-            check_start_offsets(&starts, &ends, produced).map(Some)
-        });
-        completed.map_err(retriable::wrong_result)?;
+        self.wait_for_group(cluster, "has no lag", has_no_lag)?;
         drop(self.child.stdin.take());
         let report = lines.next().unwrap_or_default();
         let status = self.child.wait().map_err(|e| e.to_string())?;
@@ -132,18 +158,33 @@ impl Workload {
     }
 }
 
-/// Compares the output of `kafka-share-groups --describe` with that of `kafka-get-offsets`.
-fn check_start_offsets(starts: &str, ends: &str, produced: u64) -> Result<(), String> {
-    let start = |row: &str| row.split_whitespace().nth(3)?.parse::<u64>().ok();
-    let end = |row: &str| row.rsplit(':').next()?.parse::<u64>().ok();
-    let completed: u64 = starts.lines().filter_map(start).sum();
-    let stored: u64 = ends.lines().filter_map(end).sum();
-    if completed != stored || stored < produced {
-        return Err(format!(
-            "{produced} records were produced:\n{starts}\n{ends}"
-        ));
-    }
-    Ok(())
+/// The start offset and the lag of a partition, in the output of `kafka-share-groups --describe`.
+fn position(rows: &str, partition: &str) -> Option<(u64, u64)> {
+    rows.lines()
+        .find_map(|row| match Vec::from_iter(row.split_whitespace())[..] {
+            [_, _, index, start, lag] if index == partition => {
+                Some((start.parse().ok()?, lag.parse().ok()?))
+            }
+            _ => None,
+        })
+}
+
+/// `ends` is the output of `kafka-get-offsets`.
+fn has_reached(rows: &str, ends: &str) -> bool {
+    PARTITIONS.iter().all(|partition| {
+        let end = ends
+            .lines()
+            .find_map(|line| line.split_once(&format!(":{partition}:"))?.1.parse().ok());
+        position(rows, partition)
+            .zip(end)
+            .is_some_and(|((start, _), end)| start >= end)
+    })
+}
+
+fn has_no_lag(rows: &str) -> bool {
+    PARTITIONS
+        .iter()
+        .all(|partition| matches!(position(rows, partition), Some((_, 0))))
 }
 
 /// The report is `storm: MISSING UNCONFIRMED [REDELIVERED…]`. A move fails only the commits in flight. If all failed,
@@ -203,11 +244,12 @@ mod tests {
     fn a_group_whose_commits_fail_does_not_pass() {
         let ends = "t:0:60\nt:1:40\n";
         let starts = |second| {
-            format!("GROUP TOPIC PARTITION START-OFFSET LAG\nt t 0 60 0\nt t 1 {second} 0\n")
+            format!("GROUP TOPIC PARTITION START-OFFSET LAG\nt t 0 60 0\nt t 1 {second}\n")
         };
-        assert_eq!(check_start_offsets(&starts("40"), ends, 100), Ok(()));
-        assert!(check_start_offsets(&starts("39"), ends, 100).is_err());
-        assert!(check_start_offsets("", "", 100).is_err());
+        assert!(has_reached(&starts("40 0"), ends) && has_no_lag(&starts("40 0")));
+        for rows in [starts("39 1"), starts("- -"), String::new()] {
+            assert!(!has_reached(&rows, ends) && !has_no_lag(&rows), "{rows}");
+        }
         assert_eq!(check_report("storm: 0 3 []", 100), Ok(()));
         for report in ["storm: 0 100 []", "storm: 1 0 []", "storm: 0 0 [v1/2]", ""] {
             assert!(check_report(report, 100).is_err(), "{report}");
