@@ -202,7 +202,7 @@ impl GoldenResults {
                 Some(_) => self.failures.push(format!("{name}: no longer differs")),
             }
         } else if let Some(reason) = intentional
-            && case.may_differ_so(tools, expected, actual)
+            && case.may_differ_so(expected, actual)
         {
             self.intentional.push(format!("{name}: {reason}"));
         } else {

@@ -18,7 +18,7 @@
 //! stdout, and `any order of configs` sorts the list after `Configs: `. `mask` excludes matching stdout from the
 //! comparison. `differs` declares a difference that must occur. WHO is one or more of `tool` (Milena's tools), `broker`
 //! (Milena) and `both` (only Milena's tools against Milena). It does not cover the exit status, unless
-//! `status` gives that of Milena's tool.
+//! `status` gives the one that comes with the difference.
 
 use std::fmt::Write;
 
@@ -46,7 +46,7 @@ pub struct Case {
     masks: Vec<String>,
     /// Pairs of WHO and reason.
     differs: Vec<(String, String)>,
-    /// The exit status of Milena's tool, if it is not that of Apache Kafka's.
+    /// The exit status that comes with the declared difference, if it is not Apache Kafka's.
     status: Option<i32>,
 }
 
@@ -177,10 +177,9 @@ impl Case {
     }
 
     /// Whether a declared difference covers this output. A tool that crashes or stays silent differs too.
-    pub fn may_differ_so(&self, tools: Tools, expected: &Comparable, actual: &Comparable) -> bool {
-        let declared = self.status.filter(|_| tools == Tools::Milena);
+    pub fn may_differ_so(&self, expected: &Comparable, actual: &Comparable) -> bool {
         let is_silent = actual.out.is_empty() && actual.error.is_empty();
-        actual.status == declared.unwrap_or(expected.status) && !is_silent
+        actual.status == self.status.unwrap_or(expected.status) && !is_silent
     }
 
     /// The parts of an output that are compared.
@@ -295,7 +294,7 @@ differs tool: it says more
             error: error.into(),
         };
         let covers = |file: &str, actual| {
-            parse("x", file).unwrap()[0].may_differ_so(Tools::Milena, &output(0, "a"), &actual)
+            parse("x", file).unwrap()[0].may_differ_so(&output(0, "a"), &actual)
         };
         assert!(covers(FILE, output(0, "b")));
         assert!(!covers(FILE, output(101, "panicked")));
