@@ -233,6 +233,11 @@ final class KnownDifferences {
                             + " Milena NOT_LEADER_OR_FOLLOWER",
                     ProducerConditions::followsMisroutedBatch),
             harmless(
+                    "An idempotent producer skips sequence numbers just after a leader change",
+                    "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER,"
+                            + " Milena NOT_LEADER_OR_FOLLOWER",
+                    ProducerConditions::followsLeaderChange),
+            harmless(
                     "A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785)",
                     "EndTxn /errorCode: INVALID_TXN_STATE, Milena PRODUCER_FENCED",
                     ProducerConditions::commitsAbortedTransaction),

@@ -1,6 +1,7 @@
 package differential;
 
 import static differential.Values.ok;
+import static org.apache.kafka.common.protocol.ApiKeys.ALTER_PARTITION_REASSIGNMENTS;
 import static org.apache.kafka.common.protocol.ApiKeys.END_TXN;
 import static org.apache.kafka.common.protocol.ApiKeys.INIT_PRODUCER_ID;
 import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
@@ -39,6 +40,14 @@ final class ProducerConditions {
         return lowerBatches(finding)
                 .flatMap(earlier -> earlier.errors().stream())
                 .anyMatch(List.of("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID", "NOT_LEADER_OR_FOLLOWER")::contains);
+    }
+
+    /** The tester moves a leader only with a reassignment. */
+    static boolean followsLeaderChange(Finding finding) {
+        return batch(finding.exchange()).path("sequence").asInt() > 0
+                && finding.earlier(ALTER_PARTITION_REASSIGNMENTS)
+                        .flatMap(move -> PartitionEntry.of(move.shownResponse, finding.partition()))
+                        .anyMatch(Values::ok);
     }
 
     /** The rejected batch has a lower sequence number, and a higher epoch, a wrong sequence, or one that the log has. */

@@ -93,6 +93,8 @@ const DIFFERENCES: &str = "\
 | A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
+| An idempotent producer skips sequence numbers just after a leader change | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can write its retries twice | returns NOT_LEADER_OR_FOLLOWER for the first 5 s, if the partition has several replicas |
+| A transaction marker arrives after its retry, before `transaction.version` 2 | ends the producer's next transaction | [rejects it](docs/durability.md#exactly-once) if the coordinator is Milena too |
 | A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
 | A reassignment in progress is replaced by the former replicas | never completes it | completes it, also if Apache Kafka has stored it |
 | A reassignment in progress is replaced by all current replicas | still removes those of the first | removes none |
