@@ -92,7 +92,7 @@ fn workloads(cluster: &Cluster) -> Result<Vec<Workload>, String> {
 fn finish(cluster: &Cluster, workloads: &mut [Workload]) -> Result<(), String> {
     for workload in &mut *workloads {
         // The stored start offset follows an acknowledgement only with the next one, so the producer still runs here.
-        let ends = tool(
+        let end_offsets = tool(
             "kafka-get-offsets",
             &[
                 "--bootstrap-server",
@@ -101,8 +101,8 @@ fn finish(cluster: &Cluster, workloads: &mut [Workload]) -> Result<(), String> {
                 workload.topic,
             ],
         )?;
-        workload.wait_for_group(cluster, &format!("starts at {ends:?}"), |rows| {
-            has_reached(rows, &ends)
+        workload.wait_for_group(cluster, &format!("starts at {end_offsets:?}"), |rows| {
+            has_reached(rows, &end_offsets)
         })?;
         let input = workload.child.stdin.as_mut().ok_or("no pipe")?;
         writeln!(input).map_err(|e| format!("{}: {e}", workload.topic))?;
@@ -169,10 +169,10 @@ fn position(rows: &str, partition: &str) -> Option<(u64, u64)> {
         })
 }
 
-/// `ends` is the output of `kafka-get-offsets`.
-fn has_reached(rows: &str, ends: &str) -> bool {
+/// `end_offsets` is the output of `kafka-get-offsets`.
+fn has_reached(rows: &str, end_offsets: &str) -> bool {
     PARTITIONS.iter().all(|partition| {
-        let end = ends
+        let end = end_offsets
             .lines()
             .find_map(|line| line.split_once(&format!(":{partition}:"))?.1.parse().ok());
         position(rows, partition)
@@ -242,13 +242,16 @@ mod tests {
 
     #[test]
     fn a_group_whose_commits_fail_does_not_pass() {
-        let ends = "t:0:60\nt:1:40\n";
+        let end_offsets = "t:0:60\nt:1:40\n";
         let starts = |second| {
             format!("GROUP TOPIC PARTITION START-OFFSET LAG\nt t 0 60 0\nt t 1 {second}\n")
         };
-        assert!(has_reached(&starts("40 0"), ends) && has_no_lag(&starts("40 0")));
+        assert!(has_reached(&starts("40 0"), end_offsets) && has_no_lag(&starts("40 0")));
         for rows in [starts("39 1"), starts("- -"), String::new()] {
-            assert!(!has_reached(&rows, ends) && !has_no_lag(&rows), "{rows}");
+            assert!(
+                !has_reached(&rows, end_offsets) && !has_no_lag(&rows),
+                "{rows}"
+            );
         }
         assert_eq!(check_report("storm: 0 3 []", 100), Ok(()));
         for report in ["storm: 0 100 []", "storm: 1 0 []", "storm: 0 0 [v1/2]", ""] {
