@@ -24,11 +24,26 @@ pub fn resolve(name: &str) -> Result<String, String> {
     commit.ok_or_else(|| format!("{name} is not a commit"))
 }
 
-/// A commit that is known to be tested. On `main`, its own commits are part of the change.
-pub fn default_base() -> Option<String> {
-    let is_main = first_line(&["branch", "--show-current"]).is_some_and(|name| name == "main");
-    let trunk = if is_main { "@{upstream}" } else { "main" };
-    first_line(&["merge-base", "HEAD", trunk]).or_else(|| resolve(LAST_PASSED).ok())
+/// The commit at which the current work left `main`. On `main` and its detached commits, there is none.
+pub fn branch_point() -> Option<String> {
+    let point = first_line(&["merge-base", "HEAD", "main"])?;
+    let is_on_main = match current_branch() {
+        Some(name) => name == "main",
+        None => resolve("HEAD").is_ok_and(|head| head == point),
+    };
+    (!is_on_main).then_some(point)
+}
+
+/// A commit that is known to be tested. Only the upstream of `main` counts, because anything can be pushed to a branch.
+pub fn last_tested() -> Option<String> {
+    current_branch()
+        .filter(|name| name == "main")
+        .and_then(|_| first_line(&["merge-base", "HEAD", "@{upstream}"]))
+        .or_else(|| resolve(LAST_PASSED).ok())
+}
+
+fn current_branch() -> Option<String> {
+    first_line(&["branch", "--show-current"])
 }
 
 /// The current commit, unless a file differs from it.

@@ -12,16 +12,19 @@ use crate::{arrows, changes, features, tidy, workspace};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments {
-        [] => check_and_remember(),
+        [] => match changes::branch_point() {
+            Some(base) => check(Some(&base)),
+            None => check_and_remember(),
+        },
         [flag, name] if flag == "--base" => check(Some(&changes::resolve(name)?)),
         _ => Err("its only option is --base COMMIT".into()),
     }
 }
 
-/// A base that the user names may be untested, so only the default one proves that the current commit passes.
+/// A branch point or a named base may be untested, so only this check proves that the current commit passes.
 fn check_and_remember() -> Result<(), String> {
     let before = changes::clean_head();
-    check(changes::default_base().as_deref())?;
+    check(changes::last_tested().as_deref())?;
     match changes::clean_head() {
         Some(head) if before.as_ref() == Some(&head) => changes::remember_as_passed(&head),
         _ => Ok(()),
