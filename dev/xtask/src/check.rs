@@ -79,6 +79,8 @@ fn clippy() -> Result<(), String> {
 fn test(packages: &BTreeSet<String>) -> Result<(), String> {
     let mut cargo = cargo();
     cargo.args(["test", "--quiet", "--no-fail-fast"]);
+    // These would make tests rewrite their expected output, or try only one seed.
+    cargo.env_remove("UPDATE").env_remove("SEED");
     run_checked(cargo.args(packages.iter().flat_map(|package| ["--package", package])))
 }
 
