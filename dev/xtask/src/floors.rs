@@ -158,12 +158,11 @@ impl Source<'_> {
         }
     }
 
-    fn defines(&self, name: &str) -> bool {
-        let is_definition = |line: &str| {
-            let rest = line.split_once("struct ").or(line.split_once("enum "));
-            rest.is_some_and(|(_, rest)| word(rest) == name)
-        };
-        self.code().any(is_definition)
+    fn defined_types(&self) -> BTreeSet<&str> {
+        let definitions = self
+            .code()
+            .filter_map(|line| line.split_once("struct ").or(line.split_once("enum ")));
+        definitions.map(|(_, rest)| word(rest)).collect()
     }
 
     /// The types that have an inherent `impl` block in this file.
@@ -218,20 +217,30 @@ fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
 /// Returns every dependency that does not point downwards, as `path folder` or `path impl Type`.
 fn upward_dependencies(files: &[TextFile]) -> BTreeSet<String> {
     let all = sources(files);
+    let types: Vec<_> = all
+        .iter()
+        .map(|source| (source, source.defined_types()))
+        .collect();
     all.iter()
-        .flat_map(|source| upward_dependencies_of(source, &all))
+        .flat_map(|source| upward_dependencies_of(source, &types))
         .collect()
 }
 
-fn upward_dependencies_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
+fn upward_dependencies_of(
+    source: &Source<'_>,
+    types: &[(&Source<'_>, BTreeSet<&str>)],
+) -> Vec<String> {
     let Some(layer) = source.layer_of(source.folder) else {
         return Vec::new();
     };
     let is_upward =
         |to: &String| to != source.folder && source.layer_of(to).is_some_and(|to| to <= layer);
     let is_foreign = |name: &&str| {
-        let of_crate = all.iter().filter(|other| other.krate == source.krate);
-        let defining_files: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
+        let defining_files: Vec<_> = types
+            .iter()
+            .filter(|(other, names)| other.krate == source.krate && names.contains(name))
+            .map(|(other, _)| other)
+            .collect();
         defining_files
             .iter()
             .all(|file| file.folder != source.folder)
