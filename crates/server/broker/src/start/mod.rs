@@ -297,6 +297,7 @@ fn settings(
     cluster_id: &str,
     peer_logins: PeerLogins,
 ) -> Settings {
+    let forwarding_key = derive_key(&host.random_seed, FORWARDING_KEY_PURPOSE);
     Settings {
         node: config.node_id(),
         cluster_id: cluster_id.to_owned(),
@@ -304,10 +305,7 @@ fn settings(
         threads: Threads::new(config, host.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
-        forwarding_key: Arc::new(ForwardingKey::new(derive_key(
-            &host.random_seed,
-            FORWARDING_KEY_PURPOSE,
-        ))),
+        forwarding_key: Arc::new(ForwardingKey::new(forwarding_key)),
         remote_storage: host.remote_storage.clone(),
         request_timeout: config.millis(keys::REQUEST_TIMEOUT_MS),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
