@@ -157,7 +157,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--scene" => options.scene = Some(Scene::named(&number()?.1)?),
             "--update" => options.update = true,
             "--shrink" => options.shrink = true,
-            "--plants" => options.plants = plants_of(&number()?.1)?,
+            "--plants" => options.plants.extend(plants_of(&number()?.1)?),
             "--plant" => options.plant = Some(plant_named(&number()?.1)?),
             "--minutes" => options.minutes = Some(number()?.0.map_err(|e| e.to_string())?),
             "--seeds" => options.seeds = Some(range(&number()?.1)?),
