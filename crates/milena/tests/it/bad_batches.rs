@@ -215,6 +215,6 @@ fn decompression_is_bounded() {
     }
     assert!(wire.is_served());
     let peak = node.peak_mib();
-    assert!(peak < 90, "{peak} MiB for a record of 100 MiB of zeros");
+    assert!(peak < 28, "{peak} MiB for a record of 100 MiB of zeros");
     println!("bombs: {cases} codecs, {peak} MiB at most");
 }

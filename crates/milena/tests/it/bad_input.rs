@@ -18,7 +18,7 @@ use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, api_versions};
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
 const SHORT_WAIT: Duration = Duration::from_millis(30);
 /// The node's memory limit after these tests, in MiB.
-const MEMORY_MIB_MAX: u64 = 200;
+const MEMORY_MIB_MAX: u64 = 130;
 
 /// A frame with its length prefix.
 fn frame(body: &[u8]) -> Vec<u8> {

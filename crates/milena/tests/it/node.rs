@@ -360,16 +360,16 @@ impl Node {
         self.child.wait().expect("it has ended");
     }
 
-    /// The peak resident memory, in MiB.
+    /// The peak resident memory in MiB, without the binary. How much of that is mapped depends on the page cache.
     pub fn peak_mib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))
             .expect("the node is running");
-        let line = status.lines().find(|line| line.starts_with("VmHWM:"));
-        let kib = line.and_then(|line| line.split_whitespace().nth(1));
-        kib.expect("the kernel says it")
-            .parse::<u64>()
-            .expect("KiB")
-            / 1024
+        let kib = |name: &str| -> u64 {
+            let line = status.lines().find(|line| line.starts_with(name));
+            let value = line.and_then(|line| line.split_whitespace().nth(1));
+            value.expect(name).parse().expect("KiB")
+        };
+        (kib("VmHWM:") - kib("RssFile:")) / 1024
     }
 }
 
