@@ -94,6 +94,8 @@ impl Options {
             Err("--seed excludes --seeds and --minutes")
         } else if has_series_option && !has_series {
             Err("--twice and --minutes apply only to a series of seeds")
+        } else if has_plants && has_other_plans && !has_series && self.seed.is_none() {
+            Err("--plants takes its scenes from plants.txt; use --plant with another scene")
         } else if self.update && !has_plants {
             Err("--update needs --plants")
         } else if self.scene.is_some() && self.generator.is_some() {

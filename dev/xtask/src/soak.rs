@@ -1,6 +1,7 @@
 //! `cargo xtask soak`: creates, closes and expires all kinds of state concurrently for minutes, and checks for drift and
 //! leaks. It runs an ignored test, in `crates/milena/tests/it/soak`.
 
+use std::num::NonZeroU32;
 use std::process::{Command, Stdio};
 
 use milena_xtask::files;
@@ -41,10 +42,12 @@ fn parse(arguments: &[String]) -> Result<Vec<(&'static str, String)>, String> {
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
         let known = OPTIONS.iter().find(|(flag, _)| flag == word);
-        let value = words.next().filter(|text| text.parse::<u64>().is_ok());
+        let value = words
+            .next()
+            .filter(|text| text.parse::<NonZeroU32>().is_ok());
         let (Some((_, variable)), Some(value)) = (known, value) else {
             let flags = OPTIONS.map(|(flag, _)| flag).join(", ");
-            return Err(format!("{word}: it takes {flags} with a number"));
+            return Err(format!("{word}: it takes {flags} with a positive number"));
         };
         variables.push((*variable, value.clone()));
     }
@@ -67,6 +70,7 @@ mod tests {
             Ok(vec![("MILENA_SOAK_NODES", "3".to_owned())])
         );
         assert!(parse("--nodes").is_err() && parse("--nodes x").is_err());
+        assert!(parse("--rate 0").is_err());
         assert!(parse("--hours 3").is_err());
     }
 }
