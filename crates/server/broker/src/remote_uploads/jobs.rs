@@ -619,12 +619,7 @@ impl RemoteLogManager {
         if job.kind == JobKind::DeleteAbandoned
             && remaining.iter().any(|it| self.state_of(it).is_none())
         {
-            self.abandoned_upload_backoff.record_failure(
-                self.options.retry,
-                &mut self.prng,
-                now.mono,
-            );
-            self.abandon_uploads(remaining);
+            self.retry_abandoned(remaining, now);
         } else if self.abandoned_uploads.is_empty() {
             self.abandoned_upload_backoff = Backoff::default();
         }
@@ -655,10 +650,21 @@ impl RemoteLogManager {
         self.abandoned_uploads.truncate(ABANDONED_UPLOADS_MAX);
     }
 
-    /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains.
+    fn retry_abandoned(&mut self, segments: Vec<SegmentMetadata>, now: Now) {
+        let backoff = &mut self.abandoned_upload_backoff;
+        backoff.record_failure(self.options.retry, &mut self.prng, now.mono);
+        self.abandon_uploads(segments);
+    }
+
+    /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains,
+    /// except for an abandoned upload: another leader may have deleted it before this one wrote its last object.
     fn abort_job(&mut self, job_id: u64, now: Now) {
-        if let Some(job) = self.jobs.remove(&job_id) {
-            self.retry_later(&job, now);
+        let Some(job) = self.jobs.remove(&job_id) else {
+            return;
+        };
+        match job.kind {
+            JobKind::DeleteAbandoned => self.retry_abandoned(job.segments, now),
+            JobKind::Upload(_) | JobKind::Expire(_) => self.retry_later(&job, now),
         }
     }
 
