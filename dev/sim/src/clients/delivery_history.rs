@@ -104,6 +104,10 @@ impl DeliveryHistory {
         if before.is_some_and(|last| last.at <= by.sent_at && last.count >= count) {
             return violation("deliveries-are-counted", details());
         }
+        if before.is_some_and(|last| last.count > count) {
+            // The record was released while this response was in transit, as when its connection closes.
+            return Ok(());
+        }
         history.final_state = match history.final_state {
             FinalState::Confirmed(at) => FinalState::Confirmed(at),
             _ if history.acked_by.contains(&by.member) => FinalState::Uncertain,
