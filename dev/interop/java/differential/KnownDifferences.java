@@ -238,6 +238,11 @@ final class KnownDifferences {
                             + " Milena NOT_LEADER_OR_FOLLOWER",
                     ProducerConditions::followsLeaderChange),
             harmless(
+                    "An idempotent producer skips sequence numbers just after a leader change",
+                    "Produce /nodeEndpoints: Milena has more",
+                    finding -> finding.milena().findValuesAsText("errorMessage")
+                            .contains("an earlier batch may have gone to the previous leader")),
+            harmless(
                     "A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785)",
                     "EndTxn /errorCode: INVALID_TXN_STATE, Milena PRODUCER_FENCED",
                     ProducerConditions::commitsAbortedTransaction),
