@@ -75,17 +75,19 @@ impl<'a> Diagnosis<'a> {
     /// to another sick broker. If it does not report, only its peers' reports count.
     ///
     /// A broker has no links if none of its neighbors takes part. If it `was_self_reported`, its own report is then enough.
+    /// Its links then also only have to be known, unless they would demote it: they may be unsteady for all brokers.
     pub fn is_healthy(&self, broker: BrokerId, was_self_reported: bool) -> bool {
         let sends_no_reports = self
             .reports
             .get(broker)
             .is_some_and(|it| it.health.is_none());
         let peers = self.peers_of(broker);
+        let tolerates_delays = was_self_reported && self.witnessed(broker).is_none();
         // After a restart of either end, a link is reported only if it has worked once.
         let is_good = |id: &&BrokerId| {
             self.seen(**id, broker).is_some()
                 && (sends_no_reports || self.seen(broker, **id).is_some())
-                && self.is_link_good(broker, **id)
+                && (tolerates_delays || self.is_link_good(broker, **id))
         };
         let has_good_links = match peers.len() {
             0 => was_self_reported || sends_no_reports || self.reporters().all(|id| id == broker),
