@@ -84,9 +84,14 @@ impl Loader {
             image.replay(&record)?;
         }
         image.provenance = last;
+        Ok(self.replace_image(image))
+    }
+
+    /// Replaces the metadata by the image of a snapshot.
+    pub fn replace_image(&mut self, image: Image) -> Loaded {
         let delta = Delta::between(&self.image, &image);
         *self = Loader::new(image);
-        Ok(delta)
+        delta
     }
 
     fn load_record(

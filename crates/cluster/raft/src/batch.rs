@@ -184,8 +184,8 @@ pub struct MetadataBatch {
     pub epoch: Epoch,
     /// The time when the leader appended the batch.
     pub append_timestamp: Timestamp,
-    /// Size of the batch.
-    pub bytes: usize,
+    /// The batch as it is stored.
+    pub bytes: Bytes,
     /// Control records; empty in a batch of the controller's records.
     pub control: Vec<ControlRecord>,
     /// Values of the controller's records. The first one has the offset `base_offset`. Empty in a control batch.
@@ -226,7 +226,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
         last_offset: header.last_offset(),
         epoch: header.leader_epoch(),
         append_timestamp: header.max_timestamp(),
-        bytes: batch.bytes().len(),
+        bytes: batch.bytes().clone(),
         control: Vec::new(),
         values: Vec::new(),
     };

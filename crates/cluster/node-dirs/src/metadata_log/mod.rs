@@ -10,6 +10,7 @@ mod bootstrap;
 mod damage;
 mod flushed;
 mod recovery_stop;
+mod replay;
 mod snapshots;
 mod users;
 
@@ -36,6 +37,7 @@ pub(crate) use damage::{clear_lost_records, valid_positions};
 pub(crate) use flushed::read_flushed_offset;
 pub(crate) use recovery_stop::clear_recovery_stop;
 pub use recovery_stop::{RECOVERY_STOP_FILE, check_recovery_stop};
+pub use replay::{replay_batch, replay_snapshot};
 pub(crate) use snapshots::complete_snapshot;
 pub use snapshots::remove_part;
 pub use snapshots::{SnapshotWriter, snapshot_file_name};

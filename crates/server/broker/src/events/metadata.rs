@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use milena_base::{BrokerId, Epoch, Offset, TopicIdPartition, Uuid};
 use milena_connection::Reply;
 use milena_metadata::{Image, Provenance};
-use milena_protocol::{BrokerHeartbeatResponse, BrokerRegistrationResponse, MetadataRecord};
+use milena_protocol::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use milena_raft::SnapshotId;
 
 use super::controller_call::ControllerCall;
@@ -30,14 +31,11 @@ pub enum QuorumEvent {
 
 #[derive(Debug)]
 pub enum MetadataEvent {
-    /// A committed batch; `last_record` names its last record.
-    Batch {
-        records: Vec<MetadataRecord>,
-        last_record: Provenance,
-    },
+    /// A committed batch. It is still encoded, because a whole log is queued at startup.
+    Batch(Bytes),
     /// A snapshot that replaces all earlier state.
     Snapshot {
-        records: Vec<MetadataRecord>,
+        bytes: Bytes,
         last_record: Provenance,
     },
     /// All metadata that was committed at startup has been delivered. From now on, a directory that belongs to no topic

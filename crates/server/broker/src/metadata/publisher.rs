@@ -32,13 +32,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use milena_base::{
     BrokerId, Epoch, Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached,
 };
 use milena_config::TopicSettings;
 use milena_group::{DeletedTopic, TopicsDeleted};
 use milena_metadata::{Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta};
+use milena_node_dirs::metadata_log::{replay_batch, replay_snapshot};
 use milena_protocol::Str;
+use milena_raft::{Fault, walk};
 use milena_replica::Assignment;
 
 use crate::broker::Broker;
@@ -63,8 +66,9 @@ pub struct Publisher {
     /// Whether some log ends before an offset that was known to be committed.
     has_lost_records: bool,
     caught_up: bool,
-    /// Logs that were opened in advance, with their directory index.
-    preloaded: BTreeMap<TopicIdPartition, (usize, preload::OpenResult)>,
+    /// Logs that were opened in advance, with their directory index. The boxes are freed one by one as the logs are
+    /// hosted.
+    preloaded: BTreeMap<TopicIdPartition, (usize, Box<preload::OpenResult>)>,
     /// The topic that was looked up last, while one delta is published.
     cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
@@ -100,6 +104,12 @@ impl Publisher {
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
         }
+    }
+
+    fn load_batch(&mut self, bytes: Bytes) -> Result<Vec<Delta>, Fault> {
+        let batch = walk(bytes).next();
+        let batch = batch.ok_or_else(|| Fault::corrupt("a committed batch is incomplete"))?;
+        replay_batch(&mut self.loader, &batch?)
     }
 
     fn publish(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
@@ -369,21 +379,14 @@ impl Mailbox for Publisher {
 
     fn step(&mut self, event: MetadataEvent, now: Now, out: &mut Outbox) {
         let loaded = match event {
-            MetadataEvent::Batch {
-                records,
-                last_record,
-            } => self
-                .loader
-                .load_batch(&records, last_record)
+            MetadataEvent::Batch(bytes) => self
+                .load_batch(bytes)
                 .inspect(|deltas| self.report_deleted_topics(deltas, out)),
-            MetadataEvent::Snapshot {
-                records,
-                last_record,
-            } => self
-                .loader
-                .load_snapshot(records, last_record)
-                .inspect(|delta| self.track_missing_from_snapshot(delta))
-                .map(|delta| vec![delta]),
+            MetadataEvent::Snapshot { bytes, last_record } => {
+                replay_snapshot(&mut self.loader, bytes, last_record)
+                    .inspect(|delta| self.track_missing_from_snapshot(delta))
+                    .map(|delta| vec![delta])
+            }
             MetadataEvent::CaughtUp => {
                 self.caught_up = true;
                 self.publish_initial(now, out);

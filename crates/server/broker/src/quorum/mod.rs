@@ -35,7 +35,9 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
 use log_ends::LogEndQueries;
 use metrics::MetricsState;
-use milena_node_dirs::metadata_log::{remove_part, write_quorum_state, write_quorum_state_copy};
+use milena_node_dirs::metadata_log::{
+    remove_part, replay_batch, replay_snapshot, write_quorum_state, write_quorum_state_copy,
+};
 use probes::{ProbeResult, Probes};
 use raft_calls::{Discovery, RaftCalls};
 
@@ -335,9 +337,7 @@ impl Quorum {
                     break;
                 }
                 offset = batch.last_offset + 1;
-                let records = decode_records(&batch.values)?;
-                let loaded = loader.load_batch(&records, provenance(&batch));
-                loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+                replay_batch(&mut loader, &batch)?;
             }
             if offset == from {
                 return Err(Fault::corrupt("a committed batch can't be read"));
@@ -400,26 +400,20 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), Fault> {
-        let records = decode_records(&batch.values)?;
-        let last_record = provenance(&batch);
         let counts = &self.broker.view.counts.quorum;
-        counts.committed_at.set(last_record.timestamp.0);
+        counts.committed_at.set(batch.append_timestamp.0);
         if let Some(committed) = &mut self.committed_loader {
-            let loaded = committed.load_batch(&records, last_record);
-            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+            replay_batch(committed, &batch)?;
         }
-        let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
+        let is_snapshot_due = self.snapshots.loaded(batch.bytes.len() as u64, now.mono);
         let needs_snapshot = is_snapshot_due && !self.snapshot_in_progress;
         // The NoOp records that an idle controller writes twice a second wake no other mailbox.
-        let is_no_op = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
+        let is_no_op = batch.values.iter().all(is_no_op);
         if is_no_op && !needs_snapshot && self.is_published_to(batch.base_offset) {
-            self.broker.view.set_published_offset(last_record.offset);
+            self.broker.view.set_published_offset(batch.last_offset);
             return Ok(());
         }
-        out.post(MetadataEvent::Batch {
-            records,
-            last_record,
-        });
+        out.post(MetadataEvent::Batch(batch.bytes));
         if needs_snapshot {
             self.snapshot_in_progress = true;
             out.post(MetadataEvent::SnapshotDue);
@@ -428,26 +422,19 @@ impl Quorum {
     }
 
     fn load_snapshot(&mut self, id: SnapshotId, out: &mut Outbox) -> Result<(), Fault> {
-        let mut records = Vec::new();
-        for batch in walk(self.raft.log().read_whole_snapshot(id)?) {
-            records.extend(decode_records(&batch?.values)?);
-        }
+        let bytes = self.raft.log().read_whole_snapshot(id)?;
         let last_record = Provenance {
             offset: id.offset - 1,
             epoch: id.epoch,
             timestamp: milena_raft::last_contained_log_timestamp(self.raft.log(), id)?,
         };
         if let Some(committed) = &mut self.committed_loader {
-            let loaded = committed.load_snapshot(records.clone(), last_record);
-            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+            replay_snapshot(committed, bytes.clone(), last_record)?;
         }
         self.next_offset = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
         self.broker.view.counts.quorum.snapshots_loaded.increment();
-        out.post(MetadataEvent::Snapshot {
-            records,
-            last_record,
-        });
+        out.post(MetadataEvent::Snapshot { bytes, last_record });
         Ok(())
     }
 
@@ -733,18 +720,8 @@ impl Quorum {
     }
 }
 
-fn provenance(batch: &MetadataBatch) -> Provenance {
-    Provenance {
-        offset: batch.last_offset,
-        epoch: batch.epoch,
-        timestamp: batch.append_timestamp,
-    }
-}
-
-fn decode_records(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
-    let records = values.iter().map(MetadataRecord::decode);
-    let records: Result<Vec<_>, _> = records.collect();
-    records.map_err(|reason| Fault::corrupt(format!("a metadata record can't be read: {reason}")))
+fn is_no_op(value: &Bytes) -> bool {
+    matches!(MetadataRecord::decode(value), Ok(MetadataRecord::NoOp(_)))
 }
 
 impl Mailbox for Quorum {

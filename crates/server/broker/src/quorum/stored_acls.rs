@@ -5,9 +5,10 @@
 
 use milena_base::Offset;
 use milena_metadata::{Image, Loader, Provenance};
+use milena_node_dirs::metadata_log::{replay_batch, replay_snapshot};
 use milena_raft::{Fault, ReplicatedLog, walk};
 
-use super::{Quorum, READ_CHUNK_BYTES, decode_records, provenance};
+use super::{Quorum, READ_CHUNK_BYTES};
 
 impl Quorum {
     /// Decides the quorum's own requests by the ACLs on this node's disk until the node has caught up. A node without
@@ -31,25 +32,19 @@ fn stored_metadata(log: &dyn ReplicatedLog) -> Result<Image, Fault> {
     let mut next = log.start_offset();
     // The records of a snapshot at offset 0 are only a proposal for the beginning of the log.
     if let Some(id) = log.latest_snapshot().filter(|id| id.offset > Offset::ZERO) {
-        let mut records = Vec::new();
-        for batch in walk(log.read_whole_snapshot(id)?) {
-            records.extend(decode_records(&batch?.values)?);
-        }
         let last_record = Provenance {
             offset: id.offset - 1,
             epoch: id.epoch,
             timestamp: milena_raft::last_contained_log_timestamp(log, id)?,
         };
-        let loaded = loader.load_snapshot(records, last_record);
-        loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+        replay_snapshot(&mut loader, log.read_whole_snapshot(id)?, last_record)?;
         next = id.offset;
     }
     while next < log.end_offset() {
         let from = next;
         for batch in walk(log.read(next, READ_CHUNK_BYTES)?) {
             let batch = batch?;
-            let loaded = loader.load_batch(&decode_records(&batch.values)?, provenance(&batch));
-            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+            replay_batch(&mut loader, &batch)?;
             next = batch.last_offset + 1;
         }
         if next <= from {

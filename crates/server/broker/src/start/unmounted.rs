@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use milena_base::{Now, TopicPartition, Uuid, reached};
 use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_log::LogDir;
 use milena_metadata::{Image, Loader, Provenance};
-use milena_protocol::MetadataRecord;
+use milena_node_dirs::metadata_log::{replay_batch, replay_snapshot};
 use milena_raft::{Fault, ReplicatedLog, walk};
 
 use super::{StartError, damaged_log, fail};
@@ -155,17 +154,12 @@ fn load_local_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Resu
     let mut loader = Loader::default();
     let mut next = log.start_offset();
     if let Some(id) = log.latest_snapshot() {
-        let mut records = Vec::new();
-        for batch in walk(log.read_whole_snapshot(id)?) {
-            records.extend(decode(&batch?.values)?);
-        }
         let last = Provenance {
             offset: id.offset - 1,
             epoch: id.epoch,
             ..Provenance::default()
         };
-        let loaded = loader.load_snapshot(records, last);
-        loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+        replay_snapshot(&mut loader, log.read_whole_snapshot(id)?, last)?;
         next = next.max(id.offset);
     }
     while next < log.end_offset() {
@@ -176,20 +170,8 @@ fn load_local_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Resu
         for batch in walk(bytes) {
             let batch = batch?;
             next = batch.last_offset + 1;
-            let last = Provenance {
-                offset: batch.last_offset,
-                epoch: batch.epoch,
-                timestamp: batch.append_timestamp,
-            };
-            let loaded = loader.load_batch(&decode(&batch.values)?, last);
-            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
+            replay_batch(&mut loader, &batch)?;
         }
     }
     Ok(loader.image().clone())
-}
-
-fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
-    let records = values.iter().map(MetadataRecord::decode);
-    let records: Result<Vec<_>, _> = records.collect();
-    records.map_err(|reason| Fault::corrupt(format!("a metadata record can't be read: {reason}")))
 }

@@ -14,6 +14,7 @@ use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{
     ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
+use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{create_topic_on, set_config};
 use crate::replica::{CLUSTER, at};
@@ -52,6 +53,25 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
     start(config, &host, disk.clone(), 1, at(0), &mut out).unwrap()
 }
 
+fn batch(last_offset: i64, records: Vec<MetadataRecord>) -> MetadataEvent {
+    let base_offset = milena_base::Offset(last_offset + 1 - records.len() as i64);
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    for record in records {
+        // Version 0 of a partition has no directories.
+        let version = i16::from(matches!(record, MetadataRecord::Partition(_)));
+        let value = record.encode(version).unwrap();
+        let record = NewRecord {
+            timestamp: Timestamp(1),
+            value: Some(&value),
+            ..Default::default()
+        };
+        builder.append(record).unwrap();
+    }
+    let mut batch = builder.build();
+    batch.stamp(base_offset, milena_base::Epoch(1), None);
+    MetadataEvent::Batch(batch.to_bytes())
+}
+
 #[test]
 fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
     let topic_id = Uuid::from_parts(1, 1);
@@ -59,21 +79,15 @@ fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
         offset: milena_base::Offset(offset),
         ..Provenance::default()
     };
-    let removal = MetadataEvent::Batch {
-        records: vec![RemoveTopicRecord { topic_id }.into()],
-        last_record: provenance_at(9),
-    };
+    let removal = batch(9, vec![RemoveTopicRecord { topic_id }.into()]);
     let snapshot = MetadataEvent::Snapshot {
-        records: Vec::new(),
+        bytes: Default::default(),
         last_record: provenance_at(9),
     };
     for (event, suffix) in [(removal, "-delete"), (snapshot, "-stray")] {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let mut publisher = Publisher::new(start_on(&disk).broker, None, Prng::new(1));
-        let creation = MetadataEvent::Batch {
-            records: topic_records(topic_id).to_vec(),
-            last_record: provenance_at(1),
-        };
+        let creation = batch(1, topic_records(topic_id).to_vec());
         for event in [creation, MetadataEvent::CaughtUp, event] {
             publisher.step(event, at(1), &mut Outbox::default());
         }
@@ -97,13 +111,6 @@ fn a_higher_min_insync_replicas_checks_at_once_whether_the_isr_needs_the_demoted
                 value: Some(value.into()),
             })
         };
-    let batch = |offset, records| MetadataEvent::Batch {
-        records,
-        last_record: Provenance {
-            offset: milena_base::Offset(offset),
-            ..Provenance::default()
-        },
-    };
     let demotion = "version=1;broker=2;epoch=1;enforced=true;cause=slow-disk;witnesses=;directories=;count=1;stopping=";
     let mut records = topic_records(Uuid::from_parts(1, 1)).to_vec();
     records.push(config(ConfigResource::BROKER, "", DEMOTION_STATE, demotion));
@@ -128,14 +135,7 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
         let parts = start_on(&disk);
         let mut publisher = Publisher::new(parts.broker.clone(), None, Prng::new(1));
         let mut publish = |offset, records: Vec<MetadataRecord>| {
-            let last_record = Provenance {
-                offset: milena_base::Offset(offset),
-                ..Provenance::default()
-            };
-            let event = MetadataEvent::Batch {
-                records,
-                last_record,
-            };
+            let event = batch(offset, records);
             let mut out = Outbox::default();
             publisher.step(event, at(1), &mut out);
             if offset == 1 {

@@ -342,6 +342,8 @@ impl Node {
                     Some(NodeEvent::Ready) => {
                         if let Some(ready) = ready.take() {
                             ready(&self.ready_info());
+                            // Loading the metadata has used memory in arenas that never need as much again.
+                            crate::os::platform::return_freed_memory();
                         }
                     }
                     Some(NodeEvent::ShutdownApproved) => return Ok(false),

@@ -190,7 +190,7 @@ impl Publisher {
             let dirs = &broker.partitions.dirs;
             let mut stray_dir = None;
             let _io_guard = is_new.then(|| dirs.get(dir).health.begin_io());
-            let result = opening.run(dirs, preloaded.map(|it| it.1), &mut stray_dir);
+            let result = opening.run(dirs, preloaded.map(|it| *it.1), &mut stray_dir);
             let has_marker = broker.remote.storage.is_some()
                 && result
                     .as_ref()

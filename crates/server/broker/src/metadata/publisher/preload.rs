@@ -65,7 +65,7 @@ impl Publisher {
             .parallel_map(to_open, |(id, index, name, options)| {
                 let log = broker.partitions.dirs.open(index, &name, options, now);
                 remaining.fetch_sub(1, Ordering::Relaxed);
-                (id, (index, log))
+                (id, (index, Box::new(log)))
             });
         self.preloaded = opened.into_iter().collect();
         info!("logs are open");

@@ -63,6 +63,15 @@ pub fn return_freed_memory_early() {
     }
 }
 
+/// Returns all free pages to the system, also those in the middle of an arena.
+pub fn return_freed_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `malloc_trim` touches only free memory, under the allocator's locks.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Makes glibc's threads share this many arenas. Those that exist already remain in use.
 #[cfg_attr(not(target_env = "gnu"), allow(unused_variables))]
 pub fn limit_arenas(count: i32) {

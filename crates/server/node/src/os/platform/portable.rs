@@ -34,6 +34,9 @@ pub const fn resume_receive_buffer_tuning(_socket: BorrowedFd<'_>) {}
 pub const fn return_freed_memory_early() {}
 
 #[cfg_attr(test, allow(dead_code))]
+pub const fn return_freed_memory() {}
+
+#[cfg_attr(test, allow(dead_code))]
 pub const fn limit_arenas(_count: i32) {}
 
 /// Sends at most `length` bytes of a file through a buffer. Returns 0 at the end of the file.
