@@ -287,6 +287,11 @@ impl World {
             Action::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.execute(now, out));
             }
+            Action::DeviceRead(read) => {
+                self.on_node(node, |live, now, out| {
+                    live.broker.waiting.read_from_device(read, now, out);
+                });
+            }
             Action::Sync(partition) => self.start_sync(node, partition),
             Action::OffloadedReply(response) => {
                 self.on_node(node, |_, _, out| response.send(out));

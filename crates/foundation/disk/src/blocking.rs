@@ -50,7 +50,7 @@ pub fn announce_long_work() {
 
 /// Runs `read` with only the page cache and the files that are open. Returns `None` if it has failed because it needed
 /// more.
-pub(crate) fn without_blocking<T, E>(read: impl FnOnce() -> Result<T, E>) -> Option<Result<T, E>> {
+pub fn without_blocking<T, E>(read: impl FnOnce() -> Result<T, E>) -> Option<Result<T, E>> {
     let _guard = RestoreGuard(BLOCKING.replace(Blocking::Forbidden));
     let result = read();
     (result.is_ok() || BLOCKING.get() != Blocking::Refused).then_some(result)

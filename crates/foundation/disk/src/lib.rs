@@ -24,13 +24,14 @@ mod tail;
 
 pub use blocking::{
     BlockingHook, announce_long_work, run_blocking, set_blocking_hook, set_long_work_hook,
+    without_blocking,
 };
 pub use conformance::disk_conformance;
 pub use error::{DiskError, Op, is_exhausted, is_full, retryable_if_full};
 pub use open_files::{CachedFile, OpenFiles, set_open_files_max};
 pub use os::OsDisk;
 pub use port::{Advice, DirEntry, DirLock, Disk, File, FileSystem, OpenMode, Space, Stat};
-pub use read_limit::{ReadLimit, ReadSlot};
+pub use read_limit::{HUNG_RETRY_DELAY, ReadLimit, ReadSlot};
 pub use replace::{commit_staged, open_empty, read_all, replace, stage};
 pub use sim::SimDisk;
 pub use slice::{FileSlice, Generation};

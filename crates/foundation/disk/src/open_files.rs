@@ -237,6 +237,8 @@ impl CachedFile {
         let mut state = slot.state();
         if state.open.is_none() {
             drop(state);
+            // An eviction may sync another file.
+            crate::blocking::check_may_block()?;
             files.evict_if_full();
             state = slot.state();
         }

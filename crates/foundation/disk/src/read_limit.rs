@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crate::blocking::{run_blocking, without_blocking};
 
-/// The wait for a free slot on a busy device, and on one whose reads hang.
+/// The wait for a free slot on a busy device.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
-const HUNG_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The wait before another attempt on a device whose reads hang.
+pub const HUNG_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The slots for the reads of one device that may block.
 #[derive(Debug)]
@@ -52,6 +53,11 @@ impl ReadLimit {
         self.slots.len()
     }
 
+    /// With this many slots in use, the others are left to callers that cannot wait in a queue.
+    pub fn busy_slot_count(&self) -> usize {
+        self.slot_count().div_ceil(2)
+    }
+
     /// Takes a slot, unless all are in use.
     pub fn try_begin(&self) -> Option<ReadSlot<'_>> {
         let begin = |count: u64| count.is_multiple_of(2).then_some(count + 1);
@@ -72,7 +78,18 @@ impl ReadLimit {
         })
     }
 
-    /// Like [`ReadLimit::run`], for a caller that could only respond with an error. It waits for a slot, and returns
+    /// Like [`ReadLimit::run`], for a caller that can wait in a queue instead ([`ReadLimit::busy_slot_count`]).
+    pub fn run_unless_busy<T, E>(
+        &self,
+        mut read: impl FnMut() -> Result<T, E>,
+    ) -> Option<Result<T, E>> {
+        without_blocking(&mut read).or_else(|| {
+            let _slot = self.try_begin()?;
+            (self.reads_in_progress().count() <= self.busy_slot_count()).then(read)
+        })
+    }
+
+    /// Like [`ReadLimit::run`], for a caller that cannot try again later. It waits for a slot, and returns
     /// `None` only if the reads hang.
     pub fn run_unless_hung<T, E>(
         &self,
@@ -91,7 +108,7 @@ impl ReadLimit {
             .unwrap_or_else(PoisonError::into_inner);
         self.waiters.fetch_add(1, Ordering::SeqCst);
         let mut slot = self.try_begin();
-        while slot.is_none() && !self.is_hung.load(Ordering::SeqCst) {
+        while slot.is_none() && !self.is_hung() {
             let woken = self.has_changed.wait(guard);
             guard = woken.unwrap_or_else(PoisonError::into_inner);
             slot = self.try_begin();
@@ -123,9 +140,13 @@ impl ReadLimit {
         }
     }
 
+    pub fn is_hung(&self) -> bool {
+        self.is_hung.load(Ordering::SeqCst)
+    }
+
     /// How long a caller that got no slot should wait before it tries again.
     pub fn retry_delay(&self) -> Duration {
-        if self.is_hung.load(Ordering::Relaxed) {
+        if self.is_hung() {
             HUNG_RETRY_DELAY
         } else {
             BUSY_RETRY_DELAY

@@ -1,6 +1,7 @@
 //! A part of a file. It is passed to the connection in place of its bytes.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -10,6 +11,9 @@ use crate::{Advice, DiskError, File};
 
 /// The distance between two reads in [`FileSlice::read_into_cache`]. No page is smaller.
 const PAGE_BYTES: usize = 4096;
+/// The size of one request to the device. Cloud volumes count this much as one I/O, and Linux may ignore the rest of a
+/// larger hint.
+const REQUEST_BYTES: usize = 256 * 1024;
 
 /// Counts the truncations of one log. The log increases the count *before* it truncates a file. Each slice remembers
 /// the count at its creation, and reports back through this value that it could not be read.
@@ -55,6 +59,8 @@ pub struct FileSlice {
     pub length: u32,
     /// Whether the bytes were written so recently that the page cache need not be checked for them.
     pub is_just_written: bool,
+    /// Whether a follower fetches the bytes, whose reads must not queue behind those of all consumers.
+    pub is_for_follower: bool,
     /// The index of the log directory whose [`crate::ReadLimit`] applies to reading the bytes.
     pub dir: Option<u16>,
     generation: Generation,
@@ -76,6 +82,7 @@ impl FileSlice {
             position,
             length,
             is_just_written: false,
+            is_for_follower: false,
             dir: None,
             generation,
             taken_at,
@@ -111,16 +118,24 @@ impl FileSlice {
         self.is_just_written || self.file.is_cached(self.position, self.length.into())
     }
 
-    /// Reads the bytes into the page cache and waits for them. The same number of bytes after them is requested, too,
-    /// without waiting: a client that reads old records usually continues. An error is reported by the next read.
-    pub fn read_into_cache(&self) {
-        let length = u64::from(self.length);
-        let end = self.position + length;
-        self.file
-            .advise(self.position, 2 * length, Advice::WillNeed);
-        let mut byte = [0];
-        for position in (self.position..end).step_by(PAGE_BYTES) {
-            let _ = self.file.read_at(&mut byte, position);
+    /// Reads the bytes into the page cache with up to `queue_depth` concurrent requests, and waits for them. The kernel's
+    /// own read-ahead would need more and smaller ones. An error is reported by the next read.
+    pub fn read_into_cache(&self, queue_depth: usize) {
+        let first_page = self.position - self.position % PAGE_BYTES as u64;
+        let end = self.position + u64::from(self.length);
+        let starts = (first_page..end).step_by(REQUEST_BYTES);
+        let ranges = starts.map(|start| start..end.min(start + REQUEST_BYTES as u64));
+        let request = |range: Range<u64>| {
+            self.file
+                .advise(range.start, range.end - range.start, Advice::WillNeed);
+        };
+        let mut unrequested = ranges.clone();
+        unrequested.by_ref().take(queue_depth).for_each(request);
+        for range in ranges {
+            for position in range.step_by(PAGE_BYTES) {
+                let _ = self.file.read_at(&mut [0], position);
+            }
+            unrequested.next().into_iter().for_each(request);
         }
     }
 

@@ -91,7 +91,7 @@ pub mod requests {
         Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
     };
     pub use crate::events::coordinators::{Deferred, OffloadedReply};
-    pub use crate::events::reply::{ConnectionId, EnvelopeHeader, Reply, ReplyTo};
+    pub use crate::events::reply::{ConnectionId, DeviceRead, EnvelopeHeader, Reply, ReplyTo};
     pub use crate::shares::Shares;
     pub use crate::stripes::{StripedArc, Stripes};
     pub use crate::telemetry::Telemetry;

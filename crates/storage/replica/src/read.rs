@@ -220,6 +220,10 @@ fn read_local(
     bound: Offset,
     result: &mut ReadResult,
 ) -> Result<(), ReadError> {
+    // Finding the batch may cost a read from the device, for each partition that no longer fits into a response.
+    if request.bytes_max == 0 && !request.at_least_one && request.offset >= reader.local_start() {
+        return Ok(());
+    }
     let slice = reader.read(
         request.offset,
         request.bytes_max,

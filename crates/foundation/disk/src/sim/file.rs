@@ -47,6 +47,9 @@ impl SimFile {
 
     fn read(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.state()?;
+        if state.is_cold {
+            crate::blocking::check_may_block()?;
+        }
         state.begin_read(Op::Read, &self.path)?;
         Ok(state.tree.file(self.id)?.current.read(buf, position))
     }

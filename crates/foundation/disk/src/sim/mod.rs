@@ -152,6 +152,11 @@ impl SimDisk {
         self.state().sync_lies = true;
     }
 
+    /// From now on, every read needs the device, so it fails within [`crate::without_blocking`].
+    pub fn disable_read_cache(&self) {
+        self.state().is_cold = true;
+    }
+
     /// Sets the clock of the disk, for modification times.
     pub fn set_now(&self, now: Timestamp) {
         self.state().now = now;

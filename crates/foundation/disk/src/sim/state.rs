@@ -57,6 +57,7 @@ pub(super) struct MachineState {
     pub crashed: Option<String>,
     pub quota: Option<u64>,
     pub sync_lies: bool,
+    pub is_cold: bool,
     /// Number of failed syncs of a file. Its pages are not on the disk.
     pub failures: u64,
     /// A digest of all changes and written bytes.
@@ -79,6 +80,7 @@ impl MachineState {
             crashed: None,
             quota: None,
             sync_lies: false,
+            is_cold: false,
             failures: 0,
             digest: Digest::default(),
         }

@@ -108,7 +108,7 @@ fn uncached_bytes_are_detected_and_read_into_the_page_cache() {
     file.sync_all().unwrap();
     file.advise(0, 0, Advice::DontNeed);
     let was_evicted = !slice.is_cached();
-    slice.read_into_cache();
+    slice.read_into_cache(2);
     assert!(slice.is_cached(), "brought in");
     assert_eq!(slice.head(5).read().unwrap(), [7; 5]);
     println!("left the cache: {was_evicted}");

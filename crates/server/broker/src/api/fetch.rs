@@ -7,6 +7,7 @@
 
 mod follower;
 mod limited;
+mod parked;
 
 use std::cell::Cell;
 use std::iter::once;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Instant, Offset, TopicIdPartition};
-use milena_disk::FileSlice;
+use milena_disk::{FileSlice, HUNG_RETRY_DELAY};
 use milena_metadata::Image;
 use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
@@ -39,12 +40,14 @@ use crate::view::quotas::{ClientQuota, QuotaKind};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::follower_wakeups::backoff_since;
-use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
+use crate::waiting::parked::WatchKey;
 use crate::waiting::sessions::{
     FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
     RequestedPartition, SessionOwner,
 };
 use crate::waiting::wakeups::Wakeups;
+use limited::SkippedReads;
+use parked::ParkedFetch;
 
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -104,18 +107,7 @@ pub(super) fn handle(
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_response(&broker.waiting, caller.to);
     }
-    let attempt = fetch.attempt_read(&broker.waiting, ReadPass::First, out);
-    let wait = fetch.max_wait(&attempt, request.max_wait_ms);
-    if wait.is_zero() || fetch.context.is_empty() || fetch.is_satisfied_by(&attempt) {
-        return fetch.respond(&broker.waiting, attempt);
-    }
-    let deadline = caller.now.mono + wait;
-    let connection = Some(caller.to.connection);
-    let watch_keys = fetch.watch_keys(&broker.view);
-    broker
-        .waiting
-        .park(fetch, connection, watch_keys, deadline, out);
-    Reply::Parked
+    fetch.respond_or_park(broker, request.max_wait_ms, out)
 }
 
 /// Any client can send a replica id, so the priority of a follower's session also requires its permission.
@@ -167,6 +159,10 @@ impl FetchClient {
         }
     }
 
+    fn is_follower(&self) -> bool {
+        matches!(self, FetchClient::Follower(..))
+    }
+
     fn fetch_now_at(&self, waiting: &Waiting) -> Option<Instant> {
         match self {
             FetchClient::Follower(follower, _) => waiting.fetch_now_at(*follower),
@@ -210,7 +206,10 @@ impl FetchClient {
 #[derive(Clone, Copy)]
 enum ReadPass {
     First,
+    /// It reads only from memory.
     Retry,
+    /// It runs in the read queue of this log directory.
+    Device(usize),
 }
 
 fn clamp_bytes(requested: i32, max: usize) -> usize {
@@ -233,37 +232,6 @@ struct Fetch {
     remote_reads: StripedArc<RemoteReads>,
 }
 
-impl Parked for Fetch {
-    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
-        let attempt = self.attempt_read(slot.waiting, ReadPass::Retry, out);
-        let must_fetch_now = self.client.fetch_now_at(slot.waiting) != self.fetch_now_at;
-        if (slot.expired || must_fetch_now || self.is_satisfied_by(&attempt)) && slot.unpark() {
-            if slot.expired {
-                let wait_counts = &slot.waiting.partitions.view.counts.waits;
-                match self.client {
-                    _ if attempt.waits_for_remote => wait_counts.expired_remote_fetches.increment(),
-                    FetchClient::Consumer { .. } => {
-                        wait_counts.expired_consumer_fetches.increment()
-                    }
-                    FetchClient::Follower(..) => wait_counts.expired_follower_fetches.increment(),
-                }
-            }
-            let reply = self.respond(slot.waiting, attempt);
-            out.replies.push((self.caller.to, reply));
-        }
-    }
-
-    fn may_have_missed_event(&self, waiting: &Waiting) -> bool {
-        self.wake_count.is_none()
-            || self.context.wake_count() != self.wake_count
-            || self.client.fetch_now_at(waiting) != self.fetch_now_at
-    }
-
-    fn operation(&self) -> Option<DelayedOperation> {
-        Some(DelayedOperation::Fetch)
-    }
-}
-
 /// The result of one attempt to read all requested partitions.
 #[derive(Default)]
 struct ReadAttempt {
@@ -280,8 +248,7 @@ struct ReadAttempt {
     pending_bytes: usize,
     /// Whether a remote read is pending or has failed.
     waits_for_remote: bool,
-    /// When to try again, if a partition was skipped because too many threads wait for its directory.
-    retry_delay: Option<Duration>,
+    skipped: SkippedReads,
     /// Whether a partition's next batch did not fit.
     has_backlog: bool,
     /// The events for the high watermarks that a follower's positions have advanced.
@@ -289,6 +256,29 @@ struct ReadAttempt {
 }
 
 impl Fetch {
+    fn respond_or_park(self, broker: &Broker, max_wait_ms: i32, out: &mut Outbox) -> Reply {
+        let waiting = &broker.waiting;
+        let attempt = self.attempt_read(waiting, ReadPass::First, out);
+        let wait = self.max_wait(&attempt, max_wait_ms);
+        let is_due = wait.is_zero() || self.context.is_empty() || self.is_satisfied_by(&attempt);
+        if is_due && !self.needs_device(&attempt) {
+            return self.respond(waiting, attempt);
+        }
+        let deadline = self.caller.now.mono + wait;
+        let connection = Some(self.caller.to.connection);
+        let watch_keys = self.watch_keys(&broker.view);
+        let parked = ParkedFetch::new(self, &attempt, deadline);
+        waiting.park(parked, connection, watch_keys, deadline, out);
+        Reply::Parked
+    }
+
+    /// Whether the response has to wait for skipped partitions. A consumer's always does, or its cached partitions could
+    /// starve them. A follower's records go out at once, because producers wait for them.
+    fn needs_device(&self, attempt: &ReadAttempt) -> bool {
+        attempt.skipped.dir.is_some()
+            && !(self.client.is_follower() && self.is_satisfied_by(attempt))
+    }
+
     /// The events that can complete this fetch: a change of its session, its partitions or its follower.
     fn watch_keys(&self, view: &View) -> Vec<WatchKey> {
         let follower = match self.client {
@@ -321,8 +311,10 @@ impl Fetch {
         if attempt.waits_for_remote {
             return self.remote_reads.max_wait();
         }
-        let requested = Duration::from_millis(max_wait_ms.max(0) as u64);
-        let requested = requested.min(attempt.retry_delay.unwrap_or(requested));
+        let mut requested = Duration::from_millis(max_wait_ms.max(0) as u64);
+        if attempt.skipped.has_hung_dir {
+            requested = requested.min(HUNG_RETRY_DELAY);
+        }
         match self.fetch_now_at {
             Some(at) => requested.min(backoff_since(at, self.caller.now.mono)),
             None => requested,
@@ -358,14 +350,14 @@ impl Fetch {
                 .client
                 .authorize(&self.caller, &image, &requested.key)?;
             let hosted = waiting.partitions.find_again(id, &requested.key.hosted)?;
-            let is_follower = matches!(self.client, FetchClient::Follower(..));
+            let is_follower = self.client.is_follower();
             waiting
                 .sessions
                 .watch(&self.context, is_follower, requested, id);
             Ok(HostedPartition { id, hosted, permit })
         };
         attempt.results.reserve(requested.len());
-        let retry_delay = Cell::new(attempt.retry_delay);
+        let skipped = Cell::new(attempt.skipped);
         for requested in requested {
             let found = find(&requested);
             let reader = PartitionReader {
@@ -375,7 +367,7 @@ impl Fetch {
                 bytes_read: attempt.bytes,
                 pending_bytes: attempt.pending_bytes,
                 pass,
-                retry_delay: &retry_delay,
+                skipped: &skipped,
             };
             let partition = requested.key.partition;
             let mut next_read = NextRead::Always;
@@ -409,7 +401,7 @@ impl Fetch {
                 next_read,
             });
         }
-        attempt.retry_delay = retry_delay.get();
+        attempt.skipped = skipped.get();
     }
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
@@ -505,7 +497,7 @@ struct PartitionReader<'a> {
     bytes_read: usize,
     pending_bytes: usize,
     pass: ReadPass,
-    retry_delay: &'a Cell<Option<Duration>>,
+    skipped: &'a Cell<SkippedReads>,
 }
 
 enum PartitionReadOutcome {

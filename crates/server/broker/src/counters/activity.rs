@@ -78,8 +78,6 @@ pub struct Activity {
 struct State {
     /// The step in progress.
     work: Option<WorkLabel>,
-    /// Whether that step has accessed a disk, although the thread normally does not.
-    has_accessed_disk: bool,
     /// When the last step began or ended.
     since: Instant,
     /// When the queue last ceased to be empty.
@@ -118,16 +116,10 @@ impl Activity {
         state.since = now;
     }
 
-    /// Records that the step in progress is about to wait for a disk.
-    pub fn on_disk_access(&self) {
-        lock(&self.state).has_accessed_disk = true;
-    }
-
     pub fn end_step(&self, now: Instant) {
         let mut state = lock(&self.state);
         let elapsed = now.since(state.since);
         state.work = None;
-        state.has_accessed_disk = false;
         state.since = now;
         drop(state);
         self.step_seconds.record(elapsed.as_secs_f64(), now);
@@ -163,11 +155,7 @@ impl Activity {
             .map_or(now.since(state.wakes_at), |_| Duration::ZERO);
         ActivityReport {
             name: self.name.clone(),
-            disk_use: if state.has_accessed_disk {
-                DiskUse::Any
-            } else {
-                self.disk_use
-            },
+            disk_use: self.disk_use,
             work: state.work,
             elapsed,
             queued,
@@ -249,7 +237,6 @@ impl Activities {
             queued: AtomicUsize::new(0),
             state: Mutex::new(State {
                 work: None,
-                has_accessed_disk: false,
                 since: Instant::ZERO,
                 queued_since: Instant::ZERO,
                 wakes_at: Instant::NEVER,

@@ -8,7 +8,7 @@ use super::lag_sampler::LagSamplerEvent;
 use super::metadata::{HealthEvent, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
-use super::reply::Outbox;
+use super::reply::{DeviceRead, Outbox};
 use super::share_state::ShareStateEvent;
 use super::task::RemoteTask;
 use super::tiering::TieringEvent;
@@ -61,6 +61,8 @@ macro_rules! actions {
             Deferred(Box<dyn Deferred>),
             /// A partition has appends that wait for a sync; see `Waiting::claim_sync`.
             Sync(TopicIdPartition),
+            /// A read that may wait; see `Waiting::read_from_device`.
+            DeviceRead(DeviceRead),
             /// A response that is expensive to build.
             OffloadedReply(Box<OffloadedReply>),
             /// A request to another node; see `crate::events::peers`.

@@ -18,6 +18,17 @@ use crate::events::peers::PeerCall;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
+/// The key of a parked request: its connection, if any, and a sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WaiterId(pub Option<ConnectionId>, pub u64);
+
+/// A parked request that needs the device of a log directory.
+#[derive(Clone, Copy, Debug)]
+pub struct DeviceRead {
+    pub dir: usize,
+    pub(crate) waiter: WaiterId,
+}
+
 /// The destination and encoding of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplyTo {

@@ -10,6 +10,7 @@ use milena_protocol::{ApiKey, Message, ProduceRequest, ProduceResponse};
 use super::Waiting;
 use crate::events::caller::Caller;
 use crate::events::reply::Reply;
+use crate::partitions::Partitions;
 
 /// A request with this many bytes of names takes a millisecond or more.
 const INLINE_REQUEST_BYTES_MAX: usize = 4 * 1024;
@@ -21,6 +22,8 @@ const INLINE_TOPICS_MAX: usize = 100;
 pub enum OffloadQueue {
     /// The queue of a log directory, by its index in `log.dirs`.
     Directory(usize),
+    /// The queue of the fetches that need an index or a batch header from the device of a log directory.
+    Reads(usize),
     /// The queue of one API's requests whose responses grow with the cluster.
     Large(ApiKey),
     /// The queue of requests that no longer wait for a directory, because their partitions have other leaders.
@@ -30,11 +33,13 @@ pub enum OffloadQueue {
 }
 
 impl OffloadQueue {
-    /// The most threads that serve it, if `request_threads` serve all other requests. Only queues without an order
-    /// between their requests have several.
-    pub fn threads_max(self, request_threads: usize) -> usize {
+    /// The most threads that serve it. Only queues without an order between their requests have several.
+    pub fn threads_max(self, partitions: &Partitions) -> usize {
         match self {
-            OffloadQueue::Large(ApiKey::Metadata) => (request_threads / 2).clamp(2, 8),
+            OffloadQueue::Large(ApiKey::Metadata) => {
+                (partitions.view.request_threads() / 2).clamp(2, 8)
+            }
+            OffloadQueue::Reads(dir) => partitions.read_limits[dir].busy_slot_count(),
             _ => 1,
         }
     }
@@ -53,7 +58,10 @@ impl OffloadQueue {
                 api,
                 Metadata | ListOffsets | OffsetFetch | OffsetForLeaderEpoch
             ),
-            OffloadQueue::Directory(_) | OffloadQueue::Released | OffloadQueue::Logins => false,
+            OffloadQueue::Directory(_)
+            | OffloadQueue::Reads(_)
+            | OffloadQueue::Released
+            | OffloadQueue::Logins => false,
         }
     }
 }

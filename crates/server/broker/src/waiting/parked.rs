@@ -7,10 +7,10 @@ use std::sync::Arc;
 use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 
 use super::Waiting;
-pub(crate) use super::waiters::WaiterId;
 use super::waiters::Watchable;
 use crate::events::mailbox::Action;
-use crate::events::reply::{ConnectionId, Outbox, Reply, ReplyTo};
+pub(crate) use crate::events::reply::WaiterId;
+use crate::events::reply::{ConnectionId, DeviceRead, Outbox, Reply, ReplyTo};
 use crate::stripes::stripe_key;
 
 /// An event that a parked request can watch.
@@ -42,6 +42,9 @@ impl Watchable for WatchKey {
 pub(crate) trait Parked: Send + Sync {
     /// Responds if the request is complete or has expired. It must call [`ParkedSlot::unpark`] first.
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox);
+
+    /// Runs after [`ParkedSlot::queue_read`], on a thread that may wait for this log directory.
+    fn read_from_device(&self, _: &ParkedSlot<'_>, _dir: usize, _: Instant, _: &mut Outbox) {}
 
     /// Whether one of its events may have occurred between its last check and the moment when it was parked.
     fn may_have_missed_event(&self, _waiting: &Waiting) -> bool {
@@ -91,6 +94,17 @@ impl ParkedSlot<'_> {
     /// Unparks the request. Returns false if another thread did so first and will respond.
     pub fn unpark(&self) -> bool {
         self.waiting.waiters.take(self.id)
+    }
+
+    /// Gives an expired request a new deadline.
+    pub fn postpone(&self, deadline: Instant) {
+        self.waiting.waiters.postpone(self.id, deadline);
+    }
+
+    /// Adds the request to the read queue of a log directory. It stays parked.
+    pub fn queue_read(&self, dir: usize, out: &mut Outbox) {
+        let waiter = self.id;
+        out.post(Action::DeviceRead(DeviceRead { dir, waiter }));
     }
 }
 
@@ -167,6 +181,19 @@ impl Waiting {
     pub fn expire(&self, now: Now, out: &mut Outbox) {
         for (id, parked) in self.waiters.expired(now.mono) {
             self.try_complete(id, &*parked, Some(now.mono), out);
+        }
+    }
+
+    /// Continues a request whose turn in a read queue has come, unless it is complete or its client has left.
+    pub fn read_from_device(&self, read: DeviceRead, now: Now, out: &mut Outbox) {
+        let slot = ParkedSlot {
+            waiting: self,
+            expired: false,
+            expired_at: None,
+            id: read.waiter,
+        };
+        if let Some(parked) = self.waiters.get(read.waiter) {
+            parked.read_from_device(&slot, read.dir, now.mono, out);
         }
     }
 

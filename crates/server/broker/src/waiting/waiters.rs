@@ -12,12 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::{Instant, reached};
 
-use crate::events::reply::ConnectionId;
+use crate::events::reply::{ConnectionId, WaiterId};
 use crate::stripes::Stripes;
-
-/// A waiter's key: its connection, if any, and a sequence number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WaiterId(Option<ConnectionId>, u64);
 
 /// An event that may complete a waiter.
 pub trait Watchable: Copy + Ord {
@@ -173,6 +169,23 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
             self.watches(key).remove(&(key, id));
         }
         true
+    }
+
+    /// Moves the deadline of an expired waiter. Only the expiry thread calls this, so it needs no wake-up.
+    pub fn postpone(&self, id: WaiterId, deadline: Instant) {
+        let stripe = self.stripe(id.0);
+        let mut table = lock(&stripe.table);
+        if let Some(parked) = table.parked.get_mut(&id) {
+            let previous = std::mem::replace(&mut parked.deadline, deadline);
+            table.by_deadline.remove(&(previous, id));
+            table.by_deadline.insert((deadline, id));
+            stripe.publish_earliest_deadline(&table);
+        }
+    }
+
+    pub fn get(&self, id: WaiterId) -> Option<Arc<W>> {
+        let table = lock(&self.stripe(id.0).table);
+        table.parked.get(&id).map(|parked| parked.waiter.clone())
     }
 
     pub fn contains(&self, id: WaiterId) -> bool {

@@ -205,6 +205,7 @@ impl TestNode {
                     next = parts.broker.waiting.execute_sync(sync, now, out);
                 }
             }
+            Action::DeviceRead(read) => parts.broker.waiting.read_from_device(read, now, out),
             Action::OffloadedReply(reply) => reply.send(out),
             Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => self.is_serving = true,

@@ -347,6 +347,12 @@ impl NodeContext {
                 let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
                 self.offload(queue_id, OffloadedWork::Deferred(work));
             }
+            Action::DeviceRead(read) => {
+                self.offload(
+                    OffloadQueue::Reads(read.dir),
+                    OffloadedWork::DeviceRead(read),
+                );
+            }
             Action::Sync(partition) => self.start_sync(partition),
             Action::OffloadedReply(response) => {
                 let queue_id = OffloadQueue::Large(response.to.api);
@@ -401,7 +407,7 @@ impl NodeContext {
         let mut queues = self.offload.queues();
         let queue = queues.entry(queue_id).or_default();
         queue.work.push_back(work);
-        let threads_max = || queue_id.threads_max(self.broker.view.request_threads());
+        let threads_max = || queue_id.threads_max(&self.broker.partitions);
         if queue.work.len() > queue.idle_threads && queue.threads < threads_max() {
             // If the first thread cannot be started now, `watch` retries.
             queue.threads += usize::from(self.start_offload_thread(queue_id));
@@ -414,7 +420,10 @@ impl NodeContext {
         for (queue_id, queue) in self.offload.queues().iter_mut() {
             let is_offline = match queue_id {
                 OffloadQueue::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
-                OffloadQueue::Large(_) | OffloadQueue::Released | OffloadQueue::Logins => false,
+                OffloadQueue::Reads(_)
+                | OffloadQueue::Large(_)
+                | OffloadQueue::Released
+                | OffloadQueue::Logins => false,
             };
             if !queue.work.is_empty() && (is_offline || queue.threads == 0) {
                 queue.threads += usize::from(self.start_offload_thread(*queue_id));
@@ -469,11 +478,10 @@ impl NodeContext {
             thread::lower_priority();
         }
         let activities = &self.broker.view.counts.activities;
+        let path = |dir| self.broker.partitions.dirs.get(dir).log_dir.path();
         let name = match queue_id {
-            OffloadQueue::Directory(dir) => {
-                let path = self.broker.partitions.dirs.get(dir).log_dir.path();
-                format!("offload {}", path.display())
-            }
+            OffloadQueue::Directory(dir) => format!("offload {}", path(dir).display()),
+            OffloadQueue::Reads(dir) => format!("offload reads {}", path(dir).display()),
             OffloadQueue::Large(api) => format!("offload {api:?}"),
             OffloadQueue::Released => "offload released".to_owned(),
             OffloadQueue::Logins => "offload logins".to_owned(),
@@ -517,6 +525,10 @@ impl NodeContext {
                 }
             }
             OffloadedWork::Deferred(work) => work.execute(self.clock.now(), out),
+            OffloadedWork::DeviceRead(read) => {
+                let waiting = &self.broker.waiting;
+                waiting.read_from_device(read, self.clock.now(), out);
+            }
             OffloadedWork::OffloadedReply(response) => {
                 let to = response.to;
                 if catch_unwind(AssertUnwindSafe(|| response.send(out))).is_err() {

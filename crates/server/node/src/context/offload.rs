@@ -1,12 +1,13 @@
-//! Threads for slow requests, which must not block network threads: one per log directory, one or a few per API
-//! with cluster-sized responses, and one for Kerberos logins. Each starts on its first request and exits when idle.
+//! Threads for slow requests, which must not block network threads: one per log directory and a few for its reads, one
+//! or a few per API with cluster-sized responses, and one for Kerberos logins. Each starts on its first request and
+//! exits when idle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_broker::monitoring::WorkLabel;
-use milena_broker::requests::{Caller, Deferred, OffloadQueue, OffloadedReply};
+use milena_broker::requests::{Caller, Deferred, DeviceRead, OffloadQueue, OffloadedReply};
 use milena_connection::{IncomingRequest, READ_AHEAD_BYTES};
 
 /// An idle thread exits after this time.
@@ -15,6 +16,7 @@ const IDLE_THREAD_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum OffloadedWork {
     Request(Box<(Caller, IncomingRequest)>),
     Deferred(Box<dyn Deferred>),
+    DeviceRead(DeviceRead),
     OffloadedReply(Box<OffloadedReply>),
 }
 
@@ -23,6 +25,7 @@ impl OffloadedWork {
         match self {
             OffloadedWork::Request(request) => WorkLabel::of(&request.1.api),
             OffloadedWork::Deferred(_) => WorkLabel::of(&format_args!("CoordinatorIo")),
+            OffloadedWork::DeviceRead(_) => WorkLabel::of(&format_args!("Fetch")),
             OffloadedWork::OffloadedReply(response) => WorkLabel::of(&response.to.api),
         }
     }

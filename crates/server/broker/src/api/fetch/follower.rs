@@ -46,7 +46,7 @@ impl PartitionReader<'_> {
                 .is_kept_out_of_isr(follower_fetch.follower, id, min_isr)
         };
         let mut result = match self.pass {
-            ReadPass::Retry => self.read_local(found, read)?,
+            ReadPass::Retry | ReadPass::Device(_) => self.read_local(found, read)?,
             ReadPass::First => {
                 let outcome = self.record_and_read(found, read, follower_fetch, wakeups, out);
                 let Some(outcome) = outcome else {
@@ -66,6 +66,7 @@ impl PartitionReader<'_> {
         throttles.record_read(hosted, bytes, now);
         let is_in_sync = partition.is_in_sync(follower_fetch.follower);
         if let Some(slice) = &mut result.slice {
+            slice.is_for_follower = true;
             // An in-sync follower fetches uncommitted records right after their append, unless it has a backlog. Below
             // `min.insync.replicas` the high watermark stops, so a follower can join the ISR hours behind the log end.
             let has_backlog = slice.length >= read.bytes_max;
@@ -112,6 +113,6 @@ impl PartitionReader<'_> {
 
     /// The first pass records no position while the directory is slow, and the high watermark may be waiting for it.
     fn may_be_unrecorded(&self, result: &ReadResult) -> bool {
-        matches!(self.pass, ReadPass::Retry) && self.parameters.offset > result.high_watermark.0
+        !matches!(self.pass, ReadPass::First) && self.parameters.offset > result.high_watermark.0
     }
 }

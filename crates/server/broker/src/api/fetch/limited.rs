@@ -1,32 +1,58 @@
-//! Keeps the reads of a fetch within the limit of their log directory. A partition that would exceed it returns no
-//! records, so the other partitions are still served and the client tries again.
+//! Decides which reads of a fetch may wait for a device. A partition whose read may not returns no records in this
+//! attempt, and `parked.rs` has it read later.
 
+use milena_disk::without_blocking;
 use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 
-use super::{HostedPartition, PartitionReader};
+use super::{HostedPartition, PartitionReader, ReadPass};
+
+/// The log directories in which an attempt has skipped partitions.
+#[derive(Clone, Copy, Default)]
+pub(super) struct SkippedReads {
+    /// The first one that responds.
+    pub dir: Option<usize>,
+    pub has_hung_dir: bool,
+}
 
 impl PartitionReader<'_> {
     pub(super) fn read_local(
         &self,
         found: &HostedPartition<'_>,
-        request: PartitionRead,
+        mut request: PartitionRead,
     ) -> Result<ReadResult, ReadFailure> {
+        // Every miss of the page cache starts a read, and these would bypass the limit.
+        if self.skipped.get().dir == Some(found.hosted.dir()) && !self.fetch.client.is_follower() {
+            request.bytes_max = 0;
+            request.at_least_one = false;
+        }
         let read = self.within_limit(found, || {
             found.permit.read(&found.hosted.partition, request)
         });
         read.unwrap_or_else(|| Ok(without_records(found)))
     }
 
-    /// Returns `None` if `read` needs the device, and too many threads wait for it already.
+    /// Returns `None` if `read` needs the device, and this thread may not wait for it.
     pub(super) fn within_limit<T>(
         &self,
         found: &HostedPartition<'_>,
         read: impl FnMut() -> Result<T, ReadFailure>,
     ) -> Option<Result<T, ReadFailure>> {
+        let dir = found.hosted.dir();
         let limit = self.waiting.partitions.read_limit(&found.hosted);
-        let result = limit.run(read);
+        let result = match self.pass {
+            ReadPass::First if self.fetch.client.is_follower() => limit.run(read),
+            ReadPass::First => limit.run_unless_busy(read),
+            ReadPass::Device(own_dir) if own_dir == dir => limit.run_unless_hung(read),
+            ReadPass::Device(_) | ReadPass::Retry => without_blocking(read),
+        };
         if result.is_none() {
-            self.retry_delay.set(Some(limit.retry_delay()));
+            let mut skipped = self.skipped.get();
+            if limit.is_hung() {
+                skipped.has_hung_dir = true;
+            } else {
+                skipped.dir.get_or_insert(dir);
+            }
+            self.skipped.set(skipped);
         }
         result
     }

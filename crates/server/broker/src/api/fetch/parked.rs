@@ -1,0 +1,132 @@
+//! Completes a parked fetch. The threads that recheck it also run timers and serve other clients, so they read only
+//! from memory. A fetch that needs a device waits for its turn in the read queue of that log directory.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_base::Instant;
+
+use super::{Fetch, ReadAttempt, ReadPass};
+use crate::events::reply::Outbox;
+use crate::waiting::Waiting;
+use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot};
+
+/// How long a fetch keeps its place in a read queue after its deadline. If it expired there, the client's next fetch
+/// would begin at the back again. Clients time out after 30 s by default.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often such a fetch checks whether the directory still responds.
+const QUEUE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct ParkedFetch {
+    fetch: Fetch,
+    deadline: Instant,
+    /// Whether the first attempt has skipped a partition.
+    needs_device: bool,
+    queued: Mutex<Option<QueuedRead>>,
+}
+
+struct QueuedRead {
+    dir: usize,
+    /// Whether an event has occurred that the read may not see.
+    was_woken: bool,
+}
+
+impl ParkedFetch {
+    pub fn new(fetch: Fetch, first_attempt: &ReadAttempt, deadline: Instant) -> ParkedFetch {
+        ParkedFetch {
+            fetch,
+            deadline,
+            needs_device: first_attempt.skipped.dir.is_some(),
+            queued: Mutex::default(),
+        }
+    }
+
+    fn queued(&self) -> MutexGuard<'_, Option<QueuedRead>> {
+        self.queued.lock().expect("no panic while held")
+    }
+
+    fn must_fetch_now(&self, waiting: &Waiting) -> bool {
+        self.fetch.client.fetch_now_at(waiting) != self.fetch.fetch_now_at
+    }
+
+    /// Keeps the fetch in a read queue, or adds it to that of `dir`. Returns false if it does not wait for a read.
+    fn await_read(&self, dir: Option<usize>, slot: &ParkedSlot<'_>, out: &mut Outbox) -> bool {
+        let mut queued = self.queued();
+        let Some(dir) = queued.as_ref().map(|read| read.dir).or(dir) else {
+            return false;
+        };
+        let is_overdue = slot.expired_at >= Some(self.deadline + QUEUE_WAIT_MAX);
+        if is_overdue || slot.waiting.partitions.read_limits[dir].is_hung() {
+            return false;
+        }
+        let was_woken = queued.is_some();
+        if queued.replace(QueuedRead { dir, was_woken }).is_none() {
+            slot.queue_read(dir, out);
+        }
+        if let Some(now) = slot.expired_at {
+            slot.postpone(now + QUEUE_CHECK_INTERVAL);
+        }
+        true
+    }
+
+    fn complete(&self, slot: &ParkedSlot<'_>, attempt: ReadAttempt, out: &mut Outbox) {
+        if !slot.unpark() {
+            return;
+        }
+        if slot.expired {
+            let counts = &slot.waiting.partitions.view.counts.waits;
+            if attempt.waits_for_remote {
+                counts.expired_remote_fetches.increment();
+            } else if self.fetch.client.is_follower() {
+                counts.expired_follower_fetches.increment();
+            } else {
+                counts.expired_consumer_fetches.increment();
+            }
+        }
+        let reply = self.fetch.respond(slot.waiting, attempt);
+        out.replies.push((self.fetch.caller.to, reply));
+    }
+}
+
+impl Parked for ParkedFetch {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let fetch = &self.fetch;
+        if !fetch.client.is_follower() && self.await_read(None, slot, out) {
+            return;
+        }
+        let attempt = fetch.attempt_read(slot.waiting, ReadPass::Retry, out);
+        if self.must_fetch_now(slot.waiting) {
+            return self.complete(slot, attempt, out);
+        }
+        if fetch.needs_device(&attempt) && self.await_read(attempt.skipped.dir, slot, out) {
+            return;
+        }
+        if slot.expired || fetch.is_satisfied_by(&attempt) {
+            self.complete(slot, attempt, out);
+        }
+    }
+
+    fn read_from_device(&self, slot: &ParkedSlot<'_>, dir: usize, now: Instant, out: &mut Outbox) {
+        let fetch = &self.fetch;
+        let attempt = fetch.attempt_read(slot.waiting, ReadPass::Device(dir), out);
+        if now >= self.deadline || fetch.is_satisfied_by(&attempt) {
+            return self.complete(slot, attempt, out);
+        }
+        let read = self.queued().take();
+        if read.is_some_and(|read| read.was_woken) {
+            self.try_complete(slot, out);
+        }
+    }
+
+    fn may_have_missed_event(&self, waiting: &Waiting) -> bool {
+        let fetch = &self.fetch;
+        self.needs_device
+            || fetch.wake_count.is_none()
+            || fetch.context.wake_count() != fetch.wake_count
+            || self.must_fetch_now(waiting)
+    }
+
+    fn operation(&self) -> Option<DelayedOperation> {
+        Some(DelayedOperation::Fetch)
+    }
+}
