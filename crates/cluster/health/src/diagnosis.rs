@@ -23,6 +23,7 @@ use crate::thresholds::{
 
 /// Only reports up to this age can accuse a broker. A broker that notices trouble reports four times a second.
 const EVIDENCE_AGE_MAX: Duration = Duration::from_millis(1500);
+const CONGESTION_MEMORY: Duration = Duration::from_secs(60);
 
 /// A sick broker and the evidence. The fields are those of a `Demotion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,7 +179,8 @@ impl<'a> Diagnosis<'a> {
         let peers = self.peers_of(broker);
         let faults = peers.iter().filter_map(|peer| {
             let cause = self.link_fault(broker, *peer)?;
-            self.is_credible(*peer, broker).then_some((*peer, cause))
+            self.is_credible(*peer, broker, cause)
+                .then_some((*peer, cause))
         });
         let faults: BTreeMap<BrokerId, Cause> = faults.collect();
         let cause = *faults.values().min()?;
@@ -191,11 +193,22 @@ impl<'a> Diagnosis<'a> {
     }
 
     /// Whether a witness can testify, and has mostly good links to brokers other than the suspect.
-    fn is_credible(&self, witness: BrokerId, suspect: BrokerId) -> bool {
+    fn is_credible(&self, witness: BrokerId, suspect: BrokerId, cause: Cause) -> bool {
         let mut peers = self.peers_of(witness);
         peers.remove(&suspect);
         let good = peers.iter().filter(|id| self.is_link_good(witness, **id));
+        let good =
+            good.filter(|id| cause != Cause::PacketLoss || !self.was_congested(witness, **id));
         self.can_testify(witness) && good.count() * 2 > peers.len()
+    }
+
+    /// Whether a link was recently slow in both directions. Saturated links look like packet loss, and their queues fill
+    /// and drain at different times, so a moment in which only one broker's are slow proves nothing.
+    fn was_congested(&self, a: BrokerId, b: BrokerId) -> bool {
+        [(a, b), (b, a)].into_iter().all(|(reporter, peer)| {
+            let slow_at = self.health(reporter).and_then(|it| it.slow_at.get(&peer));
+            slow_at.is_some_and(|at| self.now.since(*at) < CONGESTION_MEMORY)
+        })
     }
 
     /// The active brokers that a broker probes or is probed by.

@@ -12,7 +12,7 @@ use milena_metadata::Image;
 use milena_protocol::BrokerHeartbeatRequest;
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
 
-use crate::thresholds::is_suspicious;
+use crate::thresholds::{is_slow, is_suspicious};
 
 #[derive(Debug)]
 pub(crate) struct Report {
@@ -29,6 +29,8 @@ pub(crate) struct Report {
 #[derive(Debug)]
 pub(crate) struct Health {
     pub peers: BTreeMap<BrokerId, PeerHealth>,
+    /// When it last reported slow probes of each of these peers.
+    pub slow_at: BTreeMap<BrokerId, Instant>,
     pub dirs: Vec<LogDirHealth>,
     pub is_suspicious: bool,
     pub only_reports: bool,
@@ -50,10 +52,20 @@ fn duration(millis: i32) -> Option<Duration> {
 }
 
 impl Health {
-    fn of(request: &BrokerHeartbeatRequest) -> Option<Health> {
+    fn of(
+        request: &BrokerHeartbeatRequest,
+        previous: Option<&Health>,
+        now: Instant,
+    ) -> Option<Health> {
         let peers = request.peer_health.as_ref()?;
         let by_id = |it: &PeerHealth| (BrokerId(it.broker_id), it.clone());
+        let slow_at = |it: &PeerHealth| {
+            let id = BrokerId(it.broker_id);
+            let earlier = || previous?.slow_at.get(&id).copied();
+            Some((id, is_slow(it).then_some(now).or_else(earlier)?))
+        };
         Some(Health {
+            slow_at: peers.iter().filter_map(slow_at).collect(),
             peers: peers.iter().map(by_id).collect(),
             dirs: request.log_dir_health.clone(),
             is_suspicious: is_suspicious(peers, &request.log_dir_health),
@@ -82,13 +94,14 @@ pub struct Reports {
 
 impl Reports {
     pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now: Instant) {
+        let previous = self.get(BrokerId(request.broker_id));
         let report = Report {
             broker_epoch: request.broker_epoch,
             metadata_offset: request.current_metadata_offset,
             received_at: now,
             unreached: request.unreached_brokers.clone(),
             is_metadata_disk_full: request.is_metadata_disk_full,
-            health: Health::of(request),
+            health: Health::of(request, previous.and_then(|it| it.health.as_ref()), now),
         };
         self.replace(BrokerId(request.broker_id), Some(report));
     }

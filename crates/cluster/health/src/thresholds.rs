@@ -34,9 +34,13 @@ pub(crate) const REPLICATION_STALLED: Thresholds = Thresholds {
 };
 const FULL_MS_MIN: i32 = 1000;
 
+pub(crate) fn is_slow(peer: &PeerHealth) -> bool {
+    peer.stalled_ms >= STALLED.doubtful || peer.delayed_ms >= DELAYED.doubtful
+}
+
 pub(crate) fn is_good(peer: &PeerHealth) -> bool {
-    peer.stalled_ms.max(peer.disk_stalled_ms) < STALLED.doubtful
-        && peer.delayed_ms < DELAYED.doubtful
+    !is_slow(peer)
+        && peer.disk_stalled_ms < STALLED.doubtful
         && peer.replication_stalled_ms < REPLICATION_STALLED.doubtful
 }
 
