@@ -18,6 +18,10 @@ const TARGET_WAIT: Duration = Duration::from_secs(2);
 /// One default batch of Java's producer. librdkafka sends a request for each record of a quiet topic, and their waits
 /// would add up if these were admitted one at a time.
 const BYTES_MIN: u32 = 16 * 1024;
+/// A limit up to this size has the longer target. The connections of many small producers would otherwise all wait for
+/// the same round of replication, and the links would be idle between two rounds.
+const SMALL_LIMIT_BYTES: u32 = 128 * 1024;
+const SMALL_LIMIT_TARGET_FACTOR: u32 = 3;
 /// Less than one full request, so that many new producers together get no more than from Apache Kafka.
 const INITIAL_BYTES: u32 = 768 * 1024;
 /// A quick acknowledgement of a few bytes says little about many.
@@ -37,7 +41,12 @@ impl ParkedProduce {
     fn sustainable_bytes(&self, now: Instant) -> u32 {
         let wait = now.since(self.since).max(TARGET_WAIT / GROWTH_FACTOR_MAX);
         let bytes = u64::from(self.backlog_bytes) * TARGET_WAIT.as_millis() as u64;
-        u32::try_from(bytes / wait.as_millis() as u64).unwrap_or(u32::MAX)
+        let bytes = u32::try_from(bytes / wait.as_millis() as u64).unwrap_or(u32::MAX);
+        bytes.max(
+            bytes
+                .saturating_mul(SMALL_LIMIT_TARGET_FACTOR)
+                .min(SMALL_LIMIT_BYTES),
+        )
     }
 
     fn is_late(&self, now: Instant) -> bool {

@@ -443,3 +443,12 @@ fn the_small_requests_of_a_quiet_producer_share_a_slow_round_trip() {
     let mut producer = BusyProducer::new(100);
     assert_eq!([(); 3].map(|()| producer.round_trip(5000)), [100; 3]);
 }
+
+#[test]
+fn a_small_limit_shrinks_only_if_replication_takes_three_times_the_target() {
+    let mut producer = BusyProducer::new(20_000);
+    let mut settled = |millis| [(); 10].map(|()| producer.round_trip(millis))[9];
+    assert_eq!(settled(500), 100);
+    assert!((2..=7).contains(&settled(3000)));
+    assert_eq!(settled(10_000), 1);
+}
