@@ -39,7 +39,7 @@ jobs:
       # A part that cannot run fails. These runners have no cgroups v1, no jars of Strimzi and no previous release.
       - id: list
         run: |
-          runnable='[inputs] - ["kubelet", "kubernetes", "strimzi", "upgrade"]'
+          runnable='[inputs] - ["kubelet", "kubernetes", "overload", "strimzi", "upgrade"]'
           parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output "$runnable")
           echo "parts=$parts" >> "$GITHUB_OUTPUT"
 

@@ -442,6 +442,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         shared_cluster::run,
     ),
     (
+        "overload",
+        "floods, cold reads and rebuilds on capped links and disks, beside Apache Kafka; needs cgroup v1 and FUSE",
+        flood::run_beside_kafka,
+    ),
+    (
         "testcontainers",
         "the start sequences of Testcontainers' Kafka modules for Java, Go, Python, Node and Rust, in the image's root",
         testcontainers::run,

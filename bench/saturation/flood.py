@@ -1,0 +1,155 @@
+"""Producers send more than three nodes can replicate or store, and then a load that fits."""
+
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from struct import unpack
+
+from launcher import LaunchError, wait_until
+
+from .clients import Background
+from .goals import THROUGHPUT, TIE, Figures, Goal
+from .nodes import LimitedCluster
+from .producers import (
+    PARTITIONS,
+    TIMEOUT_S,
+    VALUE,
+    Load,
+    Producers,
+    commits,
+    java,
+    librdkafka,
+    mirror,
+    transactions,
+)
+
+BALANCED = ["1:2:3", "2:3:1", "3:1:2"] * (PARTITIONS // 3)
+LINK_MB = 4
+CONTROL_BATCH = 1 << 5
+
+
+@dataclass(frozen=True)
+class Scene:
+    produce: Callable[[Load], int]
+    burst_mb: int = 300
+    # The MB/s of the nodes' disks. Without any, the links are capped.
+    disks: dict[int, int] = field(default_factory=dict)
+    assignment: tuple[str, ...] = tuple(BALANCED)
+
+    @property
+    def sick_brokers(self) -> set[int]:
+        return set(self.disks) if len(self.disks) == 1 else set()
+
+
+LINK_SCENES = {
+    "flood": Scene(librdkafka({}), burst_mb=600),
+    "flood-idempotent": Scene(librdkafka({"enable.idempotence": True})),
+    "flood-transactions": Scene(transactions),
+    "flood-commits": Scene(commits, burst_mb=200),
+    "flood-java": Scene(java),
+    "flood-mirror": Scene(mirror),
+    "flood-100": Scene(librdkafka({}, count=100, steady_mb=1)),
+    "flood-acks-1": Scene(librdkafka({"acks": 1})),
+}
+# The last scene may leave its broker demoted.
+DISK_SCENES = {
+    "flood-disks": Scene(librdkafka({}), disks={1: 8, 2: 8, 3: 8}),
+    "flood-followers": Scene(librdkafka({}, steady_mb=1), 200, {2: 4, 3: 4}, ("1:2:3",) * PARTITIONS),
+    "flood-one-disk": Scene(librdkafka({}), disks={3: 8}),
+}
+GOALS = [
+    THROUGHPUT,
+    Goal("recovery", "time until all is replicated, s", lambda milena, kafka: TIE * milena <= kafka),
+    Goal("duplicates", "duplicates", lambda milena, kafka: 0 <= milena <= max(0, kafka)),
+    Goal("removed", "most healthy brokers missing from an ISR", lambda milena, kafka: milena <= kafka),
+    Goal("deposed", "healthy brokers that lost a leadership", lambda milena, kafka: milena <= kafka),
+]
+
+
+def prepare_links(cluster: LimitedCluster) -> None:
+    cluster.create(3)
+    warm_up(cluster)
+
+
+def prepare_disks(cluster: LimitedCluster) -> None:
+    cluster.create(3, dirty_mib=[16] * 3)
+    for volume in cluster.volumes.values():
+        volume.configure("queue", nr_requests=8)
+    warm_up(cluster)
+
+
+def warm_up(cluster: LimitedCluster) -> None:
+    cluster.create_topic("warm-up", BALANCED)
+    producers = Producers(cluster, "warm-up", 6, {"batch.num.messages": 1, "max.in.flight": 5})
+    producers.send_up_to(10_000)
+    producers.flush()
+    cluster.tool("kafka-topics", "--delete", "--topic", "warm-up")
+
+
+class Observer(Background):
+    """Caps the cluster, and watches the leaders and ISRs of a topic."""
+
+    def __init__(self, cluster: LimitedCluster, topic: str, scene: Scene) -> None:
+        super().__init__()
+        self.cluster = cluster
+        self.topic = topic
+        self.scene = scene
+        self.began = 0.0
+        self.removed_counts: list[int] = []
+        self.deposed: set[int] = set()
+
+    def begin(self) -> None:
+        if not self.scene.disks:
+            self.cluster.cap_links(LINK_MB)
+        for node_id, megabytes in self.scene.disks.items():
+            self.cluster.volumes[node_id].cap(megabytes, 300)
+        self.spawn(self._watch)
+
+    def _watch(self) -> None:
+        # The time that a producer needs to start does not count.
+        wait_until("the flood begins", lambda: self.cluster.stored_bytes(self.topic, 1))
+        self.began = time.monotonic()
+        sick = self.scene.sick_brokers
+        while not self.is_stopping.wait(0.5):
+            for partition in self.cluster.partitions(self.topic):
+                self.removed_counts.append(len(set(partition.replicas) - set(partition.isr) - sick))
+                self.deposed |= {partition.replicas[0]} - {partition.leader} - sick
+
+    def is_replicated(self) -> bool:
+        return len({self.cluster.stored_bytes(self.topic, it) for it in self.cluster.nodes}) == 1
+
+
+def count_records(cluster: LimitedCluster, topic: str) -> int:
+    """Offsets would also count the markers of transactions."""
+    total = 0
+    for path in cluster.segments(topic, 1):
+        with path.open("rb") as file:
+            position = 0
+            while header := os.pread(file.fileno(), 61, position):
+                length, attributes, count = unpack(">8xi9xh34xi", header)
+                total += 0 if attributes & CONTROL_BATCH else count
+                position += 12 + length
+    return total
+
+
+def measure(cluster: LimitedCluster, topic: str) -> Figures:
+    scene = (LINK_SCENES | DISK_SCENES)[topic]
+    cluster.create_topic(topic, list(scene.assignment))
+    with Observer(cluster, topic, scene) as observer:
+        records = scene.produce(Load(cluster, topic, scene.burst_mb * 10**6 // len(VALUE), observer.begin))
+        rate = records * len(VALUE) / 1e6 / (time.monotonic() - observer.began)
+        wait_until(f"{topic} is replicated", observer.is_replicated, TIMEOUT_S, 0.2)
+        recovery = time.monotonic() - observer.began
+    cluster.remove_caps()
+    if not observer.removed_counts:
+        raise LaunchError(f"the ISRs of {topic} could not be observed")
+    duplicates = count_records(cluster, topic) - records
+    cluster.tool("kafka-topics", "--delete", "--topic", topic)
+    return {
+        "rate": rate,
+        "recovery": recovery,
+        "duplicates": duplicates,
+        "removed": max(observer.removed_counts),
+        "deposed": len(observer.deposed),
+    }
