@@ -13,6 +13,7 @@ use milena_protocol::write_txn_markers_request::{
 use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::lanes::{LaneEntry, Lanes, Target};
+use super::protected::ProtectedBrokers;
 use crate::events::peers::{PeerChannel, PeerRequest, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
@@ -52,8 +53,7 @@ impl LaneEntry for MarkerEntry {
 /// The markers that other brokers write.
 pub(crate) struct MarkerCalls {
     lanes: Lanes<MarkerEntry>,
-    /// The brokers that reject late markers, with their broker epochs. After a restart, one may run Apache Kafka.
-    protected: BTreeMap<BrokerId, i64>,
+    protected: ProtectedBrokers,
 }
 
 /// The task, the partition, and the result of its marker.
@@ -63,7 +63,7 @@ impl MarkerCalls {
     pub(crate) fn new(owner: Owner, request_timeout: Duration) -> MarkerCalls {
         MarkerCalls {
             lanes: Lanes::new(owner, request_timeout),
-            protected: BTreeMap::new(),
+            protected: ProtectedBrokers::default(),
         }
     }
 
@@ -82,9 +82,8 @@ impl MarkerCalls {
         let abandoned = self.lanes.abandon(now, |receiver, entry| {
             let topic = image.topics.named(&entry.partition.topic);
             let partition = topic.and_then(|it| it.partitions.get(&entry.partition.partition));
-            let broker = image.cluster.broker(receiver);
-            let is_safe = broker.is_some_and(|it| self.protected.get(&receiver) == Some(&it.epoch));
-            is_safe && partition.is_none_or(|it| it.leader != receiver)
+            self.protected.contains(receiver, image)
+                && partition.is_none_or(|it| it.leader != receiver)
         });
         self.lanes.flush(now, out);
         let fail = |it: MarkerEntry| (it.task_id, it.partition, ErrorCode::NotLeaderOrFollower);
@@ -141,10 +140,8 @@ impl MarkerCalls {
             .decode::<WriteTxnMarkersRequest>()
             .unwrap_or_default();
         self.lanes.set_pipelined(leader, response.is_pipelined);
-        if response.checks_attempts
-            && let Some(broker) = image.cluster.broker(leader)
-        {
-            self.protected.insert(leader, broker.epoch);
+        if response.checks_attempts {
+            self.protected.insert(leader, image);
         }
         self.lanes.flush(now, out);
         let errors = marker_errors(&response);
@@ -219,7 +216,7 @@ fn marker_errors(response: &WriteTxnMarkersResponse) -> BTreeMap<(i64, TopicPart
 
 #[cfg(test)]
 mod tests {
-    use milena_base::Epoch;
+    use milena_base::{Epoch, Uuid};
     use milena_coordinator::{Attempt, Producer};
 
     use super::*;
@@ -278,14 +275,40 @@ mod tests {
         assert_eq!(Vec::from_iter(attempts), [(5, 40), (9, 40)]);
     }
 
+    /// Broker 2 is fenced and leads nothing.
+    fn fenced_image(epoch: i64) -> Image {
+        let broker = milena_metadata::Broker {
+            id: BrokerId(2),
+            epoch,
+            incarnation: Uuid::ONE,
+            listeners: BTreeMap::new(),
+            features: BTreeMap::new(),
+            rack: None,
+            fenced: true,
+            in_controlled_shutdown: false,
+            migrating_zk: false,
+            directories: Vec::new(),
+            cordoned_directories: None,
+        };
+        let mut image = Image::default();
+        image.cluster.brokers.insert(broker.id, broker.into());
+        image
+    }
+
     #[test]
-    fn a_marker_waits_for_a_former_leader_that_might_accept_it_late() {
+    fn a_marker_waits_for_a_fenced_leader_that_might_accept_it_late() {
         let mut calls = MarkerCalls::new(Owner::SINGLE_OWNER, Duration::from_secs(30));
         let markers = vec![(TopicPartition::new("t", 0), marker(7, 0))];
         let out = &mut Outbox::default();
         calls.write_markers(BrokerId(2), 0, markers, Instant::ZERO, out);
-        let due = calls.deadline();
-        assert_eq!(calls.abandon_replaced(&Image::default(), due, out), []);
+        let mut abandoned = |calls: &mut MarkerCalls, image: Image| {
+            calls.abandon_replaced(&image, calls.deadline(), out).len()
+        };
+        assert_eq!(abandoned(&mut calls, fenced_image(5)), 0, "unprotected");
+        calls.protected.insert(BrokerId(2), &fenced_image(5));
+        assert_eq!(abandoned(&mut calls, Image::default()), 0, "unregistered");
+        assert_eq!(abandoned(&mut calls, fenced_image(6)), 0, "restarted");
+        assert_eq!(abandoned(&mut calls, fenced_image(5)), 1);
     }
 
     #[test]

@@ -11,6 +11,7 @@ pub(crate) mod mailbox;
 pub(crate) mod marker_calls;
 pub(crate) mod markers;
 mod prefixes;
+mod protected;
 mod routes;
 pub(crate) mod share_state;
 pub(crate) mod transactions;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Prng, TopicPartition};
 use milena_coordinator::{Attempt, Effect, Marker, Owner, Response};
 use milena_records::Codec;
-use milena_txn::{Cluster, Markers, MarkersWritten, TxnConfig, TxnShared};
+use milena_txn::{Cluster, EPOCH_BUMP_MIN_VERSION, Markers, MarkersWritten, TxnConfig, TxnShared};
 use tracing::warn;
 
 use crate::broker::Broker;
@@ -88,7 +88,7 @@ impl MarkerWrite {
             number,
         };
         Marker {
-            attempt: (marker.transaction_version < 2).then_some(attempt),
+            attempt: (marker.transaction_version < EPOCH_BUMP_MIN_VERSION).then_some(attempt),
             ..marker
         }
     }
