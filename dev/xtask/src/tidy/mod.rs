@@ -163,8 +163,10 @@ fn unauthorized_access(file: &TextFile) -> Vec<String> {
     let found = UNAUTHORIZED_ACCESS
         .iter()
         .filter(|call| code.contains(**call));
+    let lookup = code.contains("partition.look_up(");
     found
         .map(|call| format!("{}: {call} needs a ReadPermit or WritePermit", file.path))
+        .chain(lookup.then(|| format!("{}: look_up needs an OffsetSource", file.path)))
         .collect()
 }
 

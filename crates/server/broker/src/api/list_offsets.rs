@@ -19,6 +19,7 @@ use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 
 use super::{Broker, Caller, Outbox, Reply};
 use crate::partitions::Partitions;
+use crate::partitions::gate::OffsetSource;
 use crate::quorum::log_ends::DEBUGGING_REPLICA;
 use crate::remote_reads::lookups::{LookupOutcome, RemoteLookup};
 use crate::waiting::parked::{Parked, ParkedSlot};
@@ -234,13 +235,15 @@ fn look_up_offset(
     let id = partitions.resolve(topic, requested.partition_index)?;
     let hosted = partitions.find_for_inspection(id)?;
     let epoch = requested.current_leader_epoch;
-    if requester != LookupRequester::Debugger {
+    let source = if requester == LookupRequester::Debugger {
+        OffsetSource::Inspected(&hosted)
+    } else {
         // As in Kafka, a wrong epoch is reported first.
         hosted.partition.replica_for(epoch)?;
-        partitions.check_leader(&hosted)?;
-    }
+        OffsetSource::Leader(partitions.check_leader(&hosted)?, requester)
+    };
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
-    let look_up = || hosted.partition.look_up(lookup, requester, epoch);
+    let look_up = || source.look_up(lookup, epoch);
     let found = partitions.read_limit(&hosted).run_unless_hung(look_up);
     let found = found.ok_or(ErrorCode::KafkaStorageError)?;
     match RemoteLookup::new_if_needed(&hosted, lookup, requester, epoch) {

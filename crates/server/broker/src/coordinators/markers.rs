@@ -10,7 +10,7 @@ use milena_replica::{Appended, MarkerAttempt, TransactionCheck};
 use crate::broker::Broker;
 use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEvent};
 use crate::events::reply::Outbox;
-use crate::partitions::hosted::Hosted;
+use crate::partitions::gate::Leader;
 use crate::view::topics;
 use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 use crate::waiting::wakeups::Wakeups;
@@ -58,9 +58,10 @@ impl WriteMarker {
         let Some((id, hosted)) = id.and_then(|id| Some((id, broker.partitions.hosted(id)?))) else {
             return requester.on_result(ErrorCode::UnknownTopicOrPartition, out);
         };
-        if let Err(ErrorCode::NotLeaderOrFollower) = broker.partitions.check_leader(&hosted) {
-            return requester.on_result(ErrorCode::NotLeaderOrFollower, out);
-        }
+        let leader = match broker.partitions.check_leader(&hosted) {
+            Ok(leader) => leader,
+            Err(error) => return requester.on_result(error, out),
+        };
         if topic == topics::CONSUMER_OFFSETS {
             // The group coordinator writes the markers in its log itself, because its pending offsets must follow the
             // log order.
@@ -70,7 +71,7 @@ impl WriteMarker {
                 requester,
             });
         }
-        match append_marker(&broker, &hosted, &marker, now, wakeups, out) {
+        match append_marker(&broker, leader, &marker, now, wakeups, out) {
             Err(error) => requester.on_result(error, out),
             Ok(appended) if hosted.partition.is_committed(&appended) => {
                 requester.on_result(ErrorCode::None, out);
@@ -150,7 +151,7 @@ pub(super) fn marker_check(marker: &Marker) -> TransactionCheck {
 
 fn append_marker(
     broker: &Broker,
-    hosted: &Hosted,
+    leader: Leader<'_>,
     marker: &Marker,
     now: Now,
     wakeups: &mut Wakeups,
@@ -160,6 +161,7 @@ fn append_marker(
     let origin = AppendOrigin::Marker {
         transaction_version: marker.transaction_version,
     };
+    let hosted = leader.hosted();
     let partition = &hosted.partition;
     let io_guard = broker.partitions.begin_io(hosted);
     let appended = partition.append_transactional(batch, true, origin, marker_check(marker), now);

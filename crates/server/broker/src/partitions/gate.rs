@@ -4,9 +4,49 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition};
+use milena_replica::{Lookup, LookupRequester, LookupResult, ReadFailure};
 
 use super::Partitions;
 use super::hosted::Hosted;
+
+/// Proof that a replica may act as the leader. Only [`Partitions::check_leader`] creates one. It borrows the replica, so
+/// a parked request cannot keep it.
+#[derive(Clone, Copy)]
+pub(crate) struct Leader<'a> {
+    hosted: &'a Hosted,
+    epoch: Epoch,
+}
+
+impl<'a> Leader<'a> {
+    pub fn hosted(self) -> &'a Hosted {
+        self.hosted
+    }
+
+    pub fn epoch(self) -> Epoch {
+        self.epoch
+    }
+}
+
+/// The replica whose offsets a request lists. `cargo xtask tidy` rejects handlers that look them up in another way.
+pub(crate) enum OffsetSource<'a> {
+    Leader(Leader<'a>, LookupRequester),
+    /// The request is about this replica, whatever its role.
+    Inspected(&'a Hosted),
+}
+
+impl OffsetSource<'_> {
+    pub fn look_up(
+        &self,
+        lookup: Lookup,
+        claimed_epoch: i32,
+    ) -> Result<Option<LookupResult>, ReadFailure> {
+        let (hosted, requester) = match *self {
+            OffsetSource::Leader(leader, requester) => (leader.hosted, requester),
+            OffsetSource::Inspected(hosted) => (hosted, LookupRequester::Debugger),
+        };
+        hosted.partition.look_up(lookup, requester, claimed_epoch)
+    }
+}
 
 impl Partitions {
     /// A replica in any role, except a leader that was replaced. The caller checks the role and the leader epoch.
@@ -52,17 +92,17 @@ impl Partitions {
         id: TopicIdPartition,
     ) -> Result<(Arc<Hosted>, Epoch), ErrorCode> {
         let hosted = self.find_for_inspection(id)?;
-        let epoch = self.check_leader(&hosted)?;
+        let epoch = self.check_leader(&hosted)?.epoch;
         Ok((hosted, epoch))
     }
 
     /// Repeats the checks of [`Partitions::find_leader`] for a replica that was found earlier.
-    pub(crate) fn check_leader(&self, hosted: &Hosted) -> Result<Epoch, ErrorCode> {
+    pub(crate) fn check_leader<'a>(&self, hosted: &'a Hosted) -> Result<Leader<'a>, ErrorCode> {
         let epoch = hosted.partition.leader_view()?.leader_epoch;
         if self.view.is_replaced(&hosted.partition) || self.view.status.is_leadership_in_doubt() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        Ok(epoch)
+        Ok(Leader { hosted, epoch })
     }
 
     /// A replica without any check, for a request about that replica instead of its partition.

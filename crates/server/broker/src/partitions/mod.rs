@@ -5,7 +5,7 @@ mod closing;
 mod deleted_logs;
 pub(crate) mod dir_calls;
 pub(crate) mod dirs;
-mod gate;
+pub(crate) mod gate;
 pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;

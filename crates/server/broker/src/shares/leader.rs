@@ -615,7 +615,7 @@ impl ShareLeader {
         let partitions = &self.waiting.partitions;
         let hosted = partitions.hosted_if_open(self.id);
         let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
-        let epoch = partitions.check_leader(&hosted)?;
+        let epoch = partitions.check_leader(&hosted)?.epoch();
         if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
             Ok(())
         } else {
