@@ -24,7 +24,7 @@ pub use partition::{
 };
 pub use store::{
     Cluster, Prune, ShareConfig, ShareCoordinator, ShareRecord, ShareShard, ShareShared,
-    ShareState, StateRequest, States, TopicsRemoved, state_bytes_max,
+    ShareState, StateAttempt, StateRequest, States, TopicsRemoved, state_bytes_max,
 };
 
 /// A partition as one share group sees it.

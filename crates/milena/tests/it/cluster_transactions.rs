@@ -15,10 +15,10 @@ use crate::transactional::{
 use crate::wire::Wire;
 
 const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub const TRANSACTION: i8 = 1;
 
 /// The broker that coordinates a key, according to FindCoordinator.
-fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
+pub fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
     let find = FindCoordinatorRequest {
         key_type,
         coordinator_keys: vec![Str::copy(key)],
@@ -44,7 +44,7 @@ fn key_coordinated_by(
 }
 
 /// A topic of one partition, on these brokers.
-fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
+pub fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: Str::copy(name),
@@ -64,7 +64,7 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
 }
 
 /// One combined node and two brokers. Their group coordinators have one, two and three threads.
-fn three_nodes() -> Vec<NodeDir> {
+pub fn three_nodes() -> Vec<NodeDir> {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let roles = ["broker,controller", "broker", "broker"];

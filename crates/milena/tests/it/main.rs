@@ -46,6 +46,7 @@ mod node;
 mod odd_requests;
 mod overlap;
 mod parked_responses;
+mod peer_links;
 mod pty;
 mod quotas;
 mod recover_quorum;

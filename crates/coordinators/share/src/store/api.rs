@@ -6,6 +6,7 @@ use milena_base::{ErrorCode, Now, Uuid};
 use milena_coordinator::{Dispatcher, ReplyHandle, ShardOperation};
 use milena_protocol::{Failable, Request, Str};
 
+use super::attempts::StateAttempt;
 use super::record::ShareRecord;
 use super::shard::ShareShard;
 use super::{ShardContext, Write};
@@ -30,6 +31,14 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
     /// Adds another partition of the same group.
     fn add_partition(&mut self, key: &SharePartition, data: Self::PartitionData);
 
+    /// Does nothing for a read, whose late execution is harmless.
+    fn set_attempt(_data: &mut Self::PartitionData, _attempt: StateAttempt) {}
+
+    /// Whether the response reports that its broker checks attempts.
+    fn checks_attempts(_response: &Self::Response) -> bool {
+        false
+    }
+
     fn results(response: Self::Response) -> StateResults<Self::PartitionResult>;
 
     /// Extracts the result of a request from [`StateRequest::for_partition`]. Returns `None` if the response is empty.
@@ -53,6 +62,11 @@ pub(super) trait StateHandler: StateRequest {
     fn response(results: ByTopic<Self::PartitionResult>) -> Self::Response;
 
     fn partition(data: &Self::PartitionData) -> i32;
+
+    /// Apache Kafka and earlier releases send none.
+    fn attempt(_data: &Self::PartitionData) -> Option<StateAttempt> {
+        None
+    }
 
     fn error_result(partition: i32, error: PartitionError) -> Self::PartitionResult;
 
@@ -81,7 +95,14 @@ impl<R: StateHandler> ShardOperation<ShareShard> for PartitionOperation<R> {
         ticket: ReplyHandle<R::PartitionResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let outcome = R::decide(self.data, &self.key, shard, context.now.wall.0);
+        let now = context.now;
+        let admit = |attempt| {
+            shard
+                .attempts
+                .admit(&self.key, attempt, context.epoch, now.mono)
+        };
+        let admitted = R::attempt(&self.data).map_or(Ok(()), admit);
+        let outcome = admitted.and_then(|()| R::decide(self.data, &self.key, shard, now.wall.0));
         let (result, record) = match outcome {
             Ok(outcome) => outcome,
             Err(error) => (R::error_result(self.key.partition, error), None),
@@ -154,9 +175,10 @@ pub(super) fn check_exists(key: &SharePartition, shard: &ShareShard) -> Result<(
 }
 
 /// Implements [`StateRequest`] and the coordinator's traits for an API's generated types. `unknown` lists the result's
-/// fields that are −1 if there is no state.
+/// fields that are −1 if there is no state. `checked` names the field with the attempt, and `reported` the one with which
+/// the response reports that attempts are checked.
 macro_rules! state_api {
-    ($request:ident $requests:ident::$request_topic:ident => $response:ident $responses:ident::$response_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
+    ($request:ident $requests:ident::$request_topic:ident => $response:ident $responses:ident::$response_topic:ident, $decide:path $(, checked: $attempt:ident)? $(, reported: $checks:ident)? $(, unknown: $($unknown:ident)+)?) => {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
             fn routing_partition(&self, partitions: i32) -> Option<i32> {
                 let topic = self.topics.first()?;
@@ -199,6 +221,18 @@ macro_rules! state_api {
                     }),
                 }
             }
+
+            $(fn set_attempt(data: &mut Self::PartitionData, attempt: crate::StateAttempt) {
+                data.$attempt = $requests::StateAttempt {
+                    coordinator_epoch: attempt.coordinator_epoch.0,
+                    broker_epoch: attempt.broker_epoch,
+                    number: attempt.number,
+                };
+            })?
+
+            $(fn checks_attempts(response: &$response) -> bool {
+                response.$checks
+            })?
 
             fn empty_result(partition: i32) -> Self::PartitionResult {
                 $responses::PartitionResult {
@@ -248,6 +282,7 @@ macro_rules! state_api {
                         });
                 $response {
                     results: results.collect(),
+                    $($checks: true,)?
                     ..Default::default()
                 }
             }
@@ -255,6 +290,15 @@ macro_rules! state_api {
             fn partition(data: &Self::PartitionData) -> i32 {
                 data.partition
             }
+
+            $(fn attempt(data: &Self::PartitionData) -> Option<crate::StateAttempt> {
+                let attempt = &data.$attempt;
+                (attempt.number > 0).then_some(crate::StateAttempt {
+                    coordinator_epoch: milena_base::Epoch(attempt.coordinator_epoch),
+                    broker_epoch: attempt.broker_epoch,
+                    number: attempt.number,
+                })
+            })?
 
             // Only some of the result types have more fields.
             #[allow(clippy::needless_update)]

@@ -11,7 +11,8 @@ use crate::SharePartition;
 
 state_api! {
     DeleteShareGroupStateRequest requests::DeleteStateData =>
-    DeleteShareGroupStateResponse responses::DeleteStateResult, delete
+    DeleteShareGroupStateResponse responses::DeleteStateResult, delete,
+    checked: attempt, reported: checks_attempts
 }
 
 fn delete(

@@ -15,7 +15,8 @@ use crate::{RecordCount, SharePartition};
 
 state_api! {
     InitializeShareGroupStateRequest requests::InitializeStateData =>
-    InitializeShareGroupStateResponse responses::InitializeStateResult, initialize
+    InitializeShareGroupStateResponse responses::InitializeStateResult, initialize,
+    checked: attempt, reported: checks_attempts
 }
 
 fn initialize(

@@ -7,6 +7,7 @@
 //! - No snapshot exceeds `max.message.bytes`, and a snapshot that does not fit never fails a write.
 
 mod api;
+mod attempts;
 mod compaction;
 mod delete;
 mod initialize;
@@ -20,6 +21,7 @@ mod write;
 use milena_coordinator::Dispatcher;
 
 pub use api::StateRequest;
+pub use attempts::StateAttempt;
 pub use compaction::state_bytes_max;
 pub use record::ShareRecord;
 pub use shard::{Cluster, Prune, ShareConfig, ShareShard, ShareShared, States, TopicsRemoved};

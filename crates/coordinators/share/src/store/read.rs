@@ -13,7 +13,8 @@ use crate::SharePartition;
 
 state_api! {
     ReadShareGroupStateRequest requests::ReadStateData =>
-    ReadShareGroupStateResponse responses::ReadStateResult, read, unknown: start_offset
+    ReadShareGroupStateResponse responses::ReadStateResult, read,
+    reported: checks_attempts, unknown: start_offset
 }
 
 fn read(

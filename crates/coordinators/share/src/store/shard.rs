@@ -10,6 +10,7 @@ use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
 use milena_coordinator::{KeyValue, Options, ReplyHandle, Shard, ShardOperation};
 use tracing::warn;
 
+use super::attempts::StateAttempts;
 use super::record::{ShareRecord, Snapshot, Update};
 use super::state::ShareState;
 use super::{ShardContext, Write};
@@ -87,6 +88,7 @@ pub struct ShareShard {
     deleted_at: Offset,
     /// The offset of the last [`Prune`].
     pruned: Offset,
+    pub(super) attempts: StateAttempts,
 }
 
 impl ShareShard {
@@ -247,6 +249,7 @@ impl Shard for ShareShard {
             states: States::new(),
             deleted_at: Offset::ZERO,
             pruned: Offset::ZERO,
+            attempts: StateAttempts::default(),
         }
     }
 
@@ -258,6 +261,9 @@ impl Shard for ShareShard {
     }
 
     fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
+        if timer == Timer::SnapshotCold(None) {
+            self.attempts.expire(context.now.mono);
+        }
         match timer {
             Timer::SnapshotCold(from) => self.snapshot_cold(from, context),
             Timer::Prune(progress) => self.prune(progress, context),

@@ -14,7 +14,8 @@ use crate::{RecordCount, SharePartition};
 
 state_api! {
     WriteShareGroupStateRequest requests::WriteStateData =>
-    WriteShareGroupStateResponse responses::WriteStateResult, write
+    WriteShareGroupStateResponse responses::WriteStateResult, write,
+    checked: attempt, reported: checks_attempts
 }
 
 fn write(

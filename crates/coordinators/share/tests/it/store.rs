@@ -114,8 +114,18 @@ fn request(c: &Command) -> StateRequest {
             .into()
         };
     }
+    macro_rules! attempt {
+        ($module:ident) => {
+            $module::StateAttempt {
+                coordinator_epoch: c.find("coordinator").unwrap_or(0),
+                broker_epoch: c.find("sender").unwrap_or(0),
+                number: c.find("attempt").unwrap_or(0),
+            }
+        };
+    }
     match c.name() {
         "initialize" => of! { InitializeShareGroupStateRequest initialize InitializeStateData
+            attempt: attempt!(initialize),
             state_epoch: c.find("state").unwrap_or(0),
             start_offset: c.find("start").unwrap_or(-1),
         },
@@ -123,6 +133,7 @@ fn request(c: &Command) -> StateRequest {
             leader_epoch: c.get("leader"),
         },
         "write" => of! { WriteShareGroupStateRequest write WriteStateData
+            attempt: attempt!(write),
             state_epoch: c.find("state").unwrap_or(0),
             leader_epoch: c.get("leader"),
             start_offset: c.find("start").unwrap_or(-1),
@@ -131,7 +142,9 @@ fn request(c: &Command) -> StateRequest {
             dead_records: c.find("dead").unwrap_or(0),
             first_dead: c.find("first_dead").unwrap_or(-1),
         },
-        "delete" => of! { DeleteShareGroupStateRequest delete DeleteStateData },
+        "delete" => of! { DeleteShareGroupStateRequest delete DeleteStateData
+            attempt: attempt!(delete),
+        },
         "summary" => of! { ReadShareGroupStateSummaryRequest summary ReadStateSummaryData
             leader_epoch: 0,
         },

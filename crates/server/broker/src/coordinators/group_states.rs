@@ -114,6 +114,7 @@ impl ShareStateRequests {
                     partition: share_partition.partition,
                     state_epoch,
                     start_offset,
+                    ..Default::default()
                 };
                 let deadline = now.mono + self.initialize_timeout;
                 request_state::<InitializeShareGroupStateRequest>(
@@ -127,6 +128,7 @@ impl ShareStateRequests {
             StateOperation::Delete => {
                 let data = delete::PartitionData {
                     partition: share_partition.partition,
+                    ..Default::default()
                 };
                 request_state::<DeleteShareGroupStateRequest>(
                     share_partition,

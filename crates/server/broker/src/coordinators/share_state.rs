@@ -5,14 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid};
+use milena_base::{Epoch, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid};
 use milena_coordinator::{Effect, Response};
+use milena_metadata::Image;
+use milena_protocol::ApiKey;
 use milena_records::Codec;
-use milena_share::{Cluster, Prune, ShareConfig, SharePartition, ShareShared, TopicsRemoved};
+use milena_share::{
+    Cluster, Prune, ShareConfig, SharePartition, ShareShared, StateAttempt, TopicsRemoved,
+};
 
 use crate::broker::Broker;
 use crate::coordinators::lanes::{LaneEntry, Lanes, Target};
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf, MailboxOptions};
+use crate::coordinators::protected::ProtectedBrokers;
 use crate::coordinators::routes::route_share_state_event;
 use crate::events::coordinators::{CoordinatorEvent, DispatcherOf};
 use crate::events::mailbox::Action;
@@ -28,8 +33,6 @@ use crate::view::{View, topics};
 
 /// The retry backoff for an unavailable coordinator.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// A client waits for these calls, so a longer `request.timeout.ms` would leave no time for a retry.
-const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
 const CALLS_MAX: usize = 100_000;
 
@@ -59,6 +62,29 @@ impl Cluster for ImageCluster {
 struct PendingCall {
     call: Box<dyn StateCall>,
     retry_deadline: Instant,
+}
+
+impl PendingCall {
+    /// The coordinator and its epoch, unless the state topic is missing or its partition has no leader.
+    fn coordinator(&self, image: &Image) -> Option<(Target, Epoch)> {
+        let topic = image.topics.named(topics::SHARE_GROUP_STATE)?;
+        let key = self.call.share_partition();
+        let index = key.state_partition(topic.partitions.len() as i32);
+        let partition = topic.partitions.get(&index)?;
+        let target = Target {
+            broker: partition.leader,
+            logs: index as u64,
+        };
+        (target.broker.0 >= 0).then_some((target, Epoch(partition.leader_epoch)))
+    }
+
+    /// A late read at most fences the leaders that its retry has fenced.
+    fn is_read(&self) -> bool {
+        matches!(
+            self.call.api(),
+            ApiKey::ReadShareGroupState | ApiKey::ReadShareGroupStateSummary
+        )
+    }
 }
 
 impl LaneEntry for PendingCall {
@@ -92,6 +118,8 @@ pub struct ShareStateHooks {
     /// The calls that the local coordinator executes, by call id.
     local: BTreeMap<u64, PendingCall>,
     remote: Lanes<PendingCall>,
+    protected: ProtectedBrokers,
+    last_attempt: i64,
     /// The callbacks of other calls, by call id.
     callbacks: BTreeMap<u64, PeerCallback>,
     /// Calls that await a retry, with the time of the retry.
@@ -109,6 +137,7 @@ impl ShareStates {
         prng: Prng,
     ) -> Sharded<ShareStates> {
         let view = &broker.view;
+        let call_timeout = view.settings.share_call_timeout(config.write_timeout);
         let config = Arc::new(config);
         let options = MailboxOptions {
             threads: view.settings.threads.share_states,
@@ -125,7 +154,9 @@ impl ShareStates {
                 broker: broker.clone(),
                 is_persistent: view.layers().current().stores_share_state(),
                 local: BTreeMap::new(),
-                remote: Lanes::new(owner, view.settings.call_timeout().min(REQUEST_TIMEOUT_MAX)),
+                remote: Lanes::new(owner, call_timeout),
+                protected: ProtectedBrokers::default(),
+                last_attempt: 0,
                 callbacks: BTreeMap::new(),
                 retries: Vec::new(),
             };
@@ -138,7 +169,7 @@ impl ShareStateHooks {
     /// Passes a call to the local coordinator, or queues it for a remote one.
     fn submit(
         &mut self,
-        pending: PendingCall,
+        mut pending: PendingCall,
         dispatcher: &mut ShareDispatcher,
         now: Now,
         out: &mut Outbox,
@@ -149,7 +180,7 @@ impl ShareStateHooks {
         if self.local.len() + self.remote.entry_count() + self.retries.len() >= CALLS_MAX {
             return pending.call.fail(ErrorCode::CoordinatorNotAvailable, out);
         }
-        match self.coordinator_of(&*pending.call, now, out) {
+        match self.begin_attempt(&mut pending, now, out) {
             Some(target) if target.broker == self.broker.view.node() => {
                 let call_id = self.remote.next_call_id();
                 pending.call.dispatch(dispatcher, call_id, now);
@@ -163,27 +194,54 @@ impl ShareStateHooks {
         }
     }
 
-    /// The coordinator of a share partition. Requests the creation of the state topic if it does not exist.
-    fn coordinator_of(&self, call: &dyn StateCall, now: Now, out: &mut Outbox) -> Option<Target> {
+    /// Numbers the call and returns its coordinator. Requests the creation of the state topic if it does not exist.
+    fn begin_attempt(
+        &mut self,
+        pending: &mut PendingCall,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<Target> {
         let view = &self.broker.view;
         let image = view.image();
-        let Some(topic) = image.topics.named(topics::SHARE_GROUP_STATE) else {
+        if image.topics.named(topics::SHARE_GROUP_STATE).is_none() {
             create_internal_topic(view, topics::SHARE_GROUP_STATE, now, out);
-            return None;
-        };
-        let index = call
-            .share_partition()
-            .state_partition(topic.partitions.len() as i32);
-        let broker = topic.partitions.get(&index)?.leader;
-        let logs = index as u64;
-        (broker.0 >= 0).then_some(Target { broker, logs })
+        }
+        let (target, coordinator_epoch) = pending.coordinator(&image)?;
+        // The clock keeps the numbers growing if another shard of this mailbox takes over the share partition.
+        self.last_attempt = (self.last_attempt + 1).max(now.mono.0 as i64);
+        pending.call.set_attempt(StateAttempt {
+            coordinator_epoch,
+            broker_epoch: view.broker_epoch(),
+            number: self.last_attempt,
+        });
+        Some(target)
+    }
+
+    /// Retries the calls that wait for a former coordinator, unless it could return and apply them after later ones.
+    fn abandon_replaced(&mut self, now: Now, out: &mut Outbox) {
+        let image = self.broker.view.image();
+        let abandoned = self.remote.abandon(now.mono, |receiver, pending| {
+            let is_safe = pending.is_read() || self.protected.contains(receiver, &image);
+            let coordinator = pending.coordinator(&image);
+            is_safe && coordinator.is_none_or(|(target, _)| target.broker != receiver)
+        });
+        for pending in abandoned {
+            let failure = StateResponse::Remote(Err(ErrorCode::NotCoordinator));
+            self.complete(pending, failure, now, out);
+        }
     }
 
     fn on_remote_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
         let Some((broker, entries)) = self.remote.complete(&response, now.mono) else {
             return;
         };
-        let mut results = entries[0].call.decode_results(response);
+        let Some(first) = entries.first() else {
+            return;
+        };
+        let mut results = first.call.decode_results(response);
+        if results.checks_attempts {
+            self.protected.insert(broker, &self.broker.view.image());
+        }
         if let Some(is_pipelined) = results.is_pipelined {
             self.remote.set_pipelined(broker, is_pipelined);
         }
@@ -299,13 +357,14 @@ impl CoordinatorHooks for ShareStateHooks {
     }
 
     fn tick(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+        self.abandon_replaced(now, out);
         self.retry_due(dispatcher, now, out);
         self.remote.flush(now.mono, out);
     }
 
     fn deadline(&self) -> Instant {
         let due = self.retries.iter().map(|(retry_at, _)| *retry_at);
-        due.min().unwrap_or(Instant::NEVER)
+        due.fold(self.remote.deadline(), Instant::min)
     }
 
     fn is_quick(event: &ShareStateEvent) -> bool {

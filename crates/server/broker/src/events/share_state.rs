@@ -8,7 +8,7 @@ use std::fmt;
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::{ApiKey, Request, WriteShareGroupStateResponse};
-use milena_share::{SharePartition, ShareShard, StateRequest};
+use milena_share::{SharePartition, ShareShard, StateAttempt, StateRequest};
 
 use super::coordinators::{CoordinatorKind, DispatcherOf, RespondTo};
 use super::peers::{
@@ -52,6 +52,8 @@ pub struct RemoteResults {
     pub partitions: BTreeMap<(Uuid, i32), Result<Box<dyn Any>, ErrorCode>>,
     /// Whether the broker executes the requests of a connection concurrently, if the response says so.
     pub is_pipelined: Option<bool>,
+    /// Whether the response reports that the broker rejects a change that arrives after its retry.
+    pub checks_attempts: bool,
 }
 
 /// A request of any API about one share partition, with its continuation.
@@ -59,6 +61,9 @@ pub trait StateCall: Any + fmt::Debug + Send {
     fn api(&self) -> ApiKey;
 
     fn share_partition(&self) -> &SharePartition;
+
+    /// Identifies the next transmission.
+    fn set_attempt(&mut self, attempt: StateAttempt);
 
     /// Sends the request to the local coordinator.
     fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, call_id: u64, now: Now);
@@ -134,6 +139,10 @@ impl<R: StateRequest> StateCall for TypedStateCall<R> {
         &self.share_partition
     }
 
+    fn set_attempt(&mut self, attempt: StateAttempt) {
+        R::set_attempt(&mut self.data, attempt);
+    }
+
     fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, call_id: u64, now: Now) {
         let context = RequestContext::internal(R::MAX_VERSION);
         let request = R::for_partition(&self.share_partition, self.data.clone());
@@ -160,6 +169,7 @@ impl<R: StateRequest> StateCall for TypedStateCall<R> {
         let any: &dyn Any = &response;
         let write_response = any.downcast_ref::<WriteShareGroupStateResponse>();
         let is_pipelined = write_response.map(|response| response.is_pipelined);
+        let checks_attempts = R::checks_attempts(&response);
         let boxed = |result| Box::new(result) as Box<dyn Any>;
         let results = R::results(response).into_iter();
         RemoteResults {
@@ -167,6 +177,7 @@ impl<R: StateRequest> StateCall for TypedStateCall<R> {
                 .map(|(key, result)| (key, result.map(boxed)))
                 .collect(),
             is_pipelined,
+            checks_attempts,
         }
     }
 

@@ -578,6 +578,7 @@ impl ShareLeader {
             state_batches: write.batches.iter().map(Into::into).collect(),
             dead_records: write.dead.records,
             first_dead: write.dead.first.unwrap_or(-1),
+            ..Default::default()
         };
         let leader = self.clone();
         let callback = move |outcome: Result<_, ErrorCode>, out: &mut Outbox| {

@@ -695,10 +695,14 @@ fn share_coordinator(
     broker: &Broker,
     prng: &mut Prng,
 ) -> Sharded<ShareStates> {
+    let mut write_timeout = config.millis(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS);
+    if !config.is_set(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS) {
+        write_timeout = write_timeout.min(broker.view.settings.request_timeout);
+    }
     let share = ShareConfig {
         updates_per_snapshot: config
             .get(keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
-        write_timeout: config.millis(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+        write_timeout,
         prune_interval: config.millis(keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
         cold_snapshot_interval: config
             .millis(keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),

@@ -145,6 +145,13 @@ impl Settings {
         self.request_timeout * 7 / 6
     }
 
+    /// The same for a share coordinator, which waits up to `write_timeout`. A client waits for the call, so a long
+    /// `request.timeout.ms` would leave no time for a retry.
+    pub(crate) fn share_call_timeout(&self, write_timeout: Duration) -> Duration {
+        self.call_timeout()
+            .clamp(write_timeout * 7 / 6, write_timeout * 2)
+    }
+
     /// Highest version of an API that is served.
     pub(crate) fn max_version(&self, api: ApiKey) -> i16 {
         if self.unstable_apis {

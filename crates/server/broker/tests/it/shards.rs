@@ -332,6 +332,7 @@ fn several_mailboxes_store_the_share_partitions_of_one_request() {
         partition,
         state_epoch: 1,
         start_offset: i64::from(partition),
+        ..Default::default()
     };
     let initialize = InitializeShareGroupStateRequest {
         group_id: "g".into(),

@@ -252,6 +252,7 @@ fn initialize_state_request(topic: Uuid) -> InitializeShareGroupStateRequest {
         partition: 0,
         state_epoch: 1,
         start_offset: 0,
+        ..Default::default()
     };
     InitializeShareGroupStateRequest {
         group_id: GROUP.into(),
