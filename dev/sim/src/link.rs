@@ -78,7 +78,7 @@ impl Links {
     fn get_or_create(
         &mut self,
         (host, port, lane): (String, u16, PeerChannel),
-        node: BrokerId,
+        options: impl FnOnce() -> LinkOptions,
         peer: ExpectedPeer,
         login: impl FnOnce() -> Option<Box<dyn Login>>,
     ) -> u64 {
@@ -87,8 +87,7 @@ impl Links {
         let server: usize = server.expect("hosts are n1, n2, …");
         let target = (host, port, lane, peer.node);
         *self.by_target.entry(target).or_insert_with(|| {
-            let options = lane.link_options(lane.client_id(node));
-            let mut link = ClientLink::new(options, login(), server - 1, port);
+            let mut link = ClientLink::new(options(), login(), server - 1, port);
             link.link.expect_peer(peer);
             self.all.insert(next, link);
             next
@@ -100,7 +99,7 @@ impl World {
     /// Sends a request from one node to another.
     pub fn call(&mut self, node: usize, call: PeerCall) {
         let now = self.nodes[node].clock(self.now);
-        let (id, incarnation) = (self.nodes[node].id(), self.nodes[node].incarnation);
+        let incarnation = self.nodes[node].incarnation;
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
             let action = call.complete(Err(CallError::Unknown)).into_action();
@@ -109,7 +108,8 @@ impl World {
         let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
         let login = || view.login_for_peer(&host, call.channel, now);
         let peer = view.expected_peer(call.to.node());
-        let link = live.links.get_or_create(target, id, peer, login);
+        let options = || view.link_options(call.channel);
+        let link = live.links.get_or_create(target, options, peer, login);
         let initiator = Initiator::Link {
             node,
             incarnation,

@@ -27,8 +27,8 @@ use crate::events::share_state::request_state;
 
 /// How long to retry finding a coordinator while a client waits.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout for fetching an end offset from a partition leader.
-const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest timeout for fetching an end offset from a partition leader.
+const END_OFFSET_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 type Result<T> = std::result::Result<T, ErrorCode>;
 
@@ -227,7 +227,8 @@ impl ShareStateRequests {
         let call_id = self.call_ids.next_call_id();
         let to = PeerAddress::Broker(leader);
         self.end_offset_lookups.insert(call_id, lookup);
-        let deadline = now.mono + END_OFFSET_TIMEOUT;
+        let deadline =
+            now.mono + END_OFFSET_TIMEOUT_MAX.min(self.broker.view.settings.request_timeout);
         let channel = PeerChannel::ShareEndOffsets;
         let requester = Requester::SHARE_END_OFFSETS;
         out.call(PeerCall::new(

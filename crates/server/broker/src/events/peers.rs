@@ -28,8 +28,8 @@ const PROBE_SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The bounds of the exponential reconnect backoff.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// An unused connection is closed after this long, before the peer does it (`connections.max.idle.ms` is 10 minutes).
-const IDLE_TIMEOUT: Duration = Duration::from_secs(540);
+/// The default of `connections.max.idle.ms`, which the peer may have even if this node does not.
+const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The timeout of a [`probe_request`].
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -134,8 +134,9 @@ impl PeerChannel {
         )
     }
 
-    /// How a connection in this lane behaves.
-    pub fn link_options(self, client_id: String) -> LinkOptions {
+    /// How a connection in this lane behaves. `idle_ms` is `connections.max.idle.ms`.
+    pub fn link_options(self, client_id: String, idle_ms: i64) -> LinkOptions {
+        let idle = u64::try_from(idle_ms).map_or(Duration::MAX, Duration::from_millis);
         let response_bytes_max = match self {
             PeerChannel::Fetch(_) | PeerChannel::CatchUp(_) | PeerChannel::Quorum => {
                 i32::MAX as usize
@@ -154,7 +155,8 @@ impl PeerChannel {
             },
             backoff_min: BACKOFF_MIN,
             backoff_max: BACKOFF_MAX,
-            idle_timeout: IDLE_TIMEOUT,
+            // If the peer closed the connection first, a call could be in flight.
+            idle_timeout: idle.min(PEER_IDLE_TIMEOUT) * 9 / 10,
         }
     }
 }

@@ -27,8 +27,8 @@ use crate::events::reply::Outbox;
 
 /// The retry backoff.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// The timeout of one attempt (`request.timeout.ms` of Kafka's nodes).
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A request is retried for this long even if `request.timeout.ms` is shorter, so that it outlasts an election.
+const TOTAL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// The timeout of an ISR change. It is shorter than that of the requesting mailbox.
 const ISR_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests waiting for a controller. Further requests are rejected.
@@ -81,7 +81,7 @@ impl ToController {
             // An older heartbeat is useless, because the broker sends a new one.
             (PeerChannel::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
             (_, ApiKey::AlterPartition) => ISR_CHANGE_TIMEOUT,
-            _ => ATTEMPT_TIMEOUT,
+            _ => TOTAL_TIMEOUT_MIN.max(self.broker.view.settings.request_timeout),
         }
     }
 
@@ -119,7 +119,8 @@ impl ToController {
             port: active.port,
             node: Some(active.node),
         };
-        let deadline = call.deadline.min(now.mono + ATTEMPT_TIMEOUT);
+        let attempt_timeout = self.broker.view.settings.request_timeout;
+        let deadline = call.deadline.min(now.mono + attempt_timeout);
         let peer_call = match &call.client {
             Some(client) => {
                 let Ok(envelope) = wrap_in_envelope(&call, &client.caller) else {

@@ -15,8 +15,6 @@ use crate::events::reply::Outbox;
 use crate::view::settings::Settings;
 use crate::view::{View, topics};
 
-const CREATION_TIMEOUT_MS: i32 = 30_000;
-
 /// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
 /// topics are created even if `auto.create.topics.enable` is false.
 pub(crate) fn creation_request(
@@ -43,7 +41,7 @@ pub(crate) fn creation_request_for(
     let topics: Vec<CreatableTopic> = topics.collect();
     (!topics.is_empty()).then(|| CreateTopicsRequest {
         topics,
-        timeout_ms: CREATION_TIMEOUT_MS,
+        timeout_ms: view.settings.request_timeout.as_millis() as i32,
         ..CreateTopicsRequest::default()
     })
 }

@@ -12,6 +12,7 @@ pub(crate) mod demotions;
 pub(crate) mod durability;
 pub(crate) mod encoded_topics;
 pub(crate) mod group_cache;
+mod links;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;

@@ -216,7 +216,7 @@ pub fn fetch_response_bytes(response: &FetchResponse) -> RawResponse {
 }
 
 /// Announces the other node as the quorum's leader, and returns the connection.
-fn follow_other_voter(node: &mut TestNode) -> ConnectionId {
+pub fn follow_other_voter(node: &mut TestNode) -> ConnectionId {
     node.listener = CONTROLLER_LISTENER;
     let connection = node.connect();
     let elected = begin_quorum_epoch_request::PartitionData {

@@ -28,7 +28,7 @@ use milena_broker::requests::{
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::RemoteTask;
-use milena_connection::{Connection, IncomingRequest, Limits, Login};
+use milena_connection::{Connection, IncomingRequest, Limits, LinkOptions, Login};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -556,8 +556,8 @@ impl PeerContext for NodeContext {
         self.broker.view.expected_peer(node)
     }
 
-    fn client_id(&self, channel: PeerChannel) -> String {
-        channel.client_id(self.broker.view.node())
+    fn link_options(&self, channel: PeerChannel) -> LinkOptions {
+        self.broker.view.link_options(channel)
     }
 
     fn socket_options(&self, channel: PeerChannel) -> SocketOptions {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_base::BrokerId;
 use milena_broker::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse};
-use milena_connection::{ExpectedPeer, Login};
+use milena_connection::{ExpectedPeer, LinkOptions, Login};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -21,7 +21,7 @@ pub trait PeerContext: Send + Sync + 'static {
     /// The identity that a connection to this node must confirm.
     fn expected_peer(&self, node: Option<BrokerId>) -> ExpectedPeer;
 
-    fn client_id(&self, channel: PeerChannel) -> String;
+    fn link_options(&self, channel: PeerChannel) -> LinkOptions;
 
     fn socket_options(&self, channel: PeerChannel) -> SocketOptions;
 

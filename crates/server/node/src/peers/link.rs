@@ -34,9 +34,7 @@ pub async fn serve(
     target: LinkTarget,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
-    let options = target
-        .channel
-        .link_options(context.client_id(target.channel));
+    let options = context.link_options(target.channel);
     let mut link = Link::new(options, None);
     link.expect_peer(context.expected_peer(target.node));
     let task = LinkTask {

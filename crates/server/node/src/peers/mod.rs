@@ -85,7 +85,7 @@ mod tests {
     use std::time::Duration;
 
     use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse, Requester};
-    use milena_connection::{ExpectedPeer, Frame, Login};
+    use milena_connection::{ExpectedPeer, Frame, LinkOptions, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
         ApiKey, ApiVersionsResponse, DescribeQuorumRequest, DescribeQuorumResponse, VoteRequest,
@@ -120,8 +120,8 @@ mod tests {
             ExpectedPeer { cluster_id, node }
         }
 
-        fn client_id(&self, _channel: PeerChannel) -> String {
-            "raft-client-7".into()
+        fn link_options(&self, channel: PeerChannel) -> LinkOptions {
+            channel.link_options("raft-client-7".into(), -1)
         }
 
         fn socket_options(&self, _channel: PeerChannel) -> SocketOptions {

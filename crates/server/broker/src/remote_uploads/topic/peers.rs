@@ -18,8 +18,6 @@ use super::{FETCH_WAIT, MetadataTopic, SHARD_FETCH_BYTES_MAX, ShardQuery};
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
-const REPLICATION_TIMEOUT_MS: i32 = 15_000;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES_MAX: i32 = 16 << 20;
 
 /// A request in flight.
@@ -31,6 +29,15 @@ pub(super) enum PendingRequest {
 }
 
 impl MetadataTopic {
+    /// The receiver waits for at most half of it.
+    fn request_timeout(&self) -> Duration {
+        self.broker
+            .view
+            .settings
+            .request_timeout
+            .max(2 * FETCH_WAIT)
+    }
+
     pub(super) fn send_produce(
         &mut self,
         leader: BrokerId,
@@ -42,7 +49,7 @@ impl MetadataTopic {
     ) {
         let request = ProduceRequest {
             acks: -1,
-            timeout_ms: REPLICATION_TIMEOUT_MS,
+            timeout_ms: (self.request_timeout() / 2).as_millis() as i32,
             topic_data: vec![TopicProduceData {
                 name: TOPIC.into(),
                 topic_id: self.id.unwrap_or_default(),
@@ -128,7 +135,7 @@ impl MetadataTopic {
         self.last_call_id += 1;
         self.calls.insert(self.last_call_id, call);
         let to = PeerAddress::Broker(leader);
-        let deadline = now.mono + REQUEST_TIMEOUT;
+        let deadline = now.mono + self.request_timeout();
         out.call(PeerCall::new(
             to,
             channel,

@@ -27,8 +27,6 @@ use target::{DeadLetterTarget, TargetError};
 /// The backoff between attempts, as in Kafka.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// How long a write may wait for its replicas.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of dead letters in one batch.
 const BATCH_RECORDS_MAX: i64 = 500;
 /// The last version of Produce that identifies topics by name.
@@ -179,7 +177,7 @@ impl DeadLetterWrite {
         match appended {
             Err(code) => self.resume_with(code, out),
             Ok((epoch, required_offset)) => {
-                let deadline = now.mono + REPLICATION_TIMEOUT;
+                let deadline = now.mono + waiting.partitions.view.settings.request_timeout;
                 let replicating = AwaitingReplication {
                     id: target.id,
                     epoch,
@@ -199,10 +197,11 @@ impl DeadLetterWrite {
         now: Now,
         out: &mut Outbox,
     ) {
+        let settings = &self.leader.waiting.partitions.view.settings;
         let records = Records::Bytes(dlq_batch.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
-            timeout_ms: REPLICATION_TIMEOUT.as_millis() as i32,
+            timeout_ms: settings.request_timeout.as_millis() as i32,
             topic_data: vec![TopicProduceData {
                 name: target.topic.clone(),
                 partition_data: vec![PartitionProduceData {
@@ -213,7 +212,7 @@ impl DeadLetterWrite {
             }],
             ..ProduceRequest::default()
         };
-        let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
+        let deadline = now.mono + settings.call_timeout();
         let callback = move |response: Result<ProduceResponse, _>, out: &mut Outbox| {
             let code = response.map_or(ErrorCode::NetworkException, |response| {
                 let mut partitions = response

@@ -1,0 +1,67 @@
+//! Tests the timeouts of requests between nodes, their late arrival, and refused connections.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_broker::peers::PeerChannel;
+use milena_disk::SimDisk;
+use milena_protocol::*;
+
+use crate::keys::{
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, follow_other_voter,
+    register_other_broker, sent_calls,
+};
+use crate::test_node::TestNode;
+
+#[test]
+fn an_attempt_to_reach_the_controller_has_the_request_timeout() {
+    let keys = "controller.quorum.voters=1@n1:9093,2@n2:9093,3@n3:9093\nrequest.timeout.ms=1234";
+    let disk = Arc::new(SimDisk::new(1));
+    let mut node = TestNode::start_without_waiting(disk, Path::new("/data"), keys);
+    follow_other_voter(&mut node);
+    node.advance_ms(100);
+    let (_, timeout_ms, _) = sent_calls(&node, ApiKey::BrokerRegistration)[0];
+    assert_eq!(timeout_ms, 1234);
+}
+
+#[test]
+fn share_state_has_numbered_attempts_that_outlast_the_wait_of_their_coordinator() {
+    use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic as Topic;
+    for (key, expected_ms) in [
+        ("", 10_000),
+        ("request.timeout.ms=1200", 1400),
+        ("share.coordinator.write.timeout.ms=60000", 70_000),
+    ] {
+        let mut node = TestNode::start(&format!("{LONG_SESSION_CONFIG}{key}"));
+        register_other_broker(&mut node, true);
+        create_topic_on(&mut node, "t", 1, &[1]);
+        create_topic_on(&mut node, "__consumer_offsets", 1, &[1]);
+        create_topic_on(&mut node, "__share_group_state", 1, &[OTHER_BROKER]);
+        let reset = AlterShareGroupOffsetsRequest {
+            group_id: "g".into(),
+            topics: vec![Topic {
+                topic_name: "t".into(),
+                partitions: vec![Default::default()],
+            }],
+        };
+        let connection = node.connect();
+        node.send(connection, 0, &reset);
+        node.advance_ms(300);
+        let calls = sent_calls(&node, ApiKey::InitializeShareGroupState);
+        let [first, retry] = [calls[0], calls[1]].map(|(_, timeout_ms, call)| {
+            assert_eq!(timeout_ms, expected_ms, "{key}");
+            let request: InitializeShareGroupStateRequest = decode_call(call);
+            request.topics[0].partitions[0].attempt.number
+        });
+        assert!(0 < first && first < retry);
+    }
+}
+
+#[test]
+fn an_idle_link_closes_before_its_peer_would_close_it() {
+    for (idle_ms, expected_seconds) in [(10_000, 9), (3_600_000, 540), (-1, 540)] {
+        let node = TestNode::start(&format!("connections.max.idle.ms={idle_ms}"));
+        let options = node.parts.broker.view.link_options(PeerChannel::Forwarding);
+        assert_eq!(options.idle_timeout.as_secs(), expected_seconds);
+    }
+}
