@@ -14,7 +14,7 @@ use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
 use crate::events::mailbox::Action;
 use crate::events::peers::PeerCall;
 
-/// Identifies a connection. Ids are never reused.
+/// Identifies a connection. A later connection has a higher id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 

@@ -12,6 +12,7 @@ pub(crate) mod demotions;
 pub(crate) mod durability;
 pub(crate) mod encoded_topics;
 pub(crate) mod group_cache;
+mod late_requests;
 mod links;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
@@ -95,6 +96,7 @@ pub struct View {
     addresses: Addresses,
     demotions: DemotionView,
     pub status: SharedStatus,
+    pub(crate) newest_connections: late_requests::NewestConnections,
     probing_peers: strimzi::ProbingPeers,
 }
 
@@ -132,6 +134,7 @@ impl View {
             addresses: Addresses::default(),
             demotions: DemotionView::default(),
             status: SharedStatus::new(),
+            newest_connections: late_requests::NewestConnections::default(),
             probing_peers: strimzi::ProbingPeers::default(),
         }
     }

@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_base::BrokerId;
 use milena_broker::peers::PeerChannel;
+use milena_broker::requests::Reply;
 use milena_disk::SimDisk;
 use milena_protocol::*;
 
 use crate::keys::{
-    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, follow_other_voter,
-    register_other_broker, sent_calls,
+    CONTROLLER_LISTENER, LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call,
+    follow_other_voter, register_other_broker, sent_calls,
 };
 use crate::test_node::TestNode;
 
@@ -64,4 +66,37 @@ fn an_idle_link_closes_before_its_peer_would_close_it() {
         let options = node.parts.broker.view.link_options(PeerChannel::Forwarding);
         assert_eq!(options.idle_timeout.as_secs(), expected_seconds);
     }
+}
+
+#[test]
+fn a_late_heartbeat_does_not_unfence_a_broker_that_has_stopped() {
+    let mut node = TestNode::start(LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    let image = node.parts.broker.view.image();
+    let epoch = image.cluster.broker(BrokerId(OTHER_BROKER)).unwrap().epoch;
+    let heartbeat = |want_shut_down| BrokerHeartbeatRequest {
+        broker_id: OTHER_BROKER,
+        broker_epoch: epoch,
+        current_metadata_offset: epoch,
+        want_shut_down,
+        ..Default::default()
+    };
+    node.listener = CONTROLLER_LISTENER;
+    node.client_id = OTHER_BROKER.to_string().into();
+    let [forwarding, abandoned, current] = [(); 3].map(|()| node.connect());
+    assert!(node.request(current, 1, &heartbeat(true)).should_shut_down);
+    let late = node.handle(abandoned, 1, &heartbeat(false));
+    assert!(late.actions.is_empty());
+    assert!(matches!(late.replies[..], [(_, Reply::Close(_))]));
+
+    // Other APIs and other nodes have connections of their own.
+    let is_closed = |node: &mut TestNode, connection| {
+        let out = node.handle(connection, 0, &EnvelopeRequest::default());
+        matches!(out.replies[..], [(_, Reply::Close(_))])
+    };
+    assert!(!is_closed(&mut node, forwarding));
+    assert!(!is_closed(&mut node, current));
+    assert!(is_closed(&mut node, forwarding));
+    node.client_id = "3".into();
+    assert!(!is_closed(&mut node, forwarding));
 }
