@@ -220,6 +220,9 @@ async fn broker(
         stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
         demotion: None,
         awaits_peers: log_dirs.as_ref().is_ok_and(|it| it.awaits_peers),
+        refusing_brokers: log_dirs
+            .as_ref()
+            .map_or(Vec::new(), |it| it.refusing_brokers.clone()),
         memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
         exporter_problems: log_dirs
             .as_ref()

@@ -40,6 +40,7 @@ pub fn broker(id: i32) -> Broker {
         stuck_threads: None,
         demotion: None,
         awaits_peers: false,
+        refusing_brokers: Vec::new(),
         memory_wait_ms: 0,
         exporter_problems: Vec::new(),
         backup: Default::default(),

@@ -77,6 +77,8 @@ pub struct Broker {
     pub memory_wait_ms: i64,
     /// Whether it has just started, and other brokers do not reach it yet. Apache Kafka never reports that.
     pub awaits_peers: bool,
+    /// The brokers that keep closing its new connections. Apache Kafka never reports any.
+    pub refusing_brokers: Vec<i32>,
     /// What the broker cannot apply of a JMX exporter's configuration. Apache Kafka never reports any.
     pub exporter_problems: Vec<ExporterProblem>,
 }

@@ -6,6 +6,7 @@
 mod backups;
 mod brokers;
 mod compaction;
+mod connections;
 mod demotions;
 mod disks;
 mod jmx_exporter;
@@ -59,6 +60,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     brokers::check(snapshot, command, report);
     demotions::check(snapshot, command, report);
     threads::check(snapshot, report);
+    connections::check(snapshot, report);
     memory::check(snapshot, report);
     jmx_exporter::check(snapshot, report);
     replication::check(snapshot, command, report);

@@ -73,6 +73,7 @@ pub(super) fn handle(
         results: results.collect(),
         stuck_threads: stuck_threads(broker, caller.now),
         awaits_peers: broker.view.status.read(|it| it.awaits_peers),
+        refusing_brokers: broker.view.refusing_brokers(caller.now.mono),
         exporter_problems: broker.view.counts.exporter_problems.all(),
         lost_logs: lost_logs(broker, caller.now),
         memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),

@@ -8,6 +8,7 @@
 //! guarantees. The I/O layer (`node`, or a simulator) provides the socket.
 
 use std::fmt;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant};
@@ -120,6 +121,21 @@ impl PeerChannel {
             }
             PeerChannel::RemoteMetadata => format!("__remote_log_metadata_client_{node}_producer"),
         }
+    }
+
+    /// The channel that carries this one's calls if its kind may have only `lanes_max` connections to the peer.
+    pub fn limited_to(self, lanes_max: NonZeroU16) -> PeerChannel {
+        match self {
+            PeerChannel::Markers(lane) => PeerChannel::Markers(lane % lanes_max),
+            PeerChannel::Verification(lane) => PeerChannel::Verification(lane % lanes_max),
+            PeerChannel::ShareState(lane) => PeerChannel::ShareState(lane % lanes_max),
+            other => other,
+        }
+    }
+
+    /// Whether the first lane of its kind could carry its calls.
+    pub fn is_extra(self) -> bool {
+        self.limited_to(NonZeroU16::MIN) != self
     }
 
     /// Whether the lane connects to controller listeners.

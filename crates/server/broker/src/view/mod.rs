@@ -21,6 +21,7 @@ pub(crate) mod memory;
 pub(crate) mod misrouted;
 pub(crate) mod peer_logins;
 pub(crate) mod quotas;
+mod refusals;
 pub(crate) mod settings;
 mod status;
 mod strimzi;
@@ -96,6 +97,7 @@ pub struct View {
     addresses: Addresses,
     demotions: DemotionView,
     pub status: SharedStatus,
+    refusals: refusals::Refusals,
     pub(crate) newest_connections: late_requests::NewestConnections,
     probing_peers: strimzi::ProbingPeers,
 }
@@ -134,6 +136,7 @@ impl View {
             addresses: Addresses::default(),
             demotions: DemotionView::default(),
             status: SharedStatus::new(),
+            refusals: refusals::Refusals::default(),
             newest_connections: late_requests::NewestConnections::default(),
             probing_peers: strimzi::ProbingPeers::default(),
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::BrokerId;
 use milena_broker::peers::PeerChannel;
@@ -99,4 +100,31 @@ fn a_late_heartbeat_does_not_unfence_a_broker_that_has_stopped() {
     assert!(is_closed(&mut node, forwarding));
     node.client_id = "3".into();
     assert!(!is_closed(&mut node, forwarding));
+}
+
+#[test]
+fn lanes_leave_capacity_for_other_connections_and_only_lasting_refusals_are_reported() {
+    let mut node = TestNode::start(LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    let view = node.parts.broker.view.clone();
+    let peer = BrokerId(OTHER_BROKER);
+    let lanes = |limit: usize, now| view.lanes_max(peer, |_| limit, now).get();
+    let allowed = [0, 30, 1200, usize::MAX].map(|limit| lanes(limit, node.now.mono));
+    assert_eq!(allowed, [1, 2, 100, u16::MAX]);
+
+    let connection = node.connect();
+    let is_reported = |node: &mut TestNode| {
+        let response = node.request(connection, 4, &DescribeLogDirsRequest::default());
+        response.refusing_brokers == [OTHER_BROKER]
+    };
+    view.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
+    assert_eq!(lanes(1200, node.now.mono), 1);
+    node.advance_ms(3000);
+    assert!(!is_reported(&mut node));
+    view.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
+    view.on_link_opened(peer, PeerChannel::Health);
+    assert!(is_reported(&mut node));
+    view.on_link_opened(peer, PeerChannel::Fetch(0));
+    assert!(!is_reported(&mut node));
+    assert_eq!(lanes(1200, node.now.mono + Duration::from_secs(600)), 100);
 }

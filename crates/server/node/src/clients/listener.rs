@@ -103,9 +103,7 @@ async fn start_connection(
                 "the process has reached its limit of open files (ulimit -n)",
             );
         }
-        Err(_) => {
-            return debug!(peer = %address, "connection closed: its address already has max.connections.per.ip connections");
-        }
+        Err(_) => return log_address_limit(address, node),
     };
     let node = node.clone();
     network_threads::spawn(async move {
@@ -221,6 +219,12 @@ fn reject_after_delay(delay: Duration, stream: TcpStream, peer: SocketAddr, node
             tokio::time::sleep(delay).await;
             drop((stream, permit));
         });
+    }
+}
+
+fn log_address_limit(peer: SocketAddr, node: &NodeContext) {
+    if let Some(count) = node.client_error_count_to_log(peer.ip()) {
+        warn!(%peer, count, "connection refused: its address already has max.connections.per.ip connections");
     }
 }
 

@@ -34,21 +34,23 @@ impl Limits {
         let total = config.get(keys::MAX_CONNECTIONS).max(0) as usize;
         let listener_value = config.get_at_listener(listener, keys::MAX_CONNECTIONS);
         let per_listener = listener_value.and_then(|text| text.trim().parse().ok());
-        let address_override = per_ip_overrides(config).find_map(|(host, count)| {
-            let is_match = match host.parse::<IpAddr>() {
-                Ok(ip) => ip == address,
-                Err(_) => names.resolves_to(host, address),
-            };
-            is_match.then(|| count.parse().ok())?
+        let per_address = per_ip_limit(config, |host| match host.parse::<IpAddr>() {
+            Ok(ip) => ip == address,
+            Err(_) => names.resolves_to(host, address),
         });
-        let per_address =
-            address_override.unwrap_or(config.get(keys::MAX_CONNECTIONS_PER_IP).max(0) as usize);
         Limits {
             total: (!is_protected).then_some(total),
             per_listener: per_listener.unwrap_or(total),
             per_address,
         }
     }
+}
+
+/// The first override whose host matches, or else `max.connections.per.ip`.
+pub fn per_ip_limit(config: &NodeConfig, is_match: impl Fn(&str) -> bool) -> usize {
+    let mut matching = per_ip_overrides(config).filter(|(host, _)| is_match(host));
+    let limit = matching.find_map(|(_, count)| count.parse().ok());
+    limit.unwrap_or(config.get(keys::MAX_CONNECTIONS_PER_IP).max(0) as usize)
 }
 
 /// The hosts and limits in `max.connections.per.ip.overrides`.

@@ -12,13 +12,14 @@ pub mod shared_mailbox;
 mod sync_threads;
 
 use std::net::IpAddr;
+use std::num::NonZeroU16;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_base::{LogLimit, TopicIdPartition, WhenFull};
+use milena_base::{BrokerId, LogLimit, TopicIdPartition, WhenFull};
 use milena_broker::Broker;
 use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::{DiskUse, RequestKind};
@@ -34,7 +35,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 use crate::connections::Connections;
-use crate::connections::admission::ConnectionAdmission;
+use crate::connections::admission::{ConnectionAdmission, per_ip_limit};
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::MemoryPools;
@@ -549,15 +550,28 @@ impl PeerContext for NodeContext {
         self.broker.view.resolve_peer(peer)
     }
 
-    fn expected_peer(
-        &self,
-        node: Option<milena_base::BrokerId>,
-    ) -> milena_connection::ExpectedPeer {
+    fn expected_peer(&self, node: Option<BrokerId>) -> milena_connection::ExpectedPeer {
         self.broker.view.expected_peer(node)
     }
 
     fn link_options(&self, channel: PeerChannel) -> LinkOptions {
         self.broker.view.link_options(channel)
+    }
+
+    fn lanes_max(&self, peer: BrokerId) -> NonZeroU16 {
+        let view = &self.broker.view;
+        let limit_of = |own: &str| per_ip_limit(view.layers().current(), |host| host == own);
+        view.lanes_max(peer, limit_of, self.clock.mono())
+    }
+
+    fn on_refused(&self, peer: BrokerId, channel: PeerChannel) {
+        self.broker
+            .view
+            .on_link_refused(peer, channel, self.clock.mono());
+    }
+
+    fn on_opened(&self, peer: BrokerId, channel: PeerChannel) {
+        self.broker.view.on_link_opened(peer, channel);
     }
 
     fn socket_options(&self, channel: PeerChannel) -> SocketOptions {

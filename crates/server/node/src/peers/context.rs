@@ -1,5 +1,6 @@
 //! What the connections to other nodes need from this node.
 
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use milena_base::BrokerId;
@@ -32,6 +33,16 @@ pub trait PeerContext: Send + Sync + 'static {
     fn login(&self, host: &str, channel: PeerChannel) -> Option<Box<dyn Login>>;
 
     fn clock(&self) -> Clock;
+
+    /// How many lanes of each kind may have a connection to this broker.
+    fn lanes_max(&self, _peer: BrokerId) -> NonZeroU16 {
+        NonZeroU16::MAX
+    }
+
+    /// The peer has accepted a connection, and closed it before it was set up.
+    fn on_refused(&self, _peer: BrokerId, _channel: PeerChannel) {}
+
+    fn on_opened(&self, _peer: BrokerId, _channel: PeerChannel) {}
 
     /// The task of a connection has panicked, so its calls will never be completed.
     fn on_panic(&self) {}
@@ -75,12 +86,24 @@ impl LinkTarget {
     /// The connection for a call, unless its peer is unknown.
     pub fn of(call: &PeerCall, context: &dyn PeerContext) -> Option<LinkTarget> {
         let (host, port) = context.resolve(&call.to)?;
-        Some(LinkTarget {
+        let mut target = LinkTarget {
             host,
             port,
             channel: call.channel,
             node: call.to.node(),
-        })
+        };
+        target.channel = target.allowed_channel(context);
+        Some(target)
+    }
+
+    /// Its own channel, or the one that it has to share because connections to the peer are scarce.
+    pub fn allowed_channel(&self, context: &dyn PeerContext) -> PeerChannel {
+        match self.node {
+            Some(peer) if self.channel.is_extra() => {
+                self.channel.limited_to(context.lanes_max(peer))
+            }
+            _ => self.channel,
+        }
     }
 }
 

@@ -25,6 +25,9 @@ use crate::os::thread::try_spawn;
 use crate::tls::TlsSession;
 use crate::tls::handshake::describe_handshake_error;
 
+/// How often an extra lane checks whether it has to give up its connection.
+const SURPLUS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Serves the calls to a peer until the connection is idle. Calls that arrive while it is closing go back to the
 /// dispatcher through `requeued_calls`.
 pub async fn serve(
@@ -45,6 +48,7 @@ pub async fn serve(
         has_logged_status: false,
         has_logged_wrong_peer: false,
         is_open: false,
+        pending_calls: 0,
         context,
         mailbox,
         target,
@@ -72,6 +76,7 @@ struct LinkTask {
     has_logged_wrong_peer: bool,
     /// Whether it is counted as open.
     is_open: bool,
+    pending_calls: usize,
 }
 
 impl LinkTask {
@@ -84,7 +89,13 @@ impl LinkTask {
         let mut alarm = Alarm::new(self.clock);
         while self.run_actions() {
             self.record_transferred_bytes();
-            let deadline = self.link.deadline();
+            let mut deadline = self.link.deadline();
+            if self.target.channel.is_extra() && self.pending_calls == 0 {
+                if self.target.allowed_channel(&*self.context) != self.target.channel {
+                    return;
+                }
+                deadline = deadline.min(self.clock.mono() + SURPLUS_CHECK_INTERVAL);
+            }
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => self.submit(call),
@@ -111,6 +122,9 @@ impl LinkTask {
                     self.has_logged_status = true;
                     self.is_open = true;
                     self.has_logged_wrong_peer = false;
+                    if let Some(peer) = self.target.node {
+                        self.context.on_opened(peer, self.target.channel);
+                    }
                     self.context
                         .record_link_event(self.target.channel, LinkEvent::Opened);
                 }
@@ -141,12 +155,14 @@ impl LinkTask {
     }
 
     fn submit(&mut self, call: PeerCall) {
+        self.pending_calls += 1;
         self.context
             .record_link_event(self.target.channel, LinkEvent::Request);
         self.link.call(call.into_call(), self.clock.mono());
     }
 
     fn deliver(&mut self, response: PeerResponse) {
+        self.pending_calls -= 1;
         if response.result.is_err() {
             // It is queued, because a call that fails at once could be repeated forever without a yield.
             return self.context.on_response(response);
@@ -217,6 +233,11 @@ impl LinkTask {
     }
 
     fn on_error(&mut self, error: &io::Error) {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        let is_closed = matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof);
+        if let Some(peer) = self.target.node.filter(|_| is_closed && !self.is_open) {
+            self.context.on_refused(peer, self.target.channel);
+        }
         self.socket.discard_unsent();
         self.disconnect();
         self.log_disconnect(error);
