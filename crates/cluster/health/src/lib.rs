@@ -6,7 +6,8 @@
 //! | Was this process paused? | [`PauseDetector`] | Each timer that measures waits |
 //! | Does a log directory respond? | [`Directory`] | The watchdog |
 //! | Can another replica take over from it? | [`Successors`] | The watchdog |
-//! | Which peers are probed, and how are they? | [`Peers`] | The lifecycle |
+//! | Which peers are probed, and how are they? | [`Peers`] and [`Voters`] | The lifecycle |
+//! | Do the peers reach this node since it started? | [`PeerWait`] | Its [`NodeStatus`] |
 //! | Is this node live and ready, and may it act as a leader? | [`NodeStatus`] | All threads |
 //! | Which broker is sick? | [`Reports`] and [`Diagnosis`] | The active controller |
 //!
@@ -19,11 +20,13 @@ mod directory;
 mod disk;
 mod link;
 mod pause;
+mod peer_wait;
 mod peers;
 mod reports;
 mod status;
 mod successors;
 mod thresholds;
+mod voters;
 mod waits;
 
 pub use ack_hold::{AckHold, Exposure, HoldLimits};
@@ -31,11 +34,13 @@ pub use diagnosis::{Diagnosis, Finding};
 pub use directory::{DirState, Directory, IoCount, IoSample, STALLED_AFTER};
 pub use disk::DiskHistory;
 pub use pause::PauseDetector;
+pub use peer_wait::{PEER_WAIT_MAX, PeerWait, WaitChange};
 pub use peers::{Peers, Probe, ProbeKind};
 pub use reports::Reports;
 pub use status::{Hang, Liveness, NodeFacts, NodeStatus, NotReady, ThreadFacts};
 pub use successors::{DISK_EVIDENCE_AGE_MAX, Successors};
 pub use thresholds::{HEALTH_WINDOW, is_suspicious};
+pub use voters::Voters;
 
 /// A time in the unit of the reports.
 pub fn millis(time: std::time::Duration) -> i32 {

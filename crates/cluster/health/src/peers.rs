@@ -1,4 +1,4 @@
-//! The table of a broker's peers, which decides all of its probes. A peer has at most one of each kind in flight.
+//! The table of a broker's peers, which decides all probes of brokers. A peer has at most one of each kind in flight.
 //!
 //! | Purpose | Peers | When |
 //! |---|---|---|
@@ -33,13 +33,15 @@ pub enum ProbeKind {
     Measure,
     /// Requests the log directories that are writable.
     CheckDisks,
+    /// A request to a voter's controller listener.
+    Voter,
 }
 
 /// A probe to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub broker: BrokerId,
-    /// Each registration has an epoch of its own, so it identifies the response.
+    /// Each registration has an epoch of its own, so it identifies the response. A voter has its id instead.
     pub epoch: i64,
     pub kind: ProbeKind,
 }

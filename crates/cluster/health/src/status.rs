@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_base::Instant;
 
 use crate::ack_hold::AckHold;
+use crate::peer_wait::PeerWait;
 
 /// How long the metadata may take to show a fencing after its disk responds again. It never does if the request has not
 /// reached the controller.
@@ -130,8 +131,9 @@ pub struct NodeStatus {
     pub hang: Option<Hang>,
     /// Whether all probed peers report a hang too.
     pub is_hang_shared: bool,
-    /// Whether this broker has just started, and some of its peers have not reached it yet.
-    pub awaits_peers: bool,
+    pub broker_wait: PeerWait,
+    /// Only the readiness that Strimzi requests depends on it.
+    pub controller_wait: PeerWait,
     /// Whether this broker has lost contact with a cluster that may continue without it.
     pub is_isolated: bool,
     /// Whether a network thread waits for a device outside the I/O that log directories count.
@@ -146,6 +148,11 @@ impl NodeStatus {
             self.leadership = Leadership::Resigning(cause);
         }
         is_new
+    }
+
+    /// Whether this broker has just started, and some of its peers have not reached it yet.
+    pub fn awaits_peers(&self) -> bool {
+        !self.broker_wait.is_over()
     }
 
     pub fn has_resigned(&self) -> bool {
@@ -204,7 +211,7 @@ impl NodeStatus {
             (!node.is_unfenced).then_some(NotReady::Fenced),
             node.is_loading_logs.then_some(NotReady::LoadingLogs),
             self.is_leadership_in_doubt().then_some(NotReady::Resigning),
-            self.awaits_peers.then_some(NotReady::AwaitsPeers),
+            self.awaits_peers().then_some(NotReady::AwaitsPeers),
             hang.map(NotReady::Hung),
             self.is_isolated.then_some(NotReady::Isolated),
             is_lagging.then_some(NotReady::Lagging),

@@ -1,13 +1,14 @@
 //! Runs the transcripts. Those of the diagnosis are the controller's, because they need its metadata.
 
+mod new_addresses;
 mod peers;
 
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant, Uuid};
 use milena_health::{
-    Directory, Exposure, Hang, IoSample, NodeFacts, NodeStatus, PauseDetector, Peers, Successors,
-    ThreadFacts,
+    Directory, Exposure, Hang, IoSample, NodeFacts, NodeStatus, PauseDetector, PeerWait, Peers,
+    Successors, ThreadFacts,
 };
 use milena_testkit::check_each;
 
@@ -160,7 +161,11 @@ impl Script {
             .map(hang);
         self.status.is_hang_shared = has("shared");
         self.status.is_isolated = has("isolated");
-        self.status.awaits_peers = has("awaits-peers");
+        self.status.broker_wait = if has("awaits-peers") {
+            PeerWait::NotStarted
+        } else {
+            PeerWait::Over
+        };
         let node = NodeFacts {
             is_broker: !has("controller"),
             has_metadata: !has("no-metadata"),

@@ -96,7 +96,7 @@ fn a_broker_whose_address_leads_to_another_one_is_not_ready_and_leads_only_if_it
     assert_eq!(get(&metrics(&cluster), READY, LOCAL).0, 503);
 
     target.store(ports[2], Ordering::Release);
-    cluster.node_dirs[2].wait_for_log("all other brokers reach this one");
+    cluster.node_dirs[2].wait_for_log("all other nodes reach this broker");
     until("it is the preferred leader", || {
         tool(cluster.node(1), "kafka-leader-election", &elect);
         leader("shared").filter(|leader| *leader == 3)

@@ -72,7 +72,7 @@ pub(super) fn handle(
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         stuck_threads: stuck_threads(broker, caller.now),
-        awaits_peers: broker.view.status.read(|it| it.awaits_peers),
+        awaits_peers: broker.view.status.read(|it| it.awaits_peers()),
         refusing_brokers: broker.view.refusing_brokers(caller.now.mono),
         exporter_problems: broker.view.counts.exporter_problems.all(),
         lost_logs: lost_logs(broker, caller.now),

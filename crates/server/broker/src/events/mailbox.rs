@@ -119,9 +119,6 @@ impl Requester {
     pub const HEALTH: Requester = Requester::new("Health", |response| {
         LifecycleEvent::Health(HealthEvent::Response(response)).into()
     });
-    pub const CONTROLLER_PROBES: Requester = Requester::new("ControllerProbes", |response| {
-        LifecycleEvent::ControllerProbed(response).into()
-    });
     pub const FOLLOWERS: Requester = Requester::new("Followers", |response| {
         Action::Followers(FollowersEvent::Response(response))
     });

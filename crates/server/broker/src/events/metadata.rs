@@ -63,8 +63,6 @@ pub enum LifecycleEvent {
     Health(HealthEvent),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
-    /// The result of a probe of another controller.
-    ControllerProbed(PeerResponse),
     /// The broker's view has reached this metadata offset.
     Published {
         offset: Offset,

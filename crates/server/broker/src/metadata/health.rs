@@ -3,8 +3,9 @@
 //!
 //! A probe is a small request on a connection of its own, so its round trip does not depend on the size of fetches or
 //! on which partitions two brokers share. The in-sync mailbox adds the followers that respond but do not replicate.
+//!
+//! Under Strimzi, every node also probes the voters that have just started. A controller-only node does nothing else.
 
-mod peer_wait;
 mod probes;
 mod replacement;
 
@@ -14,8 +15,8 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_config::keys;
 use milena_controller::demotion_delay;
 use milena_health::{
-    DiskHistory, Exposure, HEALTH_WINDOW, PauseDetector, Peers, Probe, ProbeKind, is_suspicious,
-    millis,
+    DiskHistory, Exposure, HEALTH_WINDOW, PEER_WAIT_MAX, PauseDetector, PeerWait, Peers, Probe,
+    ProbeKind, Voters, is_suspicious, millis,
 };
 use milena_metadata::Broker as Registered;
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
@@ -30,7 +31,6 @@ use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
 use crate::view::addresses::depends_on_dns;
 use crate::view::demotions::OwnHealth;
-use peer_wait::{PeerWait, WAIT_MAX};
 
 /// The interval of checks and probes: without writes, with writes, and after a delay. Telling packet loss from chance
 /// takes many samples.
@@ -44,8 +44,7 @@ const STALL_SCAN_INTERVAL: Duration = Duration::from_millis(500);
 pub struct HealthMonitor {
     broker: Broker,
     peers: Peers,
-    /// `None` once the peers have reached this broker.
-    peer_wait: Option<PeerWait>,
+    voters: Voters,
     disks: Vec<DiskHistory>,
     pauses: PauseDetector,
     next_check: Instant,
@@ -62,18 +61,14 @@ pub struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    pub fn new(broker: Broker) -> HealthMonitor {
-        let peer_wait = PeerWait::begin(&broker.view);
-        broker
-            .view
-            .status
-            .update(|it| it.awaits_peers = peer_wait.is_some());
+    pub fn new(broker: Broker, now: Instant) -> HealthMonitor {
+        broker.view.begin_peer_waits(now);
         let dirs = broker.partitions.dirs.all().iter();
         HealthMonitor {
             disks: dirs.map(|_| DiskHistory::default()).collect(),
             peers: Peers::new(broker.view.node()),
             broker,
-            peer_wait,
+            voters: Voters::default(),
             pauses: PauseDetector::default(),
             next_check: Instant::NEVER,
             io_count: 0,
@@ -86,12 +81,13 @@ impl HealthMonitor {
     }
 
     pub fn deadline(&self) -> Instant {
-        self.next_check
+        self.next_check.min(self.voters.deadline())
     }
 
     /// Whether this broker is unfenced and waits for its peers.
     pub fn is_waiting_for_peers(&self) -> bool {
-        self.peer_wait.as_ref().is_some_and(PeerWait::is_unfenced)
+        let status = &self.broker.view.status;
+        status.read(|it| matches!(it.broker_wait, PeerWait::Waiting { .. }))
     }
 
     fn schedule_check(&mut self, at: Instant) {
@@ -99,8 +95,33 @@ impl HealthMonitor {
         self.pauses.expect(at);
     }
 
-    /// Follows a metadata change. A broker without neighbors does not wake up.
+    /// Follows a metadata change.
     pub fn on_published(&mut self, now: Instant, out: &mut Outbox) {
+        self.probe_voters(now, out);
+        if self.broker.view.layers().fixed().is_broker() {
+            self.update_peers(now, out);
+        }
+    }
+
+    fn probe_voters(&mut self, now: Instant, out: &mut Outbox) {
+        let view = &self.broker.view;
+        if !view.runs_under_strimzi() {
+            return;
+        }
+        let image = view.image();
+        let layers = view.layers();
+        let voters = layers.fixed().voters().iter().map(|it| it.id);
+        let others = voters.filter(|id| *id != view.node());
+        let with_incarnation =
+            |id: BrokerId| Some((id, image.cluster.controllers.get(&id)?.incarnation));
+        let probes = self
+            .voters
+            .unreached(others.filter_map(with_incarnation), now);
+        self.send(probes, now, out);
+    }
+
+    /// A broker without neighbors does not wake up.
+    fn update_peers(&mut self, now: Instant, out: &mut Outbox) {
         self.discard_after_pause(now);
         let view = &self.broker.view;
         let image = view.image();
@@ -133,13 +154,12 @@ impl HealthMonitor {
     /// Handles a heartbeat response without an error.
     pub fn on_heartbeat_response(&mut self, response: &BrokerHeartbeatResponse, now: Now) {
         self.peers.on_controller_contact(now.mono);
-        self.peer_wait.take_if(|wait| wait.ends_with(response, now));
         let view = &self.broker.view;
         view.set_demotions_supported(response.enforces_demotions);
-        view.status.update(|status| {
-            status.is_isolated = false;
-            status.awaits_peers = self.peer_wait.is_some();
-        });
+        view.status.update(|it| it.is_isolated = false);
+        if !response.is_fenced && view.status.read(|it| it.awaits_peers()) {
+            view.review_broker_wait(&response.awaited_peers, now.mono);
+        }
     }
 
     /// Returns whether a peer's new address was reached, which the controller should learn at once.
@@ -161,6 +181,7 @@ impl HealthMonitor {
 
     /// Takes the samples that are due, and returns whether the controller should receive a heartbeat early.
     pub fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
+        self.probe_voters(now, out);
         if now < self.next_check {
             return false;
         }
@@ -262,17 +283,17 @@ impl HealthMonitor {
         now: Instant,
         out: &mut Outbox,
     ) {
-        self.on_published(now, out);
+        self.update_peers(now, out);
         let view = &self.broker.view;
         request.is_metadata_disk_full = self
             .broker
             .partitions
             .dirs
             .is_full_at(&view.settings.metadata_dir);
-        request.awaits_peers = self.peer_wait.is_some();
+        request.awaits_peers = view.status.read(|it| it.awaits_peers());
         if view.settings.peer_logins.can_reach_brokers {
             let mut probes = Vec::new();
-            let unreached = self.peers.unreached(WAIT_MAX, now, &mut probes);
+            let unreached = self.peers.unreached(PEER_WAIT_MAX, now, &mut probes);
             request.unreached_brokers = Some(BrokerId::to_wire(&unreached));
             self.send(probes, now, out);
         }
@@ -345,6 +366,12 @@ impl HealthMonitor {
                         now.mono,
                     );
                 }
+            }
+            Some((id, ProbeKind::Voter)) => {
+                let response = response.decode::<ApiVersionsRequest>();
+                let is_reached = response.is_ok_and(|it| it.error_code == 0);
+                self.voters
+                    .on_probed(BrokerId(id as i32), is_reached, now.mono);
             }
             None => {}
         }

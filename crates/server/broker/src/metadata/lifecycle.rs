@@ -22,7 +22,6 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{HealthEvent, LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
-use crate::metadata::controller_probes::ControllerProbes;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::health::HealthMonitor;
 use crate::metadata::progress::ProgressReader;
@@ -81,9 +80,8 @@ pub struct Lifecycle {
     next_heartbeat: Instant,
     /// When the controller's registration is tried again.
     controller_retry_at: Instant,
-    controller_probes: Option<ControllerProbes>,
-    /// These are `None` on a controller-only node. The wait ends when clients are served.
     health: Option<HealthMonitor>,
+    /// `None` on a controller-only node. The wait ends when clients are served.
     startup_wait: Option<StartupWait>,
 }
 
@@ -119,15 +117,13 @@ impl Lifecycle {
             call: Call::None,
             next_heartbeat: Instant::NEVER,
             controller_retry_at: Instant::NEVER,
-            controller_probes: None,
         }
     }
 
     /// Adds the parts that read the node's state.
     pub(crate) fn with_broker(mut self, broker: &Broker, now: Now) -> Lifecycle {
-        self.controller_probes = ControllerProbes::new(&broker.view);
+        self.health = Some(HealthMonitor::new(broker.clone(), now.mono));
         if self.registration.is_some() {
-            self.health = Some(HealthMonitor::new(broker.clone()));
             self.startup_wait = Some(StartupWait::new(broker.clone(), now.mono));
         }
         self
@@ -363,7 +359,6 @@ impl Lifecycle {
         if let Some(health) = &mut self.health {
             health.on_published(now.mono, out);
         }
-        self.probe_controllers(now, out);
         self.start_serving_if_ready(out);
         let needs_heartbeat = match self.state {
             // The epoch is the offset of the registration.
@@ -376,12 +371,6 @@ impl Lifecycle {
         };
         if needs_heartbeat {
             self.send_heartbeat(now, out);
-        }
-    }
-
-    fn probe_controllers(&mut self, now: Now, out: &mut Outbox) {
-        if let Some(probes) = &mut self.controller_probes {
-            probes.send_due(now.mono, out);
         }
     }
 
@@ -535,11 +524,6 @@ impl Mailbox for Lifecycle {
                     }
                 }
             }
-            LifecycleEvent::ControllerProbed(response) => {
-                if let Some(probes) = &mut self.controller_probes {
-                    probes.on_response(response, now.mono);
-                }
-            }
             LifecycleEvent::Published {
                 offset,
                 is_unfenced,
@@ -560,7 +544,6 @@ impl Mailbox for Lifecycle {
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.extend_timeout_on_progress(now);
         self.halt_if_overdue(now, out);
-        self.probe_controllers(now, out);
         if let Some(wait) = &mut self.startup_wait {
             wait.report_if_due(&self.state, now.mono);
         }
@@ -599,9 +582,7 @@ impl Mailbox for Lifecycle {
             return Instant::ZERO;
         }
         let report_at = self.startup_wait.as_ref().map(|wait| wait.report_at);
-        let probes = self.controller_probes.as_ref();
         self.next_heartbeat
-            .min(probes.map_or(Instant::NEVER, ControllerProbes::deadline))
             .min(report_at.unwrap_or(Instant::NEVER))
             .min(
                 self.health

@@ -1,6 +1,5 @@
 //! The channel to the active controller, the broker lifecycle, and the publishing of committed metadata.
 
-mod controller_probes;
 pub(crate) mod controller_registration;
 pub(crate) mod health;
 pub(crate) mod lifecycle;

@@ -20,11 +20,11 @@ mod logins;
 pub(crate) mod memory;
 pub(crate) mod misrouted;
 pub(crate) mod peer_logins;
+mod peer_wait;
 pub(crate) mod quotas;
 mod refusals;
 pub(crate) mod settings;
 mod status;
-mod strimzi;
 pub(crate) mod threads;
 mod topic_policy;
 pub(crate) mod topic_rules;
@@ -99,7 +99,7 @@ pub struct View {
     pub status: SharedStatus,
     refusals: refusals::Refusals,
     pub(crate) newest_connections: late_requests::NewestConnections,
-    probing_peers: strimzi::ProbingPeers,
+    probing_peers: peer_wait::ProbingPeers,
 }
 
 impl View {
@@ -138,7 +138,7 @@ impl View {
             status: SharedStatus::new(),
             refusals: refusals::Refusals::default(),
             newest_connections: late_requests::NewestConnections::default(),
-            probing_peers: strimzi::ProbingPeers::default(),
+            probing_peers: peer_wait::ProbingPeers::default(),
         }
     }
 

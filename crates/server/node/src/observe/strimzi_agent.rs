@@ -5,26 +5,19 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use milena_base::Instant;
 use milena_broker::monitoring::metrics::readiness;
 use milena_config::{NodeConfig, Properties};
 use milena_health::NotReady;
 use milena_http_client::kubernetes;
 use milena_tls::ServerTls;
 use milena_web::{Address, Handler, Options, Request, Response, ResponseFuture, Server, Sockets};
-use tracing::{info, warn};
 
 use crate::context::NodeContext;
 
 /// The agent's file has no addresses. These keys are Milena's, for several nodes on one host.
 const READINESS_LISTENER: (&str, &str) = ("readinessListener", "localhost:8080");
 const STATE_LISTENER: (&str, &str) = ("brokerStateListener", ":8443");
-/// How long a node waits for its peers. Apache Kafka's nodes send no probes, and they can use an old address for
-/// 30 seconds in the cluster's DNS and another 30 in the JVM.
-const PEER_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Values of Kafka's `BrokerState`.
 const STARTING: u8 = 1;
@@ -73,10 +66,7 @@ impl StrimziAgent {
 
     /// Serves until the result is dropped.
     pub fn serve(self, node: &Arc<NodeContext>) -> io::Result<[Server; 2]> {
-        let routes = Arc::new(Routes {
-            node: node.clone(),
-            has_waited_for_peers: AtomicBool::new(false),
-        });
+        let routes = Arc::new(Routes { node: node.clone() });
         let ready = handler("/v1/ready", routes.clone(), Routes::readiness);
         let state = handler("/v1/broker-state", routes, Routes::broker_state);
         let tls = self.tls;
@@ -131,7 +121,6 @@ fn handler(path: &'static str, routes: Arc<Routes>, respond: fn(&Routes) -> Resp
 
 struct Routes {
     node: Arc<NodeContext>,
-    has_waited_for_peers: AtomicBool,
 }
 
 impl Routes {
@@ -140,7 +129,7 @@ impl Routes {
     }
 
     fn readiness(&self) -> Response {
-        match self.check_broker().and_then(|()| self.wait_for_peers()) {
+        match self.check_broker().and_then(|()| self.check_controller()) {
             Ok(()) => Response::new(204, "text/plain", String::new()),
             Err(reason) => Response::text(503, format!("not ready: {reason}")),
         }
@@ -153,43 +142,9 @@ impl Routes {
         readiness(&self.node.broker, false).map_err(|reason| reason.to_string())
     }
 
-    /// The wait is limited even without a quorum, because the operator does not restart the next pod before this one is
-    /// ready, and that restart may be what restores the quorum.
-    fn wait_for_peers(&self) -> Result<(), String> {
-        if self.has_waited_for_peers.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let role = if self.config(NodeConfig::is_controller) {
-            "controller"
-        } else {
-            "broker"
-        };
-        match self.check_peers() {
-            Ok(()) => info!("all other nodes reach this {role}"),
-            Err(reason) if self.node.clock.mono() < Instant::ZERO + PEER_WAIT_MAX => {
-                return Err(reason);
-            }
-            Err(reason) => warn!(
-                "this {role} is reported as ready after a minute, although {reason}; Apache Kafka's nodes never \
-                 confirm that"
-            ),
-        }
-        self.has_waited_for_peers.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    fn check_peers(&self) -> Result<(), String> {
+    fn check_controller(&self) -> Result<(), String> {
         let view = &self.node.broker.view;
-        if view.published_offset().0 < 0 {
-            return Err(NotReady::NoMetadata.to_string());
-        }
-        let missing: Vec<i32> = view.peers_without_contact().iter().map(|id| id.0).collect();
-        if missing.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "nodes {missing:?} have not confirmed that they reach it"
-        ))
+        view.review_controller_wait(self.node.clock.mono())
     }
 
     /// Segments are not counted in advance. The operator only logs the numbers, and takes a missing one as 0.

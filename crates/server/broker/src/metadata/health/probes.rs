@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_base::Instant;
+use milena_base::{BrokerId, Instant};
 use milena_health::{Probe, ProbeKind};
 use milena_protocol::DescribeClusterRequest;
 
@@ -17,40 +17,56 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
 const KIND_BITS: u32 = 2;
 
 pub(super) fn send(view: &View, probes: Vec<Probe>, now: Instant, out: &mut Outbox) {
-    for Probe {
-        broker,
-        epoch,
-        kind,
-    } in probes
+    for call in probes
+        .into_iter()
+        .filter_map(|probe| call(view, probe, now))
     {
-        let to = PeerAddress::Broker(broker);
-        let id = (epoch as u64) << KIND_BITS | kind as u64;
-        out.call(if kind == ProbeKind::Contact {
-            PeerCall::new(
-                to,
-                PeerChannel::Probe,
-                probe_request(),
-                now + PROBE_TIMEOUT,
-                Requester::HEALTH,
-                id,
-            )
-        } else {
+        out.call(call);
+    }
+}
+
+fn call(view: &View, probe: Probe, now: Instant) -> Option<PeerCall> {
+    let broker = PeerAddress::Broker(probe.broker);
+    let id = (probe.epoch as u64) << KIND_BITS | probe.kind as u64;
+    let requester = Requester::HEALTH;
+    let contact = |to, channel| {
+        let deadline = now + PROBE_TIMEOUT;
+        PeerCall::new(to, channel, probe_request(), deadline, requester, id)
+    };
+    Some(match probe.kind {
+        ProbeKind::Contact => contact(broker, PeerChannel::Probe),
+        ProbeKind::Voter => contact(
+            voter_address(view, probe.broker)?,
+            PeerChannel::ControllerProbe,
+        ),
+        ProbeKind::Measure | ProbeKind::CheckDisks => {
             let request = DescribeClusterRequest {
                 probing_broker_id: view.node().0,
                 metadata_offset: view.known_leaders_offset(),
-                checks_disks: kind == ProbeKind::CheckDisks,
+                checks_disks: probe.kind == ProbeKind::CheckDisks,
                 ..DescribeClusterRequest::default()
             };
+            let deadline = now + MEASURE_TIMEOUT;
             PeerCall::new(
-                to,
+                broker,
                 PeerChannel::Health,
                 request,
-                now + MEASURE_TIMEOUT,
-                Requester::HEALTH,
+                deadline,
+                requester,
                 id,
             )
-        });
-    }
+        }
+    })
+}
+
+fn voter_address(view: &View, id: BrokerId) -> Option<PeerAddress> {
+    let layers = view.layers();
+    let voter = layers.fixed().voters().iter().find(|it| it.id == id)?;
+    Some(PeerAddress::Endpoint {
+        host: voter.host.clone(),
+        port: voter.port,
+        node: Some(id),
+    })
 }
 
 /// The broker epoch and the kind of the probe with this call id.
@@ -59,6 +75,7 @@ pub(super) fn identify(call_id: u64) -> Option<(i64, ProbeKind)> {
         ProbeKind::Contact,
         ProbeKind::Measure,
         ProbeKind::CheckDisks,
+        ProbeKind::Voter,
     ]
     .into_iter();
     let kind = kinds.find(|kind| *kind as u64 == call_id % (1 << KIND_BITS))?;
