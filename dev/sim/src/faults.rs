@@ -269,6 +269,7 @@ impl World {
             } => self.break_store((!is_everywhere).then_some(node), fault, time),
             Kind::CorruptSnapshots => self.corrupt_snapshots(node),
             Kind::Damage { selector, time } => self.damage_objects(selector, time),
+            Kind::LingerCalls { calls, time } => self.linger_calls(node, calls, time),
             Kind::Copy => self.copy_disk(node),
             Kind::FailSync { files } => self.fail_sync(node, files),
             Kind::HangSyncs { time } => self.hang_syncs(node, time),

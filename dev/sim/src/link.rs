@@ -11,7 +11,7 @@ use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 
 use crate::net::{ConnId, Initiator, Packet};
-use crate::plan::{MICRO, Time};
+use crate::plan::{Calls, MICRO, Time};
 use crate::world::{Event, World};
 
 /// One in this many client requests is followed by one that closes the connection.
@@ -74,6 +74,22 @@ pub struct Links {
 }
 
 impl Links {
+    /// The current connections that carry these calls.
+    fn connections(&self, calls: Calls) -> Vec<ConnId> {
+        use PeerChannel::{CatchUp, Fetch, Markers, Quorum};
+        let selected = self
+            .by_target
+            .iter()
+            .filter(|((_, _, channel, _), _)| match calls {
+                Calls::All => true,
+                Calls::Markers => matches!(channel, Markers(_)),
+                Calls::ExceptFetches => !matches!(channel, Fetch(_) | CatchUp(_) | Quorum),
+            });
+        selected
+            .filter_map(|(_, link)| self.all[link].conn)
+            .collect()
+    }
+
     /// The link to a target, created if necessary.
     fn get_or_create(
         &mut self,
@@ -129,6 +145,21 @@ impl World {
             now.mono,
         );
         self.drive(initiator);
+    }
+
+    /// Delays what a node sends on its current connections. Its retries on new ones are not delayed.
+    pub fn linger_calls(&mut self, node: usize, calls: Calls, time: Time) {
+        let live = self.nodes[node]
+            .live
+            .as_ref()
+            .expect("the fault needs a process");
+        let ids = live.links.connections(calls);
+        for id in &ids {
+            if let Some(conn) = self.net.get(*id) {
+                conn.linger();
+            }
+        }
+        self.schedule_at(self.now + time, Event::ReleaseHeld(ids));
     }
 
     /// Returns `None` if the link belongs to an earlier incarnation of its node.

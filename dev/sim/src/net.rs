@@ -73,6 +73,13 @@ pub struct Conn {
     down: Direction,
 }
 
+impl Conn {
+    /// Holds the data to the server until [`Net::release_lingering`].
+    pub fn linger(&mut self) {
+        self.up.lingers = true;
+    }
+}
+
 /// The simulated network.
 pub struct Net {
     prng: Prng,
@@ -269,7 +276,7 @@ impl Net {
         let conns = self.conns.iter_mut().filter(|(_, conn)| to_server(conn));
         conns
             .map(|(id, conn)| {
-                conn.up.lingers = true;
+                conn.linger();
                 *id
             })
             .collect()

@@ -195,6 +195,15 @@ pub enum Peers {
     Clients,
 }
 
+/// A selection of a node's requests to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Calls {
+    All,
+    Markers,
+    /// Its replicas and its metadata stay current, so that the cluster continues to use it.
+    ExceptFetches,
+}
+
 /// A trigger that a fault waits for once it is due. The fault targets the partition or node where the trigger occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trigger {
@@ -247,6 +256,8 @@ pub enum Kind {
     CutLink { other: usize, cut: Cut, time: Time },
     /// Client requests on existing connections are delayed until after their retries on new connections.
     Linger { time: Time },
+    /// The same for the node's own requests to other nodes, as in a proxy that ignores the reset of a connection.
+    LingerCalls { calls: Calls, time: Time },
     /// All connections of the node are reset, losing in-flight data.
     Reset,
     /// Its network latency is multiplied by this factor.
@@ -373,6 +384,8 @@ pub struct Plan {
 
 /// Longer than a client's request timeout.
 const PAST_REQUEST_TIMEOUT: Time = 4_200 * MILLI;
+/// Longer than every timeout between nodes. The longest is that of a connection's setup.
+const PAST_PEER_TIMEOUTS: Time = 11 * SECOND;
 /// How long to wait for a trigger before healing.
 const TRIGGER_WITHIN: Time = 6 * SECOND;
 
@@ -454,6 +467,7 @@ impl Kind {
             | Kind::Isolate { time, .. }
             | Kind::CutLink { time, .. }
             | Kind::Linger { time }
+            | Kind::LingerCalls { time, .. }
             | Kind::Slow { time, .. }
             | Kind::DiskFull { time }
             | Kind::HangSyncs { time }

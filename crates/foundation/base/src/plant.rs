@@ -152,6 +152,8 @@ plants! {
     DemotionBelowMinIsr = "demotion-below-min-isr",
     /// A demoted broker stays out of an ISR that has fallen below `min.insync.replicas`.
     DemotedNeverRejoins = "demoted-never-rejoins",
+    /// A leader appends a transaction marker that arrives after its retry.
+    LateMarker = "late-marker",
 }
 
 #[cfg(feature = "plants")]

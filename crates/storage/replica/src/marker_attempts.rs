@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{Epoch, ErrorCode, reached};
+use milena_base::{Epoch, ErrorCode, Plant, planted, reached};
 use milena_log::Log;
 
 use crate::append::{AppendFailure, rejection};
@@ -43,7 +43,8 @@ impl MarkerAttempts {
         let supersedes = |last: &MarkerAttempt| {
             last.coordinator_epoch == attempt.coordinator_epoch && last.number >= attempt.number
         };
-        if self.0.get(&producer_id).is_some_and(supersedes) {
+        if self.0.get(&producer_id).is_some_and(supersedes) && !planted(Plant::LateMarker) {
+            reached("a marker arrives after its retry");
             let reason = "the marker arrived after its retry".into();
             return Err(AppendFailure::Rejected(ErrorCode::RequestTimedOut, reason));
         }

@@ -41,6 +41,7 @@ const SCENES: &[(&str, Source)] = &[
     ),
     ("stale-isr-proposal", Faults(directed::stale_isr_proposal)),
     ("late-write", Faults(directed::late_write)),
+    ("late-marker", Faults(directed::late_marker)),
     ("late-end", Faults(directed::late_end)),
     (
         "full-transaction-index",
@@ -88,6 +89,13 @@ const SCENES: &[(&str, Source)] = &[
     (
         "deposed-coordinator",
         Faults(standalone::deposed_coordinator),
+    ),
+    (
+        "late-calls",
+        Extra(|shape, faults, prng| {
+            extras::share_group(shape, faults, prng);
+            extras::late_calls(shape, faults, prng);
+        }),
     ),
     ("voters", Extra(extras::voters)),
     ("share-group", Extra(extras::share_group)),

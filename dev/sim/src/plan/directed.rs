@@ -4,7 +4,7 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, Peers, Plan, Roles, SECOND, Shape,
+    Calls, Cut, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, Peers, Plan, Roles, SECOND, Shape,
     TRANSIENT_TOPIC, Target, Time, Trigger,
 };
 use crate::node::{GROUPS, HOUSEKEEPING, METADATA, TO_CONTROLLER, TRANSACTIONS};
@@ -36,6 +36,7 @@ const SCENES: &[Scene] = &[
     full_transaction_log,
     stop_before_recovery,
     stale_consumer,
+    late_marker,
 ];
 
 /// Returns the plan of an ordinary seed that belongs to this kind. Such seeds have the scenes in turn.
@@ -194,6 +195,25 @@ pub(super) fn late_end(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         after(Trigger::Appends(GROUPS), 0, linger)
     };
     (0..7).map(round).collect()
+}
+
+/// A marker arrives after its retry, during a later transaction with the same producer epoch.
+pub(super) fn late_marker(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    shape.transactors = 2;
+    shape.adds_implicitly = false;
+    shape.has_fast_transactions = true;
+    // The first broker to start may lead all partitions, and would then send no marker.
+    let mut faults = vec![on_node(READY, 0, Kind::Elect)];
+    for round in 0..5 {
+        for node in shape.brokers() {
+            // The coordinator retries after 2.5 s.
+            let time = 2800 * MILLI + prng.below(600 * MILLI);
+            let calls = Calls::Markers;
+            let at = READY + SECOND + round * 3600 * MILLI;
+            faults.push(on_node(at, node, Kind::LingerCalls { calls, time }));
+        }
+    }
+    faults
 }
 
 /// A leader has space for an abort marker, but not for its entry in the transaction index (KAFKA-7866).

@@ -3,8 +3,8 @@
 use milena_base::Prng;
 
 use super::{
-    FAULT_WINDOW, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, SECOND, Shape, Target, Time, Trigger,
-    changes, losses,
+    Calls, FAULT_WINDOW, Fault, Kind, MILLI, PAST_PEER_TIMEOUTS, PAST_REQUEST_TIMEOUT, SECOND,
+    Shape, Target, Time, Trigger, changes, losses,
 };
 use crate::node::{LIFECYCLE, METADATA};
 
@@ -33,6 +33,7 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
         logins,
         share_group,
         discovery,
+        late_calls,
     ] {
         let (is_chosen, mut prng) = (prng.chance(1, ONE_IN), prng.fork());
         if is_chosen {
@@ -332,5 +333,21 @@ fn late_duplicates(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) 
                 .into_iter()
                 .map(|node| Fault::new(at, Target::Node(node), Kind::Linger { time })),
         );
+    }
+}
+
+/// Requests between nodes arrive after their senders have retried them and moved on.
+pub(super) fn late_calls(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+    shape.transactors = shape.transactors.max(2);
+    // The first broker to start may lead all partitions, and its coordinators would then call no other broker.
+    faults.push(Fault::new(2 * SECOND, Target::Node(0), Kind::Elect));
+    for node in 0..shape.nodes.len() {
+        for time_min in [3 * SECOND, PAST_PEER_TIMEOUTS] {
+            let at = prng.below(FAULT_WINDOW - time_min);
+            let time = time_min + prng.below(3 * SECOND);
+            let calls = [Calls::All, Calls::ExceptFetches][prng.below(2) as usize];
+            let linger = Kind::LingerCalls { calls, time };
+            faults.push(Fault::new(at, Target::Node(node), linger));
+        }
     }
 }
