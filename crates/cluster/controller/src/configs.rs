@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs, AlterConfigs, and the configuration of a new topic. The crate `config` decides which values
 //! are valid. The checks here need the metadata.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
@@ -9,6 +9,7 @@ use milena_config::{keys, topic_policy};
 use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
+use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 use milena_protocol::{
     AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, MetadataRecord, Str,
@@ -17,7 +18,7 @@ use milena_protocol::{alter_configs_response, incremental_alter_configs_response
 
 use crate::decision::{Decision, RecordList};
 use crate::error_text::error_fields;
-use crate::{Controller, RequestContext, backup_generations, remote_metadata};
+use crate::{ConfigLinks, Controller, RequestContext, backup_generations, remote_metadata};
 
 const DEMOTION_KEYS: [&str; 3] = [
     DEMOTED_BROKERS,
@@ -48,27 +49,7 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Decision {
         use incremental_alter_configs_response::AlterConfigsResourceResponse;
-        let requested = request.resources.iter().map(|resource| {
-            let ops = resource.configs.iter().map(|c| {
-                let op = AlterOp::from_id(c.config_operation);
-                let op = op.ok_or_else(|| unknown_operation(c.config_operation))?;
-                Ok((c.name.to_string(), op, c.value.as_ref().map(Str::to_string)))
-            });
-            let ops: Result<Vec<_>, ApiError> = ops.collect();
-            (
-                (resource.resource_type, resource.resource_name.clone()),
-                ops,
-            )
-        });
-        let (responses, mut records) = self.alter_each(
-            requested.collect(),
-            |kind, current, ops| {
-                let ops = ops?;
-                check_marker(current, &ops)?;
-                Ok(alter::incremental(kind, current, &ops)?)
-            },
-            ctx,
-        );
+        let (responses, mut records) = self.alter_linked(&request.resources, ctx);
         if request.validate_only {
             records = RecordList::default();
         }
@@ -88,6 +69,59 @@ impl Controller {
             ..IncrementalAlterConfigsResponse::default()
         };
         Decision::records(records).with_response(response).atomic()
+    }
+
+    /// If a resource is rejected, decides again without it and without what is linked to it.
+    fn alter_linked(
+        &self,
+        resources: &[AlterConfigsResource],
+        ctx: &RequestContext,
+    ) -> (Results, RecordList) {
+        let (results, records) = self.alter_incrementally(resources, ctx);
+        let links = ConfigLinks::find(&self.state.image, resources);
+        if links.is_empty() || results.iter().all(|(_, result)| result.is_ok()) {
+            return (results, records);
+        }
+        let key = |it: &AlterConfigsResource| (it.resource_type, it.resource_name.clone());
+        let mut rejected =
+            BTreeMap::from_iter(results.into_iter().filter(|(_, result)| result.is_err()));
+        let mut accepted = resources.to_vec();
+        accepted.retain(|it| !rejected.contains_key(&key(it)));
+        let withdrawn = links.withdraw(&mut accepted);
+        if let Some(error) = rejected.get(&(ConfigResource::BROKER, Str::EMPTY)).cloned() {
+            rejected.extend(withdrawn.iter().map(|it| (key(it), error.clone())));
+        }
+        let (mut results, records) = self.alter_incrementally(&accepted, ctx);
+        results.extend(rejected);
+        (results, records)
+    }
+
+    fn alter_incrementally(
+        &self,
+        resources: &[AlterConfigsResource],
+        ctx: &RequestContext,
+    ) -> (Results, RecordList) {
+        let requested = resources.iter().map(|resource| {
+            let ops = resource.configs.iter().map(|c| {
+                let op = AlterOp::from_id(c.config_operation);
+                let op = op.ok_or_else(|| unknown_operation(c.config_operation))?;
+                Ok((c.name.to_string(), op, c.value.as_ref().map(Str::to_string)))
+            });
+            let ops: Result<Vec<_>, ApiError> = ops.collect();
+            (
+                (resource.resource_type, resource.resource_name.clone()),
+                ops,
+            )
+        });
+        self.alter_each(
+            requested.collect(),
+            |kind, current, ops| {
+                let ops = ops?;
+                check_marker(current, &ops)?;
+                Ok(alter::incremental(kind, current, &ops)?)
+            },
+            ctx,
+        )
     }
 
     /// Legacy AlterConfigs: keys that are missing from the request are deleted, except [`STORE_GUARDS`], the

@@ -14,6 +14,7 @@ mod activation;
 mod alter_partition;
 mod backup_generations;
 mod brokers;
+mod config_links;
 mod configs;
 mod controller;
 mod controllers;
@@ -45,6 +46,7 @@ mod state;
 mod timers;
 mod tokens;
 
+pub use config_links::ConfigLinks;
 pub use controller::{Controller, Options, QuorumFacts, Voters};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
 pub use demotions::demotion_delay;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, ResourceType};
-use milena_controller::{ControllerRequest, PolicyCheck};
+use milena_controller::{ConfigLinks, ControllerRequest, PolicyCheck};
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
@@ -39,6 +39,14 @@ pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
     fn is_broker_initiated(_: &Self::Entry) -> bool {
         false
     }
+
+    /// The parts of the request that may only be applied together.
+    fn links(&self, _: &Image) -> ConfigLinks {
+        ConfigLinks::default()
+    }
+
+    /// Removes what is linked to an entry that this node has rejected, and adds its results to the response.
+    fn withdraw(&mut self, _: &ConfigLinks, _: &mut ResponseFilters) {}
 
     /// The new values of a resource that has the configs `current`. `None` if the entry is invalid.
     fn changes(entry: &Self::Entry, current: &ConfigValues) -> Option<ConfigChanges>;
@@ -96,6 +104,8 @@ pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
 ) -> Reply {
     let mut filters = ResponseFilters::default();
     let listener = broker.view.listener_kind(caller.listener);
+    let image = broker.view.image();
+    let links = request.links(&image);
     let authorize = |entry: &Q::Entry| authorize_entry::<Q>(caller, listener, entry);
     remove_unauthorized(
         caller,
@@ -112,13 +122,12 @@ pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
         // The controller returns its own error for this case.
         ListenerKind::Controller => BTreeSet::new(),
     };
-    let image = broker.view.image();
     let layers = broker.view.layers();
     let mut rules = PolicyCheck::new(&image, &layers);
     for entry in entry {
         let (kind, name) = Q::resource(&entry);
         let local_result = if duplicates.contains(&(kind, name.clone())) {
-            Some(invalid_request("Each resource must appear at most once."))
+            Some(reject_duplicate())
         } else {
             request.handle_locally(&entry, &broker.view, listener)
         };
@@ -135,6 +144,7 @@ pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
         }
     }
     filters.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
+    request.withdraw(&links, &mut filters);
     filters.extend(final_filters);
     if request.entries_mut().is_empty() {
         return caller.respond_filtered(Q::Response::default(), filters);
@@ -187,13 +197,17 @@ fn authorize_entry<Q: AlterConfigsApi>(
     }
 }
 
-fn duplicate_resources<Q: AlterConfigsApi>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
+pub(super) fn duplicate_resources<Q: AlterConfigsApi>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
     let mut seen = BTreeSet::new();
     let resources = entries.iter().map(Q::resource);
     resources
         .filter(|resource| !seen.insert(*resource))
         .map(|(kind, name)| (kind, name.clone()))
         .collect()
+}
+
+pub(super) fn reject_duplicate() -> LocalResult {
+    invalid_request("Each resource must appear at most once.")
 }
 
 /// Authorizes a change to a resource's configs. Names and values are validated only afterwards.

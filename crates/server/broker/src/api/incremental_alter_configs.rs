@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are changed locally on this node.
 
 use milena_config::alter::{self, ConfigChanges, ConfigValues, ResourceType};
-use milena_metadata::ConfigResource;
+use milena_controller::ConfigLinks;
+use milena_metadata::{ConfigResource, Image};
 use milena_node_dirs::recovery::{GENERATION, REMOTE_DELETION};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -12,7 +13,7 @@ use super::config_changes::{
     AlterConfigsApi, LocalResult, alter_loggers, alter_resource_configs, check_incremental,
     check_incremental_entries, common_parts, operations,
 };
-use super::{Broker, Caller, Outbox, Reply, milena_keys};
+use super::{Broker, Caller, Outbox, Reply, ResponseFilters, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
@@ -45,6 +46,25 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
         resource.resource_type == ConfigResource::BROKER
             && resource.resource_name.is_empty()
             && (is_marker || begins_backup_generation(&resource.configs))
+    }
+
+    fn links(&self, image: &Image) -> ConfigLinks {
+        ConfigLinks::find(image, &self.resources)
+    }
+
+    fn withdraw(&mut self, links: &ConfigLinks, filters: &mut ResponseFilters) {
+        let withdrawn = links.withdraw(&mut self.resources);
+        filters.add(move |response: &mut Self::Response| {
+            let mut results = response.responses.iter();
+            let cluster = results.find(|it| {
+                it.resource_type == ConfigResource::BROKER && it.resource_name.is_empty()
+            });
+            if let Some(cluster) = cluster.cloned() {
+                let reject =
+                    |it| Self::entry_result(it, cluster.error_code, cluster.error_message.clone());
+                response.responses.extend(withdrawn.iter().map(reject));
+            }
+        });
     }
 
     fn changes(resource: &AlterConfigsResource, current: &ConfigValues) -> Option<ConfigChanges> {

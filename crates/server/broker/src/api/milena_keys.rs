@@ -4,6 +4,7 @@
 
 mod marks;
 mod new_topics;
+mod whole_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,7 @@ use crate::view::View;
 use crate::view::configs::{Overrides, mirror_mark, overrides};
 use crate::view::topics;
 pub(super) use new_topics::extract_from_new_topics;
+use whole_change::WholeChange;
 
 /// The groups and topics whose Milena-specific configs are being changed, by type and name. The value is whether the
 /// request also changes other configs of the resource, or the error.
@@ -52,6 +54,7 @@ pub(super) fn redirect_to_cluster_defaults(
     let mut moved_configs = Vec::new();
     let mut redirected = RedirectedResources::new();
     let image = view.image();
+    let whole_change = WholeChange::new(view, caller, request);
     for resource in &mut request.resources {
         if let Err(error) = marks::check_stored(&image, resource)
             && may_see_error(caller, resource)
@@ -87,7 +90,7 @@ pub(super) fn redirect_to_cluster_defaults(
             continue;
         }
         let has_other_configs = stored.and_then(|stored| {
-            authorize_whole(caller, resource)?;
+            whole_change.check(resource, &stored)?;
             moved_configs.extend(stored);
             Ok(!resource.configs.is_empty())
         });
@@ -110,19 +113,6 @@ pub(super) fn redirect_to_cluster_defaults(
         copy_results_to_owners(response, redirected, added_cluster_resource);
     });
     filters
-}
-
-/// Denies the other configs of a resource together with its Milena-specific ones. Otherwise they would change, although
-/// the response and the audit log report a denial.
-fn authorize_whole(caller: &Caller, resource: &AlterConfigsResource) -> Result<(), ApiError> {
-    if resource.configs.is_empty() {
-        return Ok(());
-    }
-    let authorized = caller.authorize(Operation::AlterConfigs, Resource::Cluster);
-    authorized.map_err(|code| {
-        let reason = "One of these configs requires the ALTER_CONFIGS permission on the cluster.";
-        ApiError::new(code, reason)
-    })
 }
 
 /// Whether the caller may see why a change was rejected. The reason reveals whether a topic exists, and its kind.

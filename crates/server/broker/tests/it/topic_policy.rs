@@ -377,6 +377,54 @@ fn no_change_at_any_level_removes_the_records_of_a_protected_topic_sooner() {
     });
 }
 
+/// The dynamic configs of all resources.
+fn stored_configs(node: &TestNode) -> String {
+    let image = node.parts.broker.view.image();
+    format!("{:?}", Vec::from_iter(image.configs.iter()))
+}
+
+#[test]
+fn a_rejected_change_applies_neither_kafkas_keys_nor_milenas() {
+    const GROUP: i8 = 32;
+    on_both_listeners("+protected.pattern=old +retention.ms.min=100", |node| {
+        create(node, topic("new", 1, "")).unwrap();
+        let before = stored_configs(node);
+        let on_full =
+            |name, other| resource(TOPIC, name, &format!("retention.on.full=true {other}"));
+        for resources in [
+            vec![on_full("old", "segment.ms=9")],
+            vec![on_full("new", "retention.ms=9")],
+            vec![on_full("new", "retention.ms=soon")],
+            vec![on_full("new", ""), resource(TOPIC, "new", "segment.ms=9")],
+            vec![
+                on_full("new", "segment.ms=9"),
+                resource(BROKER, "", "log.retention.bytes=1"),
+            ],
+            vec![resource(
+                GROUP,
+                "g",
+                "share.release.delay.ms=5 share.auto.offset.reset=never",
+            )],
+        ] {
+            let request = IncrementalAlterConfigsRequest {
+                resources,
+                validate_only: false,
+            };
+            let results = send(node, &request).responses;
+            assert!(
+                !results.is_empty() && results.iter().all(|it| it.error_code != 0),
+                "{results:?}"
+            );
+            assert_eq!(stored_configs(node), before, "{request:?}");
+        }
+        let both = vec![on_full("old", ""), on_full("new", "segment.ms=9")];
+        assert_violation(alter_all(node, both), "old is protected");
+        let after = stored_configs(node);
+        assert_eq!(after.matches("retention.on.full").count(), 1, "{after}");
+        assert!(after.contains("segment.ms"), "{after}");
+    });
+}
+
 #[test]
 fn alter_configs_keeps_the_rules_and_is_checked() {
     on_both_listeners("+protected.pattern=old", |node| {
