@@ -11,6 +11,14 @@ const DEPTH_MAX: usize = 32;
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
 /// About the memory of a value without its text.
 const VALUE_BYTES: usize = 64;
+/// The parser's messages for a line between brackets or braces that is not indented enough.
+const INDENTATION_ERRORS: [&str; 2] = [
+    "invalid indentation",
+    "invalid indentation in flow construct",
+];
+const ADDED_INDENTATION: usize = 32;
+/// The document is scanned again for each line that is indented. This limits the total.
+const SCANNED_BYTES_MAX: usize = 16 << 20;
 
 /// Parses a JSON or YAML document. An empty one is null.
 pub fn parse(text: &str) -> Result<Value, String> {
@@ -18,8 +26,9 @@ pub fn parse(text: &str) -> Result<Value, String> {
     if let Ok(json) = serde_json::from_str(text) {
         return Ok(json);
     }
+    let text = indent_flow_lines(text);
     let mut reader = Reader {
-        parser: Parser::new_from_str(text),
+        parser: Parser::new_from_str(&text),
         anchors: BTreeMap::new(),
         bytes: 0,
     };
@@ -32,6 +41,35 @@ pub fn parse(text: &str) -> Result<Value, String> {
             event => document = Some(reader.value(event, 0)?),
         }
     }
+}
+
+/// YAML requires indentation between brackets and braces, where it has no meaning, but the exporter's library does not.
+/// This indents the lines that the parser rejects for that reason.
+fn indent_flow_lines(text: &str) -> String {
+    let mut text = text.to_owned();
+    let mut scanned_bytes = 0;
+    let mut last_line = 0;
+    while scanned_bytes < SCANNED_BYTES_MAX
+        && let Some(line) = find_unindented_line(&text).filter(|line| *line > last_line)
+    {
+        let start = text
+            .split_inclusive('\n')
+            .take(line - 1)
+            .map(str::len)
+            .sum();
+        text.insert_str(start, &" ".repeat(ADDED_INDENTATION));
+        scanned_bytes += text.len();
+        last_line = line;
+    }
+    text
+}
+
+/// Lines are counted from 1.
+fn find_unindented_line(text: &str) -> Option<usize> {
+    let error = Parser::new_from_str(text).find_map(Result::err)?;
+    INDENTATION_ERRORS
+        .contains(&error.info())
+        .then(|| error.marker().line())
 }
 
 struct Reader<'a> {

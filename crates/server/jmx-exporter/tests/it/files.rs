@@ -96,11 +96,27 @@ fn a_protection_that_is_not_understood_is_an_error() {
 }
 
 #[test]
+fn lines_between_brackets_need_no_indentation() {
+    for text in [
+        "whitelistObjectNames: [\n  \"a:*\",\n  \"b:*\"\n]\nrules: [\n{pattern: a, lables: b}\n]\n",
+        "whitelistObjectNames: [\r\n'a:*', # one\r\nb:*\r\n]\r\nrules: [{\r\npattern: a,\r\nlables: b\r\n}]",
+        "rules:\n  - pattern: a\n    name: a\n    labels: {\n  c: \"d\"\n}\n    lables: b",
+    ] {
+        assert_eq!(
+            warnings(text),
+            ["lables in rule 1 is ignored: it is not supported"],
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_bad_file_is_an_error() {
     let doubling = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1));
     let bomb = "a0: &a0 x\n".to_owned() + &doubling.collect::<String>();
     for (text, expected) in [
         ("a: b\n c: d", "line 2 is not valid YAML"),
+        ("a: [\n'b'\nrules: []", "is not valid YAML"),
         ("- a", "it is not a mapping"),
         ("a: 1\n---\nb: 2", "several YAML documents"),
         ("rules: a", "rules is not a list"),
