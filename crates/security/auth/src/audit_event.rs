@@ -24,15 +24,16 @@ pub enum Outcome {
     Success,
     /// The client could not log in, or lacks a permission.
     Denied,
+    /// Nothing has changed.
     Failed,
-    /// The request timed out or got no response, so it may have taken effect.
+    /// The change was not confirmed, but may have taken effect.
     Unknown,
 }
 
 /// The client that caused an event.
 #[derive(Clone, Debug)]
 pub struct Actor {
-    /// `None` if the login failed.
+    /// `None` if the login failed, or if the node itself acts.
     pub principal: Option<String>,
     pub address: IpAddr,
     pub client_id: Option<String>,

@@ -21,6 +21,9 @@ use super::reply::{Outbox, ReplyTo};
 /// A callback for the response to a request of this node.
 pub trait ControllerCallback: fmt::Debug + Send + Sync {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox);
+
+    /// A controller may have executed the request without responding, so a later error does not prove a failure.
+    fn on_lost_attempt(&self) {}
 }
 
 /// The permissions that a client needs for a controller request.

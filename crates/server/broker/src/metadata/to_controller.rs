@@ -206,12 +206,15 @@ impl ToController {
         }
         self.last_active = Some(active);
         for call in std::mem::take(&mut self.in_flight).into_values() {
+            self.broker.view.audit_lost_attempt(&call);
             let not_before = Instant::ZERO;
             self.queue.push_back(QueuedCall { call, not_before });
         }
     }
 
     fn retry(&mut self, call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
+        // NOT_CONTROLLER also comes from a controller that resigned after it had appended the records.
+        self.broker.view.audit_lost_attempt(&call);
         if call.deadline <= now.mono {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }

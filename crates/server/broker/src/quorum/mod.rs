@@ -298,6 +298,7 @@ impl Quorum {
             .into_iter()
             .map(Box::new);
         for call in parked.chain(pending_elections) {
+            self.broker.view.audit_lost_attempt(&call);
             self.forward(call, out);
         }
     }

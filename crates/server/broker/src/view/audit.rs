@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_auth::{Actor, AuditEvent, AuditLog, EventKind, LoginResult, Outcome};
-use milena_base::{Instant, Now};
+use milena_base::{ErrorCode, Instant, Now};
 use milena_config::{NodeConfig, keys};
 use milena_connection::{Frame, FramePart};
 use milena_protocol::Json;
 
 use super::View;
+use crate::events::controller_call::ControllerCall;
 use crate::events::reply::{ConnectionId, Reply, ReplyTo};
 
 /// After this time without a response, the outcome of a request is logged as unknown.
@@ -25,11 +26,50 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const PROGRESS_WINDOW: Duration = Duration::from_secs(60);
 const COMMITS_MAX: usize = 100_000;
 
-/// Returns the events of a request, given its response without the length prefix, if there is one.
-pub(crate) type DescribeChanges = Box<dyn FnOnce(Option<Bytes>) -> Vec<AuditEvent> + Send>;
+/// With these errors, a change may have been written although it was not confirmed.
+const UNCERTAIN_ERRORS: [ErrorCode; 9] = [
+    ErrorCode::CoordinatorNotAvailable,
+    ErrorCode::KafkaStorageError,
+    ErrorCode::NetworkException,
+    ErrorCode::NotCoordinator,
+    ErrorCode::NotEnoughReplicasAfterAppend,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::ReplicaNotAvailable,
+    ErrorCode::RequestTimedOut,
+    ErrorCode::UnknownServerError,
+];
 
-/// By connection and sequence number, with the time of arrival.
-type Pending = BTreeMap<(ConnectionId, u64), (Now, DescribeChanges)>;
+/// The outcome of a change. If this node has repeated the request, the error can be the effect of the first attempt.
+pub(crate) fn outcome(code: ErrorCode, is_repeated: bool) -> Outcome {
+    match code {
+        ErrorCode::None => Outcome::Success,
+        code if code.name().ends_with("AUTHORIZATION_FAILED") => Outcome::Denied,
+        code if is_repeated || UNCERTAIN_ERRORS.contains(&code) => Outcome::Unknown,
+        _ => Outcome::Failed,
+    }
+}
+
+/// How a request has ended.
+pub(crate) struct Completion<'a> {
+    pub audit: &'a Audit,
+    pub connection: ConnectionId,
+    pub received_at: Instant,
+    /// Without the length prefix.
+    pub response: Option<Bytes>,
+    pub is_repeated: bool,
+}
+
+/// Returns the events of a request.
+pub(crate) type DescribeChanges = Box<dyn FnOnce(Completion<'_>) -> Vec<AuditEvent> + Send>;
+
+struct PendingRequest {
+    received_at: Now,
+    describe: DescribeChanges,
+    is_repeated: bool,
+}
+
+/// By connection and sequence number.
+type Pending = BTreeMap<(ConnectionId, u64), PendingRequest>;
 
 pub(crate) struct Audit {
     pub log: Arc<AuditLog>,
@@ -53,7 +93,12 @@ impl Audit {
 
     pub fn expect_response(&self, to: ReplyTo, now: Now, describe: DescribeChanges) {
         let mut pending = lock(&self.pending);
-        pending.insert((to.connection, to.sequence), (now, describe));
+        let request = PendingRequest {
+            received_at: now,
+            describe,
+            is_repeated: false,
+        };
+        pending.insert((to.connection, to.sequence), request);
         self.pending_count.store(pending.len(), Ordering::Release);
     }
 
@@ -71,13 +116,21 @@ impl Audit {
 
     fn finish(&self, key: (ConnectionId, u64), response: Option<&Frame>) {
         let mut pending = lock(&self.pending);
-        let Some((received_at, describe)) = pending.remove(&key) else {
+        let Some(request) = pending.remove(&key) else {
             return;
         };
         self.pending_count.store(pending.len(), Ordering::Release);
         drop(pending);
-        for event in describe(response.map(without_length)) {
-            self.log.record(&event, received_at);
+        let (connection, _) = key;
+        let completion = Completion {
+            audit: self,
+            connection,
+            received_at: request.received_at.mono,
+            response: response.map(without_length),
+            is_repeated: request.is_repeated,
+        };
+        for event in (request.describe)(completion) {
+            self.log.record(&event, request.received_at);
         }
     }
 
@@ -97,6 +150,11 @@ impl Audit {
         }
         previous.is_some_and(|(earlier, at)| earlier <= offset && now < at + PROGRESS_WINDOW)
     }
+
+    /// After a commit that did not succeed, the next one is logged.
+    pub fn forget_commit(&self, connection: ConnectionId, partition: u64) {
+        lock(&self.commits).remove(&(connection, partition));
+    }
 }
 
 impl View {
@@ -114,6 +172,17 @@ impl View {
         }
     }
 
+    /// Notes that a controller may have executed a request without responding, before it is repeated or rejected.
+    pub(crate) fn audit_lost_attempt(&self, call: &ControllerCall) {
+        if let Some(callback) = &call.callback {
+            callback.on_lost_attempt();
+        } else if let Some((audit, to)) = self.audit.as_ref().zip(call.reply_to())
+            && let Some(request) = lock(&audit.pending).get_mut(&(to.connection, to.sequence))
+        {
+            request.is_repeated = true;
+        }
+    }
+
     /// Logs the requests that have waited too long at this time. [`Instant::NEVER`] logs all of them.
     pub fn expire_audit(&self, now: Instant) {
         let Some(audit) = &self.audit else {
@@ -123,7 +192,7 @@ impl View {
         let pending = lock(&audit.pending);
         let expired = pending
             .iter()
-            .filter(|(_, (at, _))| now >= at.mono + RESPONSE_TIMEOUT);
+            .filter(|(_, request)| now >= request.received_at.mono + RESPONSE_TIMEOUT);
         let expired = Vec::from_iter(expired.map(|(key, _)| *key));
         drop(pending);
         expired.into_iter().for_each(|key| audit.finish(key, None));

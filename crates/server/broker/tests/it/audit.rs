@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_auth::Principal;
+use milena_broker::mailbox::{Action, ActiveController, QuorumEvent, ToControllerEvent};
 use milena_broker::requests::{is_audited_change, served_apis};
 use milena_broker::settings::ListenerKind;
 use milena_protocol::offset_commit_request::{
@@ -34,7 +35,7 @@ fn start() -> TestNode {
     node
 }
 
-fn take_events(node: &TestNode) -> Vec<Value> {
+pub fn take_events(node: &TestNode) -> Vec<Value> {
     let mut events = Vec::new();
     let log = node.parts.broker.view.audit_log().unwrap();
     log.drain(node.now, |line| {
@@ -215,6 +216,82 @@ fn repeated_denials_are_counted() {
     assert_eq!(events[0]["value"], json!({"permission": "DESCRIBE"}));
 }
 
+fn commit(generation: i32, committed_offset: i64) -> OffsetCommitRequest {
+    let partitions = vec![OffsetCommitRequestPartition {
+        committed_offset,
+        ..Default::default()
+    }];
+    OffsetCommitRequest {
+        group_id: "g".into(),
+        generation_id_or_member_epoch: generation,
+        topics: vec![OffsetCommitRequestTopic {
+            name: "a".into(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+fn take_outcomes(node: &TestNode) -> Vec<Value> {
+    take_events(node)
+        .iter()
+        .map(|it| it["outcome"].clone())
+        .collect()
+}
+
+#[test]
+fn a_reset_that_succeeds_after_a_failure_is_logged() {
+    let mut node = start();
+    create(&mut node, topic("a", 1, "")).unwrap();
+    take_events(&node);
+    let connection = node.connect();
+    for offset in [7, 8] {
+        let mut rejected = commit(-1, offset);
+        rejected.topics[0].partitions[0].committed_metadata = Some("x".repeat(5000).into());
+        node.request(connection, 9, &rejected);
+        node.request(connection, 9, &commit(-1, offset));
+        assert_eq!(take_outcomes(&node), ["failed", "success"]);
+    }
+}
+
+#[test]
+fn an_error_after_a_controller_failover_is_uncertain() {
+    let mut node = start();
+    let activate = |id| {
+        ToControllerEvent::ActiveControllerChanged(Some(ActiveController {
+            node: milena_base::BrokerId(id),
+            host: format!("n{id}"),
+            port: 9093,
+        }))
+    };
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["gone".into()],
+        ..Default::default()
+    };
+    let connection = node.connect();
+    node.request(connection, 5, &request);
+    assert_eq!(take_outcomes(&node), ["failed"]);
+    // The first controller closes the connection, or never responds.
+    let holds: [fn(&Action) -> bool; 2] = [|_| false, |it| matches!(it, Action::Call(_))];
+    node.peer_responder = |_| Err(milena_broker::peers::CallError::Unreachable);
+    for holds in holds {
+        node.holds = holds;
+        let mut out = node.handle(connection, 5, &request);
+        let Some(Action::Quorum(QuorumEvent::Call(call))) = out.actions.pop() else {
+            panic!("the request is not for the controller");
+        };
+        node.post(activate(2));
+        node.post(ToControllerEvent::Call(call));
+        node.post(activate(1));
+        node.advance_ms(1000);
+        let events = take_events(&node);
+        assert_eq!(events.len(), 1);
+        assert_eq!(events[0]["error"], "UNKNOWN_TOPIC_OR_PARTITION");
+        assert_eq!(events[0]["outcome"], "unknown");
+    }
+}
+
 #[test]
 fn a_reset_is_logged_but_the_progress_of_a_consumer_is_not() {
     let mut node = start();
@@ -222,21 +299,7 @@ fn a_reset_is_logged_but_the_progress_of_a_consumer_is_not() {
     take_events(&node);
     let connection = node.connect();
     for (generation, committed_offset) in [(-1, 5), (-1, 6), (-1, 6), (3, 1), (-1, 2)] {
-        let partitions = vec![OffsetCommitRequestPartition {
-            committed_offset,
-            ..Default::default()
-        }];
-        let request = OffsetCommitRequest {
-            group_id: "g".into(),
-            generation_id_or_member_epoch: generation,
-            topics: vec![OffsetCommitRequestTopic {
-                name: "a".into(),
-                partitions,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        node.request(connection, 9, &request);
+        node.request(connection, 9, &commit(generation, committed_offset));
     }
     let events = take_events(&node);
     assert_eq!(

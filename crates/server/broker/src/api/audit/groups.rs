@@ -1,12 +1,13 @@
 //! The changes of groups and their offsets.
 
+use milena_auth::{AuditEvent, Outcome};
 use milena_base::Digest;
 use milena_protocol::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, Json,
     OffsetCommitRequest, OffsetDeleteRequest,
 };
 
-use super::{Arrival, Audited, Change, Results, Status, change, int, text};
+use super::{Arrival, Audited, Change, Completion, Results, Status, change, int, text};
 
 /// A null offset is a deletion.
 fn offset_change(group: &str, (topic, index): (&str, i32), offset: Json, status: Status) -> Change {
@@ -24,31 +25,36 @@ impl Audited for OffsetCommitRequest {
         if self.generation_id_or_member_epoch >= 0 {
             return false;
         }
-        let Arrival {
-            view,
+        for topic in self.topics.iter_mut().filter(|topic| topic.name.is_empty()) {
+            topic.name = arrival.view.topic_name(topic.topic_id).unwrap_or_default();
+        }
+        true
+    }
+
+    fn remove_routine(&self, events: &mut Vec<AuditEvent>, completion: &Completion<'_>) {
+        let Completion {
             audit,
-            caller,
-        } = arrival;
+            connection,
+            received_at,
+            ..
+        } = *completion;
+        let topics = self.topics.iter();
+        let partitions =
+            topics.flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
         let mut is_reset = false;
-        for topic in &mut self.topics {
-            if topic.name.is_empty() {
-                topic.name = view.topic_name(topic.topic_id).unwrap_or_default();
-            }
-            for partition in &topic.partitions {
-                let mut digest = Digest::default();
-                digest.bytes(self.group_id.as_bytes());
-                digest.word(partition.partition_index as u64);
-                digest.bytes(topic.name.as_bytes());
+        for ((topic, partition), event) in partitions.zip(events.iter()) {
+            let mut digest = Digest::default();
+            digest.bytes(self.group_id.as_bytes());
+            digest.word(partition.partition_index as u64);
+            digest.bytes(topic.as_bytes());
+            if event.outcome == Outcome::Success {
                 let offset = partition.committed_offset;
-                is_reset |= !audit.is_progress(
-                    caller.to.connection,
-                    digest.value(),
-                    offset,
-                    caller.now.mono,
-                );
+                is_reset |= !audit.is_progress(connection, digest.value(), offset, received_at);
+            } else {
+                audit.forget_commit(connection, digest.value());
             }
         }
-        is_reset
+        events.retain(|event| is_reset || event.outcome != Outcome::Success);
     }
 
     fn changes(&self, response: &Self::Response) -> Vec<Change> {

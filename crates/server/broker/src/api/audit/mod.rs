@@ -7,6 +7,7 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_auth::{Actor, AuditEvent, AuditLog, EventKind, Outcome};
 use milena_base::{ErrorCode, Now};
@@ -17,7 +18,7 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, Json, Request, Str};
 use super::{Caller, Outbox};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
-use crate::view::audit::Audit;
+use crate::view::audit::{Audit, Completion, outcome};
 
 /// An error code and its message. `None` if the response does not mention the resource.
 type Status = Option<(i16, Option<Str>)>;
@@ -50,6 +51,9 @@ trait Audited: Request {
     }
 
     fn changes(&self, response: &Self::Response) -> Vec<Change>;
+
+    /// Removes the events that only the response shows to be routine. They are in the order of the changes.
+    fn remove_routine(&self, _: &mut Vec<AuditEvent>, _: &Completion<'_>) {}
 }
 
 type Begin = fn(&Arrival<'_>, &IncomingRequest) -> bool;
@@ -149,9 +153,12 @@ fn begin_as<Q: Audited>(arrival: &Arrival<'_>, incoming: &IncomingRequest) -> bo
         return false;
     }
     let actor = arrival.caller.actor();
-    let describe = Box::new(move |frame: Option<bytes::Bytes>| {
+    let describe = Box::new(move |completion: Completion<'_>| {
+        let frame = completion.response.clone();
         let response = frame.and_then(|frame| call::decode::<Q>(frame, version).ok());
-        events(&actor, &request, response.as_ref())
+        let mut events = events(&actor, &request, response.as_ref(), completion.is_repeated);
+        request.remove_routine(&mut events, &completion);
+        events
     });
     arrival
         .audit
@@ -163,6 +170,7 @@ fn events<Q: Audited>(
     actor: &Actor,
     request: &Q,
     response: Option<&Q::Response>,
+    is_repeated: bool,
 ) -> Vec<AuditEvent> {
     let changes = request.changes(response.unwrap_or(&Q::Response::default()));
     let events = changes.into_iter().map(|change| {
@@ -181,7 +189,7 @@ fn events<Q: Audited>(
             resource_type: change.resource_type,
             resource_name: change.name,
             value: change.value,
-            outcome: error.map_or(Outcome::Unknown, outcome),
+            outcome: error.map_or(Outcome::Unknown, |code| outcome(code, is_repeated)),
             error: error
                 .filter(|code| !code.is_none())
                 .map(|code| code.name().into()),
@@ -191,15 +199,6 @@ fn events<Q: Audited>(
     events
         .filter(|event| !request.is_validation() || event.outcome == Outcome::Denied)
         .collect()
-}
-
-fn outcome(code: ErrorCode) -> Outcome {
-    match code {
-        ErrorCode::None => Outcome::Success,
-        ErrorCode::RequestTimedOut => Outcome::Unknown,
-        code if code.name().ends_with("AUTHORIZATION_FAILED") => Outcome::Denied,
-        _ => Outcome::Failed,
-    }
 }
 
 /// Logs the automatic creations of a client's topics, and then calls `next`.
@@ -216,6 +215,7 @@ pub(super) fn with_creation_events(
             actor: caller.actor(),
             now: caller.now,
             request: request.clone(),
+            is_repeated: AtomicBool::new(false),
             next,
         }),
     }
@@ -227,19 +227,21 @@ struct CreationEvents {
     actor: Actor,
     now: Now,
     request: CreateTopicsRequest,
+    is_repeated: AtomicBool,
     next: Arc<dyn ControllerCallback>,
 }
 
 impl ControllerCallback for CreationEvents {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         if let ControllerResponse::CreateTopics(body) = &response {
+            let is_repeated = self.is_repeated.load(Ordering::Relaxed);
             // The broker and the controller respond separately, and several clients may request one topic.
             let results = body
                 .topics
                 .iter()
-                .filter(|it| it.error_code != ErrorCode::TopicAlreadyExists.code());
+                .filter(|it| is_repeated || it.error_code != ErrorCode::TopicAlreadyExists.code());
             let names = BTreeSet::from_iter(results.map(|it| it.name.as_str()));
-            for mut event in events(&self.actor, &self.request, Some(body)) {
+            for mut event in events(&self.actor, &self.request, Some(body), is_repeated) {
                 if names.contains(event.resource_name.as_str()) {
                     event.operation = "AutoCreateTopics".into();
                     self.log.record(&event, self.now);
@@ -247,6 +249,10 @@ impl ControllerCallback for CreationEvents {
             }
         }
         self.next.clone().on_response(response, out);
+    }
+
+    fn on_lost_attempt(&self) {
+        self.is_repeated.store(true, Ordering::Relaxed);
     }
 }
 

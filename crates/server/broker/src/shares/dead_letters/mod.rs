@@ -1,6 +1,7 @@
 //! Dead letters (KIP-1191): records that a group abandons are written to a topic of its choice. They stay in the state
 //! ARCHIVING until then, so retriable failures are retried, also by the next leader.
 
+mod creation_event;
 mod records;
 mod target;
 

@@ -1,10 +1,14 @@
 //! Finds the partition to which a group's dead letters are written.
 
-use milena_base::{BrokerId, Now, TopicIdPartition};
+use std::sync::Arc;
+
+use milena_base::{BrokerId, ErrorCode, Now, TopicIdPartition};
 use milena_config::keys;
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::creation_event::CreationEvent;
+use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
 use crate::view::auto_create::{creation_request_for, with_broker_defaults};
 use crate::view::{View, topics};
@@ -91,11 +95,17 @@ fn create_dead_letter_topic(
         ..with_broker_defaults(&view.settings, name)
     };
     let verdict = view.with_policy(|rules| rules.creation(&topic, view.creation_defaults()));
-    verdict.map_err(|violation| {
-        TargetError::Permanent(format!("topic {name} cannot be created: {violation}"))
-    })?;
+    let event = CreationEvent::new(view, &topic, now);
+    if let Err(violation) = verdict {
+        let reason = format!("topic {name} cannot be created: {violation}");
+        if let Some(event) = event {
+            event.record(ErrorCode::PolicyViolation, Some(&reason));
+        }
+        return Err(TargetError::Permanent(reason));
+    }
     if let Some(request) = creation_request_for(view, [topic], now) {
-        view.call_controller(request, None, out);
+        let callback = event.map(|it| Arc::new(it) as Arc<dyn ControllerCallback>);
+        view.call_controller(request, callback, out);
     }
     Ok(())
 }

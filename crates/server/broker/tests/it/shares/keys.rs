@@ -147,13 +147,18 @@ fn dead_letters_go_only_to_topics_that_enable_them() {
 #[test]
 fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     for is_allowed in [true, false] {
-        let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
+        let key = format!(
+            "errors.deadletterqueue.auto.create.topics.enable={is_allowed}\naudit.log.path=stdout"
+        );
         let mut node = start_with(&key);
         let mut member =
             connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
         reject_one_record(&mut node, &mut member);
         let topic_id = node.parts.broker.view.topic_id("dlq.t");
         assert_eq!(topic_id.is_some(), is_allowed);
+        let mut events = crate::audit::take_events(&node);
+        events.retain(|it| it["resource"]["name"] == "dlq.t" && it["outcome"] == "success");
+        assert_eq!(events.len(), usize::from(is_allowed));
     }
 }
 
