@@ -5,6 +5,17 @@ use milena_config::{CleanupPolicy, Scope, keys};
 
 use crate::configs::Configs;
 
+/// Explains the usual reasons why a pattern matches nothing.
+pub const PATTERN_SYNTAX: &str = "A pattern is a regular expression for the whole name, without quotes: write a.* for a prefix, and a|b for a list.";
+
+/// Protection only rejects changes, so it does not undo an earlier `retention.on.full=true` of these topics.
+pub fn retention_on_full_warning(topics: &[String]) -> String {
+    format!(
+        "A full disk still deletes records of the protected topics that have retention.on.full=true: {}.",
+        topics.join(", ")
+    )
+}
+
 /// The keys to request for a topic: those that [`violations`] reads, and the rules, which a broker then adds.
 pub fn topic_keys() -> Vec<&'static str> {
     let bounded = [

@@ -1,12 +1,14 @@
-//! Topics outside the `topic.policy.*` rules, and brokers that do not enforce the rules.
+//! Topics outside the `topic.policy.*` rules, protection without an effect, and brokers that do not enforce the rules.
 
 use std::collections::BTreeMap;
 
+use milena_config::RETENTION_ON_FULL;
+use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;
 use milena_config::topic_policy::TopicPolicy;
 
 use super::{CommandLine, Report, abbreviated, pluralize};
 use crate::Snapshot;
-use crate::topic_policy::{has_rules, read, violations};
+use crate::topic_policy::{PATTERN_SYNTAX, has_rules, read, retention_on_full_warning, violations};
 
 const CHECK: &str = "topic policy";
 
@@ -17,7 +19,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         return;
     }
     check_brokers(snapshot, report);
-    let Some(policy) = all.into_iter().find_map(read) else {
+    let Some(policy) = all.iter().copied().find_map(read) else {
         return report.not_checked(
             CHECK,
             "no broker shows the values of the topic.policy.* keys",
@@ -35,6 +37,48 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         );
     }
     check_topics(snapshot, &policy, report);
+    let pattern = all
+        .iter()
+        .find_map(|it| it.value(TOPIC_POLICY_PROTECTED_PATTERN.name()));
+    if let Some(pattern) = pattern.filter(|it| !it.trim().is_empty()) {
+        check_matches(snapshot, &policy, pattern, report);
+        check_retention_on_full(snapshot, &policy, command, report);
+    }
+}
+
+fn check_matches(snapshot: &Snapshot, policy: &TopicPolicy, pattern: &str, report: &mut Report) {
+    if !snapshot.topics.keys().any(|name| policy.is_protected(name)) {
+        report.advice(
+            CHECK,
+            format!(
+                "{TOPIC_POLICY_PROTECTED_PATTERN}={pattern} matches no topic that you may describe."
+            ),
+            format!("Correct it, unless its topics do not exist yet. {PATTERN_SYNTAX}"),
+        );
+    }
+}
+
+fn check_retention_on_full(
+    snapshot: &Snapshot,
+    policy: &TopicPolicy,
+    command: CommandLine<'_>,
+    report: &mut Report,
+) {
+    let topics = snapshot.topics.iter().filter(|(name, topic)| {
+        let configs = topic.configs.as_ref();
+        configs.is_ok_and(|it| it.boolean(RETENTION_ON_FULL) == Some(true))
+            && policy.is_protected(name)
+    });
+    let names = Vec::from_iter(topics.map(|(name, _)| name.clone()));
+    if let Some(first) = names.first() {
+        let arguments = format!("--alter --topic {first} --delete-config {RETENTION_ON_FULL}");
+        let alter = command("kafka-configs", &arguments);
+        report.advice(
+            CHECK,
+            retention_on_full_warning(&names),
+            format!("Remove it from each topic, as with `{alter}`."),
+        );
+    }
 }
 
 fn check_brokers(snapshot: &Snapshot, report: &mut Report) {

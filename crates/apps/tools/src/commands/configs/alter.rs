@@ -9,7 +9,7 @@ use milena_metadata::ConfigResource;
 use super::describe::singular;
 use super::flags::Entities;
 use super::pairs::{self, Added};
-use super::{Failure, quotas};
+use super::{Failure, policy_matches, quotas};
 use crate::shared::config_resources;
 
 const CLIENT_QUOTAS: [&str; 4] = [
@@ -59,6 +59,7 @@ pub async fn run(
             singular(kind)
         ));
     }
+    policy_matches::report(client, &added, options.has("bootstrap-controller")).await;
     Ok(())
 }
 

@@ -4,6 +4,8 @@ mod alter;
 pub(crate) mod describe;
 pub(crate) mod flags;
 pub(crate) mod pairs;
+mod policy_matches;
+mod policy_patterns;
 mod quotas;
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! Parses `--add-config` and `--delete-config`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use milena_cli::options::Options;
-use milena_cli::settings;
+use milena_cli::output::err;
+use milena_config::topic_policy;
+
+use super::policy_patterns::{COMMA_HINT, enclosed, is_pattern, parse_file};
 
 /// The configs to set, by key.
 pub type Added = BTreeMap<String, String>;
@@ -14,10 +16,17 @@ pub fn added(options: &Options) -> Result<Added, String> {
     let mut added = Added::new();
     if let Some(path) = options.value("add-config-file")? {
         // Config providers are not used: their placeholders are sent to the cluster as they are.
-        added = settings::read(Path::new(path))?.as_map().clone();
+        let bytes = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
+        let properties = parse_file(&bytes).map_err(|reason| format!("{path}: {reason}"))?;
+        added = properties.as_map().clone();
     }
     if let Some(text) = options.value("add-config")? {
-        added.extend(pairs(text)?);
+        match pairs(text) {
+            Err(reason) if text.contains(topic_policy::PREFIX) => {
+                return Err(format!("{reason}\n{COMMA_HINT}"));
+            }
+            parsed => added.extend(parsed?),
+        }
     }
     for key in added.keys() {
         let legal = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
@@ -46,13 +55,28 @@ pub fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     }
     let pair = |part: &&str| {
         match split(part, '=')[..] {
-        [key, value] => Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned())),
+        [key, value] => Ok((key.trim().to_owned(), without_grouping(key.trim(), value))),
         _ => Err(
             "Invalid entity config: all configs to be added must be in the format \"key=val\" or  \"key=[val1,val2]\" to group values which contain commas.".to_owned(),
         ),
     }
     };
     parts.iter().map(pair).collect()
+}
+
+/// A pattern keeps the brackets of its character classes.
+fn without_grouping(key: &str, value: &str) -> String {
+    if !is_pattern(key) {
+        return value.replace(['[', ']'], "").trim().to_owned();
+    }
+    let value = value.trim();
+    let Some(inner) = enclosed(value) else {
+        return value.to_owned();
+    };
+    err(format_args!(
+        "The outer brackets of {value} only group the value, so {key} is {inner}\n"
+    ));
+    inner.trim().to_owned()
 }
 
 /// Splits a text at separators, except within brackets.
