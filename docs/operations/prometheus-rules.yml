@@ -86,6 +86,13 @@ groups:
           severity: warning
         annotations:
           summary: A thread makes no progress.
+      - alert: AuditLogFailing
+        expr: milena_audit_log_failing > 0 or increase(milena_audit_events_dropped_total[15m]) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A node cannot write its audit log, or has dropped events.
       - alert: TombstonesHeld
         expr: max by (topic, replica) (kafka_log_held_tombstones) > 0
         for: 1h

@@ -218,6 +218,7 @@ async fn broker(
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
         stuck_threads: log_dirs.as_ref().ok().and_then(stuck_threads),
+        audit_log_error: log_dirs.as_ref().ok().and_then(audit_log_error),
         demotion: None,
         awaits_peers: log_dirs.as_ref().is_ok_and(|it| it.awaits_peers),
         refusing_brokers: log_dirs
@@ -242,6 +243,10 @@ fn backup(response: &DescribeLogDirsResponse) -> BackupHealth {
         has_recent_loss: response.lost_logs.iter().any(|it| it.is_recent),
         second_writer: response.second_writer.as_ref().map(Str::to_string),
     }
+}
+
+fn audit_log_error(response: &DescribeLogDirsResponse) -> Option<String> {
+    response.audit_log_error.as_ref().map(Str::to_string)
 }
 
 fn stuck_threads(response: &DescribeLogDirsResponse) -> Option<String> {

@@ -38,6 +38,7 @@ pub fn broker(id: i32) -> Broker {
         log_dirs: Ok(Vec::new()),
         remote_failure: None,
         stuck_threads: None,
+        audit_log_error: None,
         demotion: None,
         awaits_peers: false,
         refusing_brokers: Vec::new(),

@@ -19,11 +19,12 @@ use crate::reassignments::Reassignments;
 pub type Fetched<T> = Result<T, Error>;
 
 /// The topic configs that a snapshot contains. All of them would be too large for a cluster with many topics.
-pub const TOPIC_KEYS: [&str; 11] = [
+pub const TOPIC_KEYS: [&str; 12] = [
     "min.insync.replicas",
     "cleanup.policy",
     "retention.bytes",
     "retention.ms",
+    milena_config::RETENTION_ON_FULL,
     "unclean.leader.election.enable",
     "segment.bytes",
     "remote.storage.enable",
@@ -71,6 +72,8 @@ pub struct Broker {
     pub backup: BackupHealth,
     /// Describes the threads that make no progress. Apache Kafka never reports any.
     pub stuck_threads: Option<String>,
+    /// Why the audit log cannot be written. Apache Kafka has none.
+    pub audit_log_error: Option<String>,
     /// Why the broker is demoted or reported as sick. Apache Kafka never reports that.
     pub demotion: Option<DemotedBroker>,
     /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.

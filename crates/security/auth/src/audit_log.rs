@@ -1,7 +1,7 @@
 //! The audit log's queue. Any thread adds events without waiting for the destination, and one thread writes them.
 //!
 //! A client can cause rejections at will and without a permission. They are coalesced and limited, so that they cannot
-//! rotate the changes out of the log.
+//! rotate the changes out of the log. Equal logins are coalesced too, but never suppressed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,11 +17,15 @@ const QUEUED_BYTES_MAX: usize = 8 << 20;
 /// Other events than changes are dropped first.
 const OTHERS_QUEUED_BYTES_MAX: usize = QUEUED_BYTES_MAX / 4;
 
-/// Within this time, a rejection is written once, and then only counted.
+/// Within this time, a rejection or a login is written once, and then only counted.
 const WINDOW: Duration = Duration::from_secs(60);
 /// The size of the different rejections of one window: in total, and for one principal at one address.
 const WINDOW_BYTES_MAX: usize = 64 << 10;
 const SOURCE_BYTES_MAX: usize = 16 << 10;
+/// The size of the different logins that a window remembers. Others are written each time.
+const LOGIN_BYTES_MAX: usize = OTHERS_QUEUED_BYTES_MAX / 2;
+/// A writer that has not taken lines for this long is blocked.
+const BLOCKED_AFTER: Duration = Duration::from_secs(30);
 
 pub struct AuditLog {
     node: i32,
@@ -36,13 +40,18 @@ struct State {
     dropped: u64,
     /// How many of the dropped lines the log itself has reported.
     reported: u64,
+    drained_at: Option<Instant>,
+    /// Why the last attempt to open or write the destination failed.
+    failure: Option<String>,
 }
 
-/// The rejections since a point in time.
+/// The rejections and logins since a point in time.
 struct Window {
     start: Instant,
     /// The number of repetitions, by the members of the event.
     repetitions: BTreeMap<String, u64>,
+    login_bytes: usize,
+    /// The size of the rejections.
     bytes: usize,
     bytes_by_source: BTreeMap<(Option<String>, IpAddr), usize>,
     /// The rejections beyond the limits.
@@ -68,7 +77,7 @@ impl AuditLog {
         let members = event.members();
         let is_rejection = matches!(event.outcome, Outcome::Denied | Outcome::Failed);
         let mut state = self.state();
-        if is_rejection {
+        if is_rejection || event.kind == EventKind::Login {
             self.end_window_if_due(&mut state, now);
             let window = state.window.get_or_insert_with(|| Window::new(now.mono));
             if !window.admit(event, &members) {
@@ -89,6 +98,20 @@ impl AuditLog {
         self.state().dropped
     }
 
+    /// Records the result of the writer's last attempt to open or write the destination.
+    pub fn set_failure(&self, failure: Option<String>) {
+        self.state().failure = failure;
+    }
+
+    /// Why lines cannot be written at present.
+    pub fn failure(&self, now: Instant) -> Option<String> {
+        let state = self.state();
+        if state.drained_at.is_some_and(|at| now >= at + BLOCKED_AFTER) {
+            return Some("the destination blocks".into());
+        }
+        state.failure.clone()
+    }
+
     /// Queues the counts of the current window without waiting for its end.
     pub fn flush_counts(&self, now: Now) {
         self.end_window(&mut self.state(), now.wall);
@@ -102,6 +125,7 @@ impl AuditLog {
         let lines = std::mem::take(&mut state.lines);
         let unreported = state.dropped - state.reported;
         state.queued_bytes = 0;
+        state.drained_at = Some(now.mono);
         drop(state);
         let failed = lines.iter().filter(|line| !write(line)).count() as u64;
         let report = || line(self.node, now.wall, r#""type":"dropped""#, unreported);
@@ -159,17 +183,25 @@ impl Window {
         Window {
             start,
             repetitions: BTreeMap::new(),
+            login_bytes: 0,
             bytes: 0,
             bytes_by_source: BTreeMap::new(),
             suppressed: 0,
         }
     }
 
-    /// Returns whether a rejection is written now. Otherwise it is counted.
+    /// Returns whether an event is written now. Otherwise it is counted.
     fn admit(&mut self, event: &AuditEvent, members: &str) -> bool {
         if let Some(count) = self.repetitions.get_mut(members) {
             *count += 1;
             return false;
+        }
+        if event.outcome == Outcome::Success {
+            if self.login_bytes + members.len() <= LOGIN_BYTES_MAX {
+                self.login_bytes += members.len();
+                self.repetitions.insert(members.to_owned(), 0);
+            }
+            return true;
         }
         let source = (event.actor.principal.clone(), event.actor.address);
         let source_bytes = self.bytes_by_source.get(&source).unwrap_or(&0) + members.len();
@@ -278,6 +310,33 @@ mod tests {
             .map(|line| line["count"].as_u64().unwrap())
             .sum();
         assert_eq!(total, 20_002);
+    }
+
+    #[test]
+    fn equal_logins_are_counted_and_use_no_budget_of_rejections() {
+        let log = AuditLog::new(1);
+        let login = |user: &str| AuditEvent {
+            kind: EventKind::Login,
+            value: Json::Text("g".repeat(65_000).into()),
+            ..event(user, "TEAMS", Outcome::Success)
+        };
+        (0..8).for_each(|_| log.record(&login("User:ann"), at(0)));
+        assert_eq!(drain(&log, at(1)).len(), 1);
+        (0..20).for_each(|number| log.record(&login(&number.to_string()), at(1)));
+        log.record(&event("User:ann", "orders", Outcome::Denied), at(1));
+        assert_eq!(drain(&log, at(2)).len(), 21);
+        let counts = drain(&log, at(60));
+        assert_eq!(Vec::from_iter(counts.iter().map(|it| &it["count"])), [7]);
+    }
+
+    #[test]
+    fn a_writer_that_does_not_return_is_a_failure() {
+        let log = AuditLog::new(1);
+        drain(&log, at(0));
+        assert_eq!(log.failure(at(29).mono), None);
+        assert!(log.failure(at(30).mono).is_some());
+        drain(&log, at(31));
+        assert_eq!(log.failure(at(31).mono), None);
     }
 
     #[test]

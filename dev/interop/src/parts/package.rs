@@ -30,9 +30,15 @@ echo it-works | timeout 20 kafka-console-producer.sh $at --topic test
 
 : an upgrade keeps data and configuration
 echo num.partitions=3 >>/etc/kafka/server.properties
+echo audit.log.path=/var/log/milena/audit.log >>/etc/kafka/server.properties
 install
 reads
 grep num.partitions=3 /etc/kafka/server.properties
+
+: a log shipper in the group adm reads the audit log
+timeout 20 kafka-topics.sh --create $at --topic audited --replication-factor 1 --partitions 1
+timeout 20 setpriv --reuid nobody --regid nogroup --groups adm \
+    sh -c 'until grep audited /var/log/milena/audit.log; do sleep 0.2; done'
 
 : after a crash it comes back
 systemctl kill --signal=KILL milena
@@ -47,14 +53,16 @@ install
 reads
 dpkg --purge milena
 [ -d /var/lib/kafka/data/test-0 ]
+[ -s /var/log/milena/audit.log ]
 [ ! -e /etc/kafka ]
 
 : unused data is purged
-rm -r /var/lib/kafka
+rm -r /var/lib/kafka /var/log/milena
 install
 dpkg --purge milena
 [ ! -e /var/lib/kafka ]
 [ ! -e /var/lib/milena ]
+[ ! -e /var/log/milena ]
 echo all-is-well
 "#;
 

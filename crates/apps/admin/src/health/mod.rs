@@ -3,6 +3,7 @@
 //!
 //! A check whose input is missing records that in [`Report::unchecked`], so it is never mistaken for a passed check.
 
+mod audit_log;
 mod backups;
 mod brokers;
 mod compaction;
@@ -66,6 +67,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);
     topic_policy::check(snapshot, command, report);
+    audit_log::check(snapshot, report);
     racks::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);
     strays::check(snapshot, report);

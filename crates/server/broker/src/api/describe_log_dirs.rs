@@ -74,6 +74,7 @@ pub(super) fn handle(
         stuck_threads: stuck_threads(broker, caller.now),
         awaits_peers: broker.view.status.read(|it| it.awaits_peers()),
         refusing_brokers: broker.view.refusing_brokers(caller.now.mono),
+        audit_log_error: audit_log_error(broker, caller.now),
         exporter_problems: broker.view.counts.exporter_problems.all(),
         lost_logs: lost_logs(broker, caller.now),
         memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),
@@ -99,6 +100,10 @@ fn lost_logs(broker: &Broker, now: Now) -> Vec<LostLog> {
         is_recent: loss.is_recent(now),
     });
     lost_logs.collect()
+}
+
+fn audit_log_error(broker: &Broker, now: Now) -> Option<Str> {
+    broker.view.audit_log()?.failure(now.mono).map(Str::from)
 }
 
 fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {

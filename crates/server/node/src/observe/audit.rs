@@ -19,6 +19,8 @@ use crate::os::thread;
 
 /// The value of `audit.log.path` for the standard output.
 const STDOUT: &str = "stdout";
+/// A log shipper reads the file as a member of its group.
+const FILE_MODE: u32 = 0o640;
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stopping process waits for the last lines.
@@ -97,6 +99,7 @@ impl AuditWriter {
         let (has_stopped, stopped) = channel();
         thread::try_spawn("audit-log", move || {
             let mut destination = Destination::new(settings);
+            destination.write_queued(&log, clock);
             let mut expired_at = clock.mono();
             while stop_requests.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if clock.mono() >= expired_at + EXPIRY_INTERVAL {
@@ -163,6 +166,19 @@ impl Destination {
                 .filter(|it| it.kind() != ErrorKind::InvalidInput);
             failure = failure.or(error);
         }
+        // Opening the file without an event shows a mistake at the start, and its correction.
+        let must_open = self.file.is_none() && failure.is_none();
+        if must_open {
+            failure = self.open().map(|file| self.file = Some(file)).err();
+        }
+        if has_written || must_open || failure.is_some() {
+            let path = self.settings.path.display();
+            log.set_failure(failure.as_ref().map(|error| format!("{path}: {error}")));
+        }
+        self.warn_of_losses(log, failure, clock);
+    }
+
+    fn warn_of_losses(&mut self, log: &AuditLog, failure: Option<io::Error>, clock: Clock) {
         let dropped = log.dropped() - self.logged_drops;
         if (dropped > 0 || failure.is_some())
             && self.warning_limit.count((), clock.mono()).is_some()
@@ -220,7 +236,7 @@ impl Destination {
             options
                 .create(true)
                 .append(true)
-                .mode(0o600)
+                .mode(FILE_MODE)
                 .open(&self.settings.path)
         } else {
             // A copy of the descriptor, because a blocked write must not hold the lock that other output needs.

@@ -60,7 +60,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     mailboxes::collect(broker, now.mono, sink);
     controller::collect(broker, now, sink);
     demotions::collect(broker, sink);
-    audit::collect(broker, sink);
+    audit::collect(broker, now.mono, sink);
     shares::collect(broker, sink);
     tiering::collect(broker, now.mono, sink);
     backup::collect(broker, now.mono, sink);
