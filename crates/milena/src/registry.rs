@@ -11,7 +11,9 @@ use milena_config::{NodeConfig, Properties};
 use milena_console::{Connector, NodeListener, SchemaSource};
 use milena_node::{AuditSettings, AuditWriter, Clock, ReadyNode};
 pub use milena_registry::service::Registry;
-use milena_registry::service::{Audit, ClusterUsers, LoginFuture, Settings, Users};
+use milena_registry::service::{
+    Audit, ClusterUsers, Credentials, Login, LoginFuture, Settings, Users,
+};
 use milena_tools::settings;
 
 use crate::local::with_remedy_if_in_use;
@@ -52,15 +54,23 @@ impl Users for NodeUsers {
         self.has_acls
     }
 
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoginFuture<'a> {
+    fn has_tokens(&self) -> bool {
+        self.connector.token_bytes_max() > 0
+    }
+
+    fn log_in<'a>(
+        &'a self,
+        credentials: Option<&'a Credentials>,
+        address: IpAddr,
+    ) -> LoginFuture<'a> {
         Box::pin(async move {
             self.connector.check_access().map_err(Error::Config)?;
-            if let Some((user, password)) = login {
-                return self.connector.log_in(user, password, address).await;
+            if let Some(credentials) = credentials {
+                return self.connector.log_in(credentials, address).await;
             }
             let mut config = self.connector.anonymous_config()?;
             config.forwarding = Some(self.connector.forwarding_for(address, None));
-            Ok(config)
+            Ok(Login::anonymous(config))
         })
     }
 }

@@ -132,7 +132,11 @@ function hasSelection(part) {
 
 async function refresh(part) {
   if (document.hidden || hasSelection(part)) return;
-  const text = await fetch(part.dataset.from ?? location.href, { signal: AbortSignal.timeout(30000) }).then((response) => response.text()).catch(() => "");
+  const response = await fetch(part.dataset.from ?? location.href, { signal: AbortSignal.timeout(30000) }).catch(() => null);
+  if (response?.redirected && new URL(response.url).pathname === "/login") {
+    return location.assign("/login?to=" + encodeURIComponent(location.pathname + location.search));
+  }
+  const text = (await response?.text().catch(() => "")) ?? "";
   const next = new DOMParser().parseFromString(text, "text/html").getElementById(part.id);
   if (!next) markOutdated(part);
   else if (!hasSelection(part)) replaceContent(part, next);

@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_auth::{ForwardedClient, LocalBroker, OAUTHBEARER, PLAIN, Principal};
-use milena_client::{Address, Client, ClientConfig, Error, Forwarding};
+use milena_client::{Address, ClientConfig, Error, Forwarding};
 use milena_config::{
     LOGIN_LISTENER, NoLoginListener, NodeConfig, PASSWORD_MECHANISMS, SecurityProtocol, TLS_STORES,
     keys,
 };
+use milena_registry::service::{Credentials, Login};
 use milena_tls::ServerTls;
 use milena_web::CurrentTls;
 
@@ -52,6 +53,8 @@ struct ListenerRoute {
     /// Kafka's keys for a client, without a login or a trust store.
     properties: BTreeMap<String, String>,
     is_inter_broker: bool,
+    /// It is 0 without OAUTHBEARER.
+    token_bytes_max: usize,
 }
 
 impl ListenerRoute {
@@ -77,6 +80,7 @@ impl ListenerRoute {
             node_listener: node_listener.clone(),
             protocol,
             is_inter_broker: name == config.inter_broker_listener(),
+            token_bytes_max: token_bytes_max(config, name),
         })
     }
 
@@ -184,28 +188,49 @@ impl Connector {
         Forwarding(Arc::new(move || broker.sign_claim(&client)))
     }
 
-    /// Logs in at the broker with a single attempt, and returns the configuration for the user's clients.
+    /// The size of the largest OAuth token with which a user can log in, or 0 if no listener accepts tokens.
+    pub fn token_bytes_max(&self) -> usize {
+        let routes = self.routes.iter().filter(|route| route.protocol.has_sasl());
+        routes.map(|route| route.token_bytes_max).max().unwrap_or(0)
+    }
+
+    /// Logs in at the broker with a single attempt.
     pub async fn log_in(
         &self,
-        user: &str,
-        password: &str,
+        credentials: &Credentials,
         browser_ip: IpAddr,
-    ) -> Result<ClientConfig, Error> {
+    ) -> Result<Login, Error> {
         let route = self.select_route();
         let listener = &route.node_listener.name;
-        let Some(mechanism) = self.broker.mechanism_for(listener, user, password) else {
+        let (user, secret) = match credentials {
+            Credentials::Password { user, password } => (user.clone(), password),
+            // An invalid token is sent too, so that the broker logs why it is rejected.
+            Credentials::Token(token) => (
+                self.broker
+                    .token_subject(listener, token)
+                    .unwrap_or_default(),
+                token,
+            ),
+        };
+        let Some(mechanism) = self.broker.mechanism_for(listener, &user, secret) else {
             let reason = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
             return Err(Error::Config(reason));
         };
-        let jaas_config = jaas_config(mechanism, user, password);
+        let token = (mechanism == OAUTHBEARER).then_some(secret.as_str());
+        if token.is_none() && matches!(credentials, Credentials::Token(_)) {
+            return Err(Login::rejection(
+                "the listener does not accept this kind of token",
+            ));
+        }
         let mut properties = self.properties(route)?;
         properties.insert("sasl.mechanism".into(), mechanism.into());
-        properties.insert("sasl.jaas.config".into(), jaas_config);
+        properties.insert(
+            "sasl.jaas.config".into(),
+            jaas_config(mechanism, &user, secret),
+        );
         let mut config = route.client_config(&properties)?;
-        config.forwarding = Some(self.forwarding_for(browser_ip, Some(user)));
-        let mut client = Client::new(config.clone(), milena_base::Prng::new(0));
-        client.connection(milena_client::Target::Any).await?;
-        Ok(config)
+        config.forwarding = Some(self.forwarding_for(browser_ip, Some(&user)));
+        Login::verify(config, Some(&user), token).await
     }
 
     /// The listener whose certificate an HTTPS listener uses by default.
@@ -321,10 +346,16 @@ fn has_password_mechanism(config: &NodeConfig, listener: &str) -> bool {
 /// Whether the operator has named a listener at which users can log in with an OAuth token.
 fn is_chosen_for_tokens(config: &NodeConfig, listener: &str) -> bool {
     let chosen = config.get(keys::CONSOLE_LOGIN_LISTENER).unwrap_or_default();
+    chosen.trim().eq_ignore_ascii_case(listener) && token_bytes_max(config, listener) > 0
+}
+
+fn token_bytes_max(config: &NodeConfig, listener: &str) -> usize {
     let enabled = config.get_at_listener(listener, keys::SASL_ENABLED_MECHANISMS);
-    config.reads_token_groups()
-        && chosen.trim().eq_ignore_ascii_case(listener)
-        && enabled.unwrap_or_default().contains(OAUTHBEARER)
+    if !enabled.unwrap_or_default().contains(OAUTHBEARER) {
+        return 0;
+    }
+    let size = config.get_at_listener(listener, keys::SASL_SERVER_MAX_RECEIVE_SIZE);
+    size.and_then(|it| it.trim().parse().ok()).unwrap_or(0)
 }
 
 fn properties(

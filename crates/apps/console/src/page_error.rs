@@ -37,6 +37,12 @@ impl fmt::Display for PageError {
 impl From<Error> for PageError {
     fn from(error: Error) -> PageError {
         use ErrorCode as E;
+        if let Error::Login { peer, reason } = &error {
+            return PageError::new(
+                502,
+                format!("The {peer} rejected your login: {reason}. Log out, and log in again."),
+            );
+        }
         let status = match error.code() {
             Some(
                 E::TopicAuthorizationFailed

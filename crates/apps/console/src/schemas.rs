@@ -49,6 +49,7 @@ impl RegistryApi {
         let user = source.local.user(
             session.config.clone(),
             session.authorization.clone(),
+            session.user.clone(),
             session.browser_ip,
         );
         Ok(RegistryApi {

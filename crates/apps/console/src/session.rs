@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use milena_base::Timestamp;
 use milena_client::{ClientConfig, Forwarding};
+use milena_registry::service::{Credentials, Login, has_expired};
 use milena_web::Secret;
 
 use crate::random;
@@ -30,6 +30,8 @@ pub struct Session {
     pub user: Option<String>,
     /// Set when the user logs out or the session expires. Responses that are still streaming check it.
     is_closed: Arc<AtomicBool>,
+    /// The session ends with the user's OAuth token.
+    token_expires_at: Option<Timestamp>,
     /// The client configuration, including the user's credentials.
     pub config: ClientConfig,
     /// The same credentials as an HTTP header, for a schema registry that forwards a change to another node.
@@ -47,19 +49,17 @@ pub struct Session {
 }
 
 impl Session {
-    /// `login` is a user name and a password.
     pub fn new(
-        login: Option<(&str, &str)>,
-        config: ClientConfig,
+        login: Login,
+        credentials: Option<&Credentials>,
         can_log_out: bool,
     ) -> io::Result<Arc<Session>> {
-        let basic_auth =
-            |(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
         Ok(Arc::new(Session {
-            user: login.map(|(user, _)| user.to_owned()),
-            authorization: login.map(basic_auth),
+            user: login.user,
+            authorization: credentials.map(Credentials::to_header),
             is_closed: Arc::default(),
-            config,
+            token_expires_at: login.expires_at,
+            config: login.config,
             browser_ip: Ipv4Addr::UNSPECIFIED.into(),
             schemas: None,
             form_token: random::token()?,
@@ -94,7 +94,7 @@ impl Session {
     }
 
     pub fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire)
+        self.is_closed.load(Ordering::Acquire) || has_expired(self.token_expires_at)
     }
 
     /// Removes and returns a notice.
@@ -183,6 +183,7 @@ impl Sessions {
         open.retain(|open| {
             open.last_used_at.elapsed() < IDLE_TIMEOUT
                 && open.created_at.elapsed() < SESSION_AGE_MAX
+                && !open.session.is_closed()
         });
         open
     }

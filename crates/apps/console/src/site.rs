@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use maud::Markup;
 use milena_config::{NodeConfig, keys};
+use milena_registry::service::Login;
 use milena_web::{Body, Pairs, Request, Response, ResponseFuture};
 
 use crate::connector::Connector;
@@ -21,7 +22,7 @@ const SCRIPT: &str = include_str!("../assets/console.js");
 const ERROR_TITLE: &str = "Request failed";
 /// Percent-encoding can triple a record of one megabyte.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The limit for forms before a login.
+/// The limit for forms before a login, not counting an OAuth token.
 pub const LOGIN_FORM_BYTES_MAX: usize = 16 * 1024;
 /// Allows only the console's own resources, and forbids framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
@@ -53,7 +54,7 @@ impl Site {
             let config = connector
                 .anonymous_config()
                 .map_err(|error| error.to_string())?;
-            let session = Session::new(None, config, false);
+            let session = Session::new(Login::anonymous(config), None, false);
             Some(session.map_err(|error| error.to_string())?)
         };
         Ok(Site {
@@ -228,6 +229,7 @@ impl Site {
             }
             Ok(PageResponse::Redirect(location)) => Response::see_other(&location),
             Ok(PageResponse::Raw(response)) => with_security_headers(response),
+            Err(_) if session.is_closed() => login::redirect(request),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
                 html(

@@ -136,6 +136,9 @@ pub trait LocalBroker: fmt::Debug + Send + Sync {
     /// Returns the SASL mechanism to try for this user and password, if the listener has one that uses passwords.
     fn mechanism_for(&self, listener: &str, user: &str, password: &str) -> Option<&'static str>;
 
+    /// The user of an OAuth token, if the listener accepts it.
+    fn token_subject(&self, listener: &str, token: &str) -> Option<String>;
+
     /// The node's audit log, if it has one.
     fn audit_log(&self) -> Option<std::sync::Arc<crate::AuditLog>>;
 

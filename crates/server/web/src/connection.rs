@@ -27,7 +27,6 @@ use crate::{CurrentTls, Handler, Options, Request, Response, hosts};
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// A client that reads nothing for this long is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-const HEAD_BYTES_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 64;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
@@ -107,7 +106,7 @@ async fn serve_requests(
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX)
+        .max_buf_size(state.options.head_bytes_max)
         .max_headers(HEADERS_MAX)
         .serve_connection(
             TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)),

@@ -48,6 +48,8 @@ pub struct Options {
     pub tls: Option<CurrentTls>,
     /// Above this limit, a new connection evicts one from the client that has the most.
     pub connections_max: usize,
+    /// The limit on the request line and the headers. It must be at least 8 KiB.
+    pub head_bytes_max: usize,
 }
 
 impl Options {
@@ -59,6 +61,7 @@ impl Options {
             checks_host: |_| true,
             tls: None,
             connections_max: 100,
+            head_bytes_max: 32 * 1024,
         }
     }
 }

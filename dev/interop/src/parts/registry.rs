@@ -1,11 +1,12 @@
 //! The schema registry with real clients.
 
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use super::node_dir::NodeDir;
+use super::quorum::cluster::{Cluster, Roles, Voters, tool};
 use super::server::Vendor;
 use super::{go, java, python};
 
@@ -13,6 +14,18 @@ const NPM_PACKAGES: [&str; 2] = [
     "@confluentinc/schemaregistry@1.10",
     "@kafkajs/confluent-schema-registry@4.1",
 ];
+
+const OAUTH_PROPERTIES: &str = "\
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,TEAMS:SASL_PLAINTEXT
+listener.name.teams.oauthbearer.sasl.jaas.config=OAuthBearerLoginModule required;
+sasl.enabled.mechanisms=OAUTHBEARER
+sasl.oauthbearer.expected.audience=kafka
+sasl.oauthbearer.expected.issuer=issuer
+sasl.oauthbearer.groups.claim.name=groups
+console.login.listener=TEAMS
+";
 
 /// Confluent's Python client, and the example that uses it.
 pub fn run() -> Result<(), String> {
@@ -27,7 +40,38 @@ pub fn run() -> Result<(), String> {
         let mut example = with_timeout(&python);
         example.arg(java::root().join("examples/avro_orders.py"));
         python::run(example.args(["--bootstrap-server", bootstrap, "--schema-registry", url]))
-    })
+    })?;
+    check_bearer_tokens(&python)
+}
+
+fn check_bearer_tokens(python: &Path) -> Result<(), String> {
+    let dir = milena_testkit::temp_dir();
+    let mut script = with_timeout(python);
+    python::run(script.arg(file("bearer.py")).arg(dir.path()))?;
+    let keys = format!("file://{}/jwks.json", dir.path().display());
+    let [teams, registry] = milena_testkit::free_ports().map(|port| format!("127.0.0.1:{port}"));
+    let mut cluster = Cluster::new(true, &[(1, Vendor::Milena, Roles::Both)])
+        .with(OAUTH_PROPERTIES)
+        .with_options(&format!(
+            "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={keys}"
+        ));
+    let broker = cluster.broker(1);
+    let properties = format!(
+        "listeners=PLAINTEXT://{broker},TEAMS://{teams},CONTROLLER://{}\nschema.registry.listener={registry}\n\
+         sasl.oauthbearer.jwks.endpoint.url={keys}\n",
+        cluster.controller(1)
+    );
+    cluster.add_properties(1, &properties);
+    cluster.format(1, Voters::Static)?;
+    cluster.launch(1)?;
+    cluster.until("the registry listens", || {
+        Ok(TcpStream::connect(&registry).ok())
+    })?;
+    let acl = format!(
+        "--bootstrap-server {broker} --add --allow-principal Group:pay --producer --topic pay"
+    );
+    tool("kafka-acls", &Vec::from_iter(acl.split(' ')))?;
+    python::run(script.arg(format!("http://{registry}"))).map_err(|reason| cluster.report(&reason))
 }
 
 /// The JavaScript and Go clients, after the Python one.

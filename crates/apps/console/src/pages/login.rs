@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use maud::{Markup, html};
 use milena_client::Error;
+use milena_registry::service::{Credentials, Login};
 use milena_web::{Pairs, Request, Response};
 
 use crate::page_error::PageError;
@@ -26,8 +27,9 @@ pub fn redirect(request: &Request) -> Response {
 pub async fn handle(site: &Site, mut request: Request, browser_ip: IpAddr) -> Response {
     let query = request.query();
     let target = local_path(query.get("to").unwrap_or("/")).to_owned();
+    let form_bytes_max = site::LOGIN_FORM_BYTES_MAX + site.connector.token_bytes_max();
     let credentials = match request.method() {
-        "POST" => match request.form(site::LOGIN_FORM_BYTES_MAX).await {
+        "POST" => match request.form(form_bytes_max).await {
             Ok(form) => form,
             Err(rejection) => return rejection,
         },
@@ -59,27 +61,27 @@ async fn log_in(
     browser_ip: IpAddr,
 ) -> Result<std::sync::Arc<Session>, PageError> {
     let field = |name| credentials.get(name).unwrap_or_default();
-    let (login, config) = match site.connector.requires_login() {
+    let (login, credentials) = match site.connector.requires_login() {
         true => {
-            let user = field("user").trim();
-            let config = site
-                .connector
-                .log_in(user, field("password"), browser_ip)
-                .await;
-            let config = config.map_err(|error| match error {
+            let credentials = Credentials::Password {
+                user: field("user").trim().into(),
+                password: field("password").into(),
+            };
+            let login = site.connector.log_in(&credentials, browser_ip).await;
+            let login = login.map_err(|error| match error {
                 Error::Login { .. } => PageError::new(403, "Invalid user name or password."),
                 other => other.into(),
             })?;
-            (Some((user, field("password"))), config)
+            (login, Some(credentials))
         }
         false if site.sessions.accepts_token(field("token").trim()) => {
-            (None, site.connector.anonymous_config()?)
+            (Login::anonymous(site.connector.anonymous_config()?), None)
         }
         false => {
             return Err(PageError::new(403, "Invalid token."));
         }
     };
-    Session::new(login, config, true)
+    Session::new(login, credentials.as_ref(), true)
         .map_err(|error| PageError::new(500, format!("cannot generate random bytes: {error}")))
 }
 
@@ -102,7 +104,7 @@ fn login_page(site: &Site, user: &str, error: Option<&PageError>) -> Response {
 
 fn user_fields(user: &str) -> Markup {
     html! {
-        p { "Log in as a Kafka user. That user's ACLs apply. With OAuth groups, the password can be a token." }
+        p { "Log in as a Kafka user. That user's ACLs apply. With OAuth, the password can be a token." }
         label { "User" input name="user" value=(user) autocomplete="username" autocapitalize="none" required autofocus[user.is_empty()]; }
         label { "Password" input name="password" type="password" autocomplete="current-password" required autofocus[!user.is_empty()]; }
     }

@@ -32,6 +32,14 @@ impl Record {
         }
     }
 
+    /// The subject, if this is the tombstone of one of its versions.
+    pub(crate) fn erased_subject(&self) -> Option<String> {
+        match Key::decode(&parse(&self.key).ok()?) {
+            Ok(Key::Schema(subject, _)) if self.value.is_none() => Some(subject),
+            _ => None,
+        }
+    }
+
     pub(super) fn new<'a>(key: &Key, members: impl IntoIterator<Item = (&'a str, Json)>) -> Record {
         Record {
             key: key.encode(),

@@ -6,12 +6,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use milena_base::Timestamp;
 use milena_client::{Client, ClientConfig, Error as KafkaError, Target, metadata_request};
 use milena_protocol::{DescribeClusterRequest, Str};
 use sha2::{Digest, Sha256};
 
+use super::login::{Credentials, Login, has_expired};
 use super::store::failure;
 use super::topic;
 use crate::rest::{Operation, Resource};
@@ -29,18 +29,25 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 const CLUSTER: &str = "";
 
 pub type LoginFuture<'a> =
-    Pin<Box<dyn Future<Output = std::result::Result<ClientConfig, KafkaError>> + 'a>>;
+    Pin<Box<dyn Future<Output = std::result::Result<Login, KafkaError>> + 'a>>;
 
 /// Connects the registry's clients to the cluster.
 pub trait Users: Send + Sync {
-    /// Whether a client needs a user name and a password.
+    /// Whether a client needs credentials.
     fn has_users(&self) -> bool;
+
+    /// False only if OAuth tokens are known to be rejected.
+    fn has_tokens(&self) -> bool;
 
     /// False only if the cluster is known to have no authorizer.
     fn has_acls(&self) -> bool;
 
-    /// Verifies the user name and password of a client at `address`, and returns how that client connects.
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoginFuture<'a>;
+    /// Verifies the credentials of a client at `address`.
+    fn log_in<'a>(
+        &'a self,
+        credentials: Option<&'a Credentials>,
+        address: IpAddr,
+    ) -> LoginFuture<'a>;
 }
 
 /// The hash of an `Authorization` header, and the client's address.
@@ -58,7 +65,7 @@ impl Logins {
         Logins {
             users,
             recent: Mutex::default(),
-            unrestricted: Arc::new(Access::new(None)),
+            unrestricted: Arc::new(Access::new(None, None)),
         }
     }
 
@@ -77,21 +84,24 @@ impl Logins {
         let header = header.filter(|_| self.has_users()).unwrap_or_default();
         let key = (Sha256::digest(header).into(), address);
         let known = lock(&self.recent).get(&key).cloned();
-        if let Some((_, access)) = known.filter(|(at, _)| at.elapsed() < LOGIN_LIFETIME) {
+        if let Some((at, access)) = known
+            && at.elapsed() < LOGIN_LIFETIME
+            && !has_expired(access.expires_at)
+        {
             return Ok(access);
         }
-        let decoded = decode_basic(header).unwrap_or_default();
-        let login = decoded.split_once(':');
-        if self.has_users()
-            && login.is_none_or(|(user, password)| user.is_empty() || password.is_empty())
-        {
+        let credentials = Credentials::parse(header);
+        if self.has_users() && credentials.is_none() {
             return Err(Error::Unauthenticated);
         }
-        let config = match self.users.log_in(login, address).await {
+        let login = match self.users.log_in(credentials.as_ref(), address).await {
             Err(KafkaError::Login { .. }) => return Err(Error::Unauthenticated),
             other => other.map_err(failure)?,
         };
-        let access = Arc::new(Access::new(self.has_acls().then_some(config)));
+        let access = Arc::new(Access {
+            expires_at: login.expires_at,
+            ..Access::new(login.user, self.has_acls().then_some(login.config))
+        });
         let mut recent = lock(&self.recent);
         recent.retain(|_, (at, _)| at.elapsed() < LOGIN_LIFETIME);
         let oldest = recent
@@ -104,13 +114,6 @@ impl Logins {
         recent.insert(key, (Instant::now(), access.clone()));
         Ok(access)
     }
-}
-
-pub(super) fn decode_basic(header: &str) -> Option<String> {
-    let (scheme, encoded) = header.trim().split_once(' ')?;
-    let bytes = STANDARD.decode(encoded.trim()).ok()?;
-    let text = String::from_utf8(bytes).ok()?;
-    (scheme.eq_ignore_ascii_case("basic") && !text.contains(char::is_control)).then_some(text)
 }
 
 /// The authorized operations on resources, as Kafka's bit fields.
@@ -145,6 +148,9 @@ impl Permissions {
 
 /// One user at one address.
 pub struct Access {
+    /// `None` if the user is anonymous.
+    pub user: Option<String>,
+    expires_at: Option<Timestamp>,
     client: Option<tokio::sync::Mutex<Client>>,
     cached: Mutex<CachedPermissions>,
 }
@@ -156,12 +162,14 @@ struct CachedPermissions {
 
 impl Access {
     /// Without a configuration, everything is allowed.
-    pub fn new(config: Option<ClientConfig>) -> Access {
+    pub fn new(user: Option<String>, config: Option<ClientConfig>) -> Access {
         let permissions = Permissions {
             is_unrestricted: config.is_none(),
             ..Permissions::default()
         };
         Access {
+            user,
+            expires_at: None,
             client: config.map(|it| topic::client(it).into()),
             cached: Mutex::new(CachedPermissions {
                 since: Instant::now(),

@@ -1,6 +1,7 @@
 //! The registry's events in the audit log. The writer logs a change when it has appended it. The node that a client
 //! contacts logs a rejection.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -10,7 +11,6 @@ use milena_protocol::Json;
 use milena_schemas::json::Json as Body;
 
 use super::Service;
-use super::access::decode_basic;
 use crate::rest::{Request, Response};
 
 /// The members of a response that an event has. Schemas can be large, and rules can have credentials.
@@ -41,12 +41,16 @@ impl Audit {
 }
 
 /// Where a request comes from.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Origin {
+    /// `None` if the user is anonymous.
+    pub user: Option<String>,
     pub address: IpAddr,
     /// The client's address, according to the node that forwarded the request. It is not verified.
     pub forwarded_for: Option<IpAddr>,
     pub client_id: Option<&'static str>,
+    /// Set if a writer may have executed the request without responding, so that an error does not prove a failure.
+    pub is_repeated: Cell<bool>,
 }
 
 impl Service {
@@ -54,28 +58,19 @@ impl Service {
     pub(super) fn audit_failure(
         &self,
         request: &Request<'_>,
-        sender: (Origin, Option<&str>),
+        origin: &Origin,
         response: &Response,
     ) {
         if response.status == 403 || (response.status >= 400 && request.may_write()) {
-            self.audit(request, sender, response);
+            self.audit(request, origin, response);
         }
     }
 
-    /// The second part of `sender` is the `Authorization` header.
-    pub(super) fn audit(
-        &self,
-        request: &Request<'_>,
-        (origin, authorization): (Origin, Option<&str>),
-        response: &Response,
-    ) {
+    pub(super) fn audit(&self, request: &Request<'_>, origin: &Origin, response: &Response) {
         let Some(audit) = &self.audit else {
             return;
         };
-        let login = authorization
-            .filter(|_| self.logins.has_users())
-            .and_then(decode_basic);
-        let user = login.as_deref().and_then(|login| login.split(':').next());
+        let user = origin.user.as_deref();
         let event = AuditEvent {
             kind: if request.may_write() {
                 EventKind::Change
@@ -95,6 +90,7 @@ impl Service {
                 ..400 => Outcome::Success,
                 403 => Outcome::Denied,
                 500.. => Outcome::Unknown,
+                _ if origin.is_repeated.get() => Outcome::Unknown,
                 _ => Outcome::Failed,
             },
             error: (response.status >= 400).then(|| response.status.to_string()),
@@ -104,7 +100,7 @@ impl Service {
     }
 }
 
-fn value(request: &Request<'_>, origin: Origin, response: &Response) -> Json {
+fn value(request: &Request<'_>, origin: &Origin, response: &Response) -> Json {
     let mut members = vec![("query".into(), AuditEvent::text(request.query))];
     let client = origin
         .forwarded_for

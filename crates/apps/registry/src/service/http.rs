@@ -1,5 +1,6 @@
 //! Turns an HTTP request into a read or a change.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -28,22 +29,26 @@ pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) ->
         let forwarded = rest.and_then(|it| it.strip_prefix(id.as_str()));
         let is_forwarded = forwarded.is_some();
         let path = forwarded.unwrap_or(request.path()).to_owned();
-        let mut is_authenticated = false;
+        let mut authenticated = None;
         let result = with_timeout(async {
             let authorization = request.header("authorization").map(str::to_owned);
             let login = service
                 .logins
                 .authenticate(authorization.as_deref(), request.peer());
             let access = login.await?;
-            is_authenticated = true;
-            serve(&service, &mut request, &access, &path, is_forwarded).await
+            let origin = authenticated.insert(origin(&request, &access, is_forwarded));
+            serve(&service, &mut request, &access, origin, &path, is_forwarded).await
         })
         .await;
         let is_writer = is_forwarded && result != Err(Error::NoLeader);
         let response = result.unwrap_or_else(|error| Response::error(&error));
         // The brokers log failed logins. Without a login, the user's name is only a claim.
-        if is_authenticated && !is_forwarded && response.status >= 400 && response.status != 401 {
-            audit_failure(&service, &request, &response);
+        if let Some(origin) = &authenticated
+            && !is_forwarded
+            && response.status >= 400
+            && response.status != 401
+        {
+            audit_failure(&service, &request, origin, &response);
         }
         let Response { status, body } = response;
         service
@@ -67,30 +72,32 @@ pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) ->
     })
 }
 
-fn origin(http: &HttpRequest, is_forwarded: bool) -> Origin {
+fn origin(http: &HttpRequest, access: &Access, is_forwarded: bool) -> Origin {
     let client = http.header(CLIENT_HEADER).filter(|_| is_forwarded);
     Origin {
+        user: access.user.clone(),
         address: http.peer(),
         forwarded_for: client.and_then(|address| address.parse().ok()),
         client_id: None,
+        is_repeated: Cell::new(false),
     }
 }
 
-fn audit_failure(service: &Service, http: &HttpRequest, response: &Response) {
+fn audit_failure(service: &Service, http: &HttpRequest, origin: &Origin, response: &Response) {
     let request = Request {
         method: http.method(),
         path: http.path(),
         query: &http.query().encode(),
         body: &[],
     };
-    let sender = (origin(http, false), http.header("authorization"));
-    service.audit_failure(&request, sender, response);
+    service.audit_failure(&request, origin, response);
 }
 
 async fn serve(
     service: &Service,
     http: &mut HttpRequest,
     access: &Arc<Access>,
+    origin: &Origin,
     path: &str,
     is_forwarded: bool,
 ) -> Result<Response> {
@@ -135,7 +142,7 @@ async fn serve(
         access,
         authorization,
         is_forwarded,
-        origin: origin(http, is_forwarded),
+        origin,
     };
     service.write(&change).await
 }

@@ -1,6 +1,6 @@
 //! Requests from the same process, such as the console's. They are authorized like those over HTTP.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -21,22 +21,19 @@ pub struct Local(pub(super) Arc<Service>);
 
 impl Local {
     /// Acts as the user that `config` connects as. `authorization` is that user's HTTP header, with which changes are
-    /// forwarded to the writer. `address` is the user's, for the audit log.
+    /// forwarded to the writer. `user` and `address` are for the audit log.
     pub fn user(
         &self,
         config: ClientConfig,
         authorization: Option<String>,
+        user: Option<String>,
         address: IpAddr,
     ) -> LocalUser {
         LocalUser {
             service: self.0.clone(),
-            access: Access::new(self.0.logins.has_acls().then_some(config)),
+            access: Access::new(user, self.0.logins.has_acls().then_some(config)),
             authorization,
-            origin: Origin {
-                address,
-                forwarded_for: None,
-                client_id: Some("milena-console"),
-            },
+            address,
             snapshot: RefCell::default(),
         }
     }
@@ -47,7 +44,7 @@ pub struct LocalUser {
     service: Arc<Service>,
     access: Access,
     authorization: Option<String>,
-    origin: Origin,
+    address: IpAddr,
     /// Successful reads share one state, which saves a round trip to the leader of the topic for each.
     snapshot: RefCell<Option<Arc<Snapshot>>>,
 }
@@ -62,14 +59,20 @@ impl LocalUser {
             query,
             body: body.as_bytes(),
         };
-        let response = with_timeout(self.handle(request)).await;
+        let origin = Origin {
+            user: self.access.user.clone(),
+            address: self.address,
+            forwarded_for: None,
+            client_id: Some("milena-console"),
+            is_repeated: Cell::new(false),
+        };
+        let response = with_timeout(self.handle(request, &origin)).await;
         let response = response.unwrap_or_else(|error| Response::error(&error));
-        let sender = (self.origin, self.authorization.as_deref());
-        self.service.audit_failure(&request, sender, &response);
+        self.service.audit_failure(&request, &origin, &response);
         response
     }
 
-    async fn handle(&self, request: Request<'_>) -> Result<Response> {
+    async fn handle(&self, request: Request<'_>, origin: &Origin) -> Result<Response> {
         let service = &self.service;
         let access = &self.access;
         if request.may_write() {
@@ -79,7 +82,7 @@ impl LocalUser {
                 access,
                 authorization: self.authorization.as_deref(),
                 is_forwarded: false,
-                origin: self.origin,
+                origin,
             };
             return service.write(&change).await;
         }

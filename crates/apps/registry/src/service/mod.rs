@@ -9,7 +9,9 @@ mod audit;
 mod audit_events;
 mod http;
 mod local;
+mod login;
 mod metrics;
+mod protection;
 mod reading;
 mod settings;
 pub mod snapshot;
@@ -28,6 +30,7 @@ use access::Logins;
 pub use access::{LoginFuture, Users};
 pub use audit_events::Audit;
 pub use local::{Local, LocalUser};
+pub use login::{Credentials, Login, has_expired};
 pub use settings::{ClusterUsers, Settings};
 use snapshot::Writer;
 use store::Store;
@@ -35,6 +38,8 @@ pub use topic::PRODUCER_ID;
 pub use writing::require_same_delete;
 
 const CONNECTIONS_MAX: usize = 2000;
+/// Enough for an OAuth token with as many and as long groups as a broker accepts.
+const TOKEN_HEAD_BYTES_MAX: usize = 256 * 1024;
 /// Requests that are evaluated at the same time, with a body and without one.
 const EVALUATIONS_MAX: usize = 4;
 /// Large request bodies that are in memory at the same time.
@@ -85,6 +90,9 @@ impl Registry {
         let url = Address { host, port, tls }.to_string();
         let mut options = Options::named("schema-registry");
         options.connections_max = CONNECTIONS_MAX;
+        if users.has_tokens() {
+            options.head_bytes_max = TOKEN_HEAD_BYTES_MAX;
+        }
         options.tls = settings.server_tls()?;
         // A web page must not reach a private registry through DNS rebinding. Others have names that we cannot know.
         options.hosts = [&settings.hosts[..], std::slice::from_ref(&listener.host)].concat();

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_client::{Client, ClientConfig, Target};
+use milena_auth::OAUTHBEARER;
+use milena_auth::oauth::UserToken;
+use milena_client::{ClientConfig, Error};
 use milena_config::{TLS_STORES, Url};
 use milena_http_client::Tls;
 use milena_tls::ServerTls;
 use milena_web::{Address, CurrentTls};
 
 use super::access::{LoginFuture, Users};
+use super::login::{Credentials, Login};
 use super::topic;
 use crate::rules::Level;
 
@@ -130,7 +133,9 @@ impl Settings {
     }
 }
 
-/// Logs users in at any Kafka cluster, with the protocol and mechanism of the registry's own client.
+const TOKEN_MODULE: &str = "oauthbearer.OAuthBearerLoginModule";
+
+/// Logs users in at any Kafka cluster, with the protocol of the registry's own client. Passwords also use its mechanism.
 pub struct ClusterUsers {
     /// The client's properties without its credentials.
     properties: Keys,
@@ -146,19 +151,54 @@ impl ClusterUsers {
                 .map(|it| it.trim().to_uppercase())
         };
         let has_sasl = get("security.protocol").is_some_and(|it| it.starts_with("SASL"));
-        let module = match get("sasl.mechanism").as_deref() {
-            _ if !has_sasl => None,
-            Some("PLAIN") => Some("plain.PlainLoginModule"),
-            Some("SCRAM-SHA-256" | "SCRAM-SHA-512") => Some("scram.ScramLoginModule"),
-            _ => {
-                return Err(
-                    "users log in with passwords, so sasl.mechanism must be PLAIN or SCRAM".into(),
-                );
-            }
-        };
+        let module =
+            match get("sasl.mechanism").as_deref() {
+                _ if !has_sasl => None,
+                Some("PLAIN") => Some("plain.PlainLoginModule"),
+                Some("SCRAM-SHA-256" | "SCRAM-SHA-512") => Some("scram.ScramLoginModule"),
+                Some(OAUTHBEARER) => Some(TOKEN_MODULE),
+                _ => return Err(
+                    "sasl.mechanism must be PLAIN, SCRAM or OAUTHBEARER, so that users can log in"
+                        .into(),
+                ),
+            };
         let mut properties = client_properties.clone();
-        properties.retain(|key, _| key != "sasl.jaas.config" && !key.starts_with("ssl.key"));
+        // With its login handler, a user's connection would fetch the registry's own token.
+        let own = ["sasl.jaas.config", "sasl.login.", "ssl.key"];
+        properties.retain(|key, _| !own.iter().any(|prefix| key.starts_with(prefix)));
         Ok(ClusterUsers { properties, module })
+    }
+
+    async fn log_in_with_password(&self, user: &str, password: &str) -> Result<Login, Error> {
+        let module = self.module.filter(|it| *it != TOKEN_MODULE);
+        let module = module.ok_or_else(|| Login::rejection("a token is required"))?;
+        let properties = self.with_module(module, &[("username", user), ("password", password)]);
+        Login::verify(ClientConfig::new(&properties)?, Some(user), None).await
+    }
+
+    async fn log_in_with_token(&self, token: &str) -> Result<Login, Error> {
+        // A listener that accepts unsigned tokens may be private, so the operator must have chosen this mechanism.
+        let parsed = UserToken::parse(token)
+            .filter(|it| it.has_signature() || self.module == Some(TOKEN_MODULE));
+        let parsed = parsed.ok_or_else(|| Login::rejection("the token is not signed"))?;
+        let claim = self.properties.get("sasl.oauthbearer.sub.claim.name");
+        let user = parsed
+            .text_claim(claim.map_or("sub", |it| it.trim()))
+            .unwrap_or_default();
+        let mut properties = self.with_module(TOKEN_MODULE, &[("accessToken", token)]);
+        properties.insert("sasl.mechanism".into(), OAUTHBEARER.into());
+        Login::verify(ClientConfig::new(&properties)?, Some(&user), Some(token)).await
+    }
+
+    fn with_module(&self, module: &str, options: &[(&str, &str)]) -> Keys {
+        let mut line = format!("org.apache.kafka.common.security.{module} required");
+        for (name, value) in options {
+            let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
+            line += &format!(r#" {name}="{escaped}""#);
+        }
+        let mut properties = self.properties.clone();
+        properties.insert("sasl.jaas.config".into(), line + ";");
+        properties
     }
 }
 
@@ -171,22 +211,19 @@ impl Users for ClusterUsers {
         true
     }
 
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, _: IpAddr) -> LoginFuture<'a> {
+    fn has_tokens(&self) -> bool {
+        self.has_users()
+    }
+
+    fn log_in<'a>(&'a self, credentials: Option<&'a Credentials>, _: IpAddr) -> LoginFuture<'a> {
         Box::pin(async move {
-            let mut properties = self.properties.clone();
-            if let (Some(module), Some((user, password))) = (self.module, login) {
-                let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
-                let user = escaped(user);
-                let password = escaped(password);
-                let line = format!(
-                    r#"org.apache.kafka.common.security.{module} required username="{user}" password="{password}";"#
-                );
-                properties.insert("sasl.jaas.config".into(), line);
+            match credentials {
+                Some(Credentials::Password { user, password }) => {
+                    self.log_in_with_password(user, password).await
+                }
+                Some(Credentials::Token(token)) => self.log_in_with_token(token).await,
+                None => Login::verify(ClientConfig::new(&self.properties)?, None, None).await,
             }
-            let config = ClientConfig::new(&properties)?;
-            let mut client: Client = topic::client(config.clone());
-            client.connection(Target::Any).await?;
-            Ok(config)
         })
     }
 }

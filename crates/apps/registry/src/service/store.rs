@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Uuid};
 use milena_client::Error as KafkaError;
+use milena_config::topic_policy::TopicPolicy;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,6 +44,7 @@ enum Command {
     /// Checks that this registry may write, and creates the topic if necessary. Replies with the obstacle, if any.
     Prepare(Reply<Option<String>>),
     Append(i32, Arc<[Record]>, Reply<()>),
+    ReadPolicy(Reply<TopicPolicy>),
 }
 
 /// The handle of the thread, which ends when the handle is dropped.
@@ -114,6 +116,11 @@ impl Store {
     /// Creates the topic if necessary. Returns why this registry must not write, if there is a reason.
     pub async fn prepare(&self) -> Result<Option<String>> {
         retry(async || call(&self.commands, Command::Prepare).await).await
+    }
+
+    /// The cluster's current protection of topics.
+    pub async fn topic_policy(&self) -> Result<TopicPolicy> {
+        retry(async || call(&self.commands, Command::ReadPolicy).await).await
     }
 
     /// Makes one attempt to append a batch.
@@ -297,6 +304,9 @@ async fn execute(mut topic: Topic, settings: &Settings, queue: &mut mpsc::Receiv
                 let result = prepare(&mut topic, settings).await;
                 checked_at = (result == Ok(None)).then(Instant::now);
                 let _ = reply.send(result);
+            }
+            Command::ReadPolicy(reply) => {
+                let _ = reply.send(topic.policy().await);
             }
             Command::Append(_, _, reply) if reply.is_closed() => {}
             Command::Append(sequence, records, reply) => {

@@ -16,6 +16,8 @@ use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, ClientConfig, Error, Target, metadata_request, now_millis, topics};
+use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;
+use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str};
@@ -230,17 +232,30 @@ impl Topic {
         if self.find().await?.is_none() {
             return Ok(None);
         }
-        let names = [self.name.clone()];
-        let keys = ["cleanup.policy"];
-        let request = configs::describe_request(TOPIC, &names, Some(&keys), Detail::Value);
-        let result = only(self.client.call_once(Target::Any, &request).await?.results)?;
-        Error::check(result.error_code, result.error_message.as_deref())?;
-        let is_compact = only(result.configs)?.value.as_deref() == Some("compact");
+        let is_compact = only(self.config("cleanup.policy").await?)? == "compact";
         let reason = format!(
             "the topic {} can lose schemas without cleanup.policy=compact",
             self.name
         );
         Ok((!is_compact).then_some(reason))
+    }
+
+    /// The policy with only its protected pattern. Reading it through the topic needs no permission on the cluster.
+    pub async fn policy(&mut self) -> Result<TopicPolicy, Error> {
+        let key = TOPIC_POLICY_PROTECTED_PATTERN.name();
+        let pattern = self.config(key).await?;
+        Ok(TopicPolicy::read(|name| {
+            pattern.as_deref().filter(|_| name == key)
+        }))
+    }
+
+    async fn config(&mut self, key: &'static str) -> Result<Option<String>, Error> {
+        let names = [self.name.clone()];
+        let request = configs::describe_request(TOPIC, &names, Some(&[key]), Detail::Value);
+        let result = only(self.client.call_once(Target::Any, &request).await?.results)?;
+        Error::check(result.error_code, result.error_message.as_deref())?;
+        let entry = result.configs.iter().find(|it| it.name.as_str() == key);
+        Ok(entry.and_then(|it| it.value.as_ref()).map(Str::to_string))
     }
 
     /// Confluent's registry and Karapace elect their writer in a group with the protocol type `sr`.

@@ -34,7 +34,7 @@ pub struct Change<'a> {
     pub access: &'a Access,
     pub authorization: Option<&'a str>,
     pub is_forwarded: bool,
-    pub origin: Origin,
+    pub origin: &'a Origin,
 }
 
 /// A writer can fail after it has executed a forwarded request. Repeating a delete is safe only if it still removes the
@@ -57,15 +57,13 @@ pub fn require_same_delete(
 impl Service {
     /// Handles a change. The caller limits the time.
     pub(super) async fn write(&self, change: &Change<'_>) -> Result<Response> {
-        let Change {
-            request, access, ..
-        } = change;
+        let request = &change.request;
         let mut unreachable = None;
         let mut forwarded = None;
         loop {
             // Most registrations find an existing version, and need neither the writer nor its turn.
             let mut snapshot = self.store.catch_up().await?;
-            let mut outcome = self.evaluate(&snapshot, request, access).await?;
+            let mut outcome = self.decide(&snapshot, change).await?;
             if outcome.records.is_empty() {
                 return Ok(outcome.response);
             }
@@ -87,6 +85,7 @@ impl Service {
                         )
                     }
                 }
+                change.origin.is_repeated.set(true);
                 unreachable = Some(writer.clone());
                 forwarded = Some(outcome.records);
                 continue;
@@ -103,18 +102,14 @@ impl Service {
                     continue;
                 }
                 snapshot = latest;
-                outcome = self.evaluate(&snapshot, request, access).await?;
+                outcome = self.decide(&snapshot, change).await?;
                 require_same_delete(request, forwarded.as_deref(), &outcome.records)?;
             }
             if outcome.records.is_empty() {
                 return Ok(outcome.response);
             }
             if self.append(&snapshot, outcome.records).await? {
-                self.audit(
-                    request,
-                    (change.origin, change.authorization),
-                    &outcome.response,
-                );
+                self.audit(request, change.origin, &outcome.response);
                 return Ok(outcome.response);
             }
         }

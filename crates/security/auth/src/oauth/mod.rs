@@ -12,6 +12,7 @@ mod location;
 pub(crate) mod settings;
 mod token_request;
 mod token_source;
+mod user_token;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ pub(crate) use issuer_keys::{IssuerKeys, RefreshSchedule};
 pub(crate) use location::Location;
 pub use milena_tls::Read;
 pub use token_source::{TokenSource, TokenStatus};
+pub use user_token::UserToken;
 
 /// A job that may block for a long time.
 pub type Work = Box<dyn FnOnce() + Send>;

@@ -1,6 +1,7 @@
 //! Reads the groups of an OAuth token from the claim that `sasl.oauthbearer.groups.claim.name` names.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_base::Now;
 use serde_json::Value;
@@ -12,8 +13,19 @@ use crate::oauth::jwt::Jwt;
 
 /// Adds the groups to the tokens that another validator accepts.
 pub struct WithGroups {
-    pub validator: Arc<dyn Validator>,
-    pub claim: String,
+    validator: Arc<dyn Validator>,
+    claim: String,
+    has_seen_token: AtomicBool,
+}
+
+impl WithGroups {
+    pub fn new(validator: Arc<dyn Validator>, claim: String) -> WithGroups {
+        WithGroups {
+            validator,
+            claim,
+            has_seen_token: AtomicBool::new(false),
+        }
+    }
 }
 
 impl Validator for WithGroups {
@@ -25,6 +37,17 @@ impl Validator for WithGroups {
                 self.claim
             ))
         })?;
+        // Once a token has had the claim, its name is known to be correct.
+        let is_first = !self.has_seen_token.swap(true, Ordering::Relaxed);
+        if is_first && groups.is_none() {
+            tracing::warn!(
+                "no token has had the claim {} so far, so {:?} has no groups. If that is unexpected, check \
+                 sasl.oauthbearer.groups.claim.name: a nested claim is written as realm_access.roles",
+                self.claim,
+                valid.subject
+            );
+        }
+        let groups = groups.unwrap_or_default();
         Ok(Token { groups, ..valid })
     }
 
@@ -33,19 +56,22 @@ impl Validator for WithGroups {
     }
 }
 
-/// The claim is a list of names or a single name. A token without it has no groups.
-fn read_groups(token: &str, claim: &str) -> Result<Groups, String> {
+/// The claim is a list of names or a single name. Returns `None` if the token lacks it.
+fn read_groups(token: &str, claim: &str) -> Result<Option<Groups>, String> {
     let token = Jwt::parse(token.trim()).ok_or("the token is not a JSON Web Token")?;
     let items = match token
         .nested_claim(claim)
         .map_err(|error| error.to_string())?
     {
-        None | Some(Value::Null) => Vec::new(),
+        None => return Ok(None),
+        Some(Value::Null) => Vec::new(),
         Some(Value::Array(items)) => items,
         Some(single) => vec![single],
     };
     let names: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-    Groups::new(names.ok_or("a group is not a string")?).map_err(|error| error.to_string())
+    Groups::new(names.ok_or("a group is not a string")?)
+        .map(Some)
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -58,7 +84,7 @@ mod tests {
     fn read(claims: Value, claim: &str) -> Result<Vec<String>, String> {
         let [header, claims] =
             [json!({"alg": "none"}), claims].map(|it| encode(it.to_string().as_bytes()));
-        let groups = read_groups(&format!("{header}.{claims}."), claim)?;
+        let groups = read_groups(&format!("{header}.{claims}."), claim)?.unwrap_or_default();
         let mut names = Vec::from_iter(groups.names().map(|name| name.to_string()));
         names.sort();
         Ok(names)

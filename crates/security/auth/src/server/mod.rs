@@ -302,7 +302,7 @@ fn with_groups(
     let claim = at_mechanism(config, listener, OAUTHBEARER, key).unwrap_or_default();
     match claim.trim().to_owned() {
         claim if claim.is_empty() => validator,
-        claim => Arc::new(WithGroups { validator, claim }),
+        claim => Arc::new(WithGroups::new(validator, claim)),
     }
 }
 

@@ -1,11 +1,11 @@
 //! Chooses the mechanism for a login at the console, which has only a user name and a password.
 
-use milena_base::ScramMechanism;
+use milena_base::{Now, ScramMechanism};
 use milena_metadata::Security;
 use milena_protocol::Str;
 
 use super::{Kind, ServerLogins};
-use crate::oauth::jwt::Jwt;
+use crate::oauth::UserToken;
 use crate::secret::constant_time_eq;
 use crate::{OAUTHBEARER, PLAIN};
 
@@ -29,14 +29,14 @@ impl Fit {
 
 impl ServerLogins {
     /// Returns the enabled mechanism that fits best, so that a single attempt decides the login and a correct password
-    /// causes no failed one. This authenticates no client. With `accepts_tokens`, the password may also be an OAuth
-    /// token. `None` if no such mechanism is enabled.
+    /// causes no failed one. This authenticates no client. The password may also be an OAuth token, which needs a
+    /// signature unless `accepts_unsigned` is set. `None` if no such mechanism is enabled.
     pub fn mechanism_for(
         &self,
         user: &str,
         password: &str,
         security: &Security,
-        accepts_tokens: bool,
+        accepts_unsigned: bool,
     ) -> Option<&'static str> {
         // The last one wins a tie: SCRAM does not send the password.
         let names = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -48,14 +48,22 @@ impl ServerLogins {
             };
             Some((name, fit))
         });
-        let has_tokens = accepts_tokens && self.mechanism(OAUTHBEARER).is_some();
+        let token = UserToken::parse(password);
+        let is_permitted = accepts_unsigned || token.as_ref().is_some_and(UserToken::has_signature);
+        let has_tokens = is_permitted && self.mechanism(OAUTHBEARER).is_some();
         match fits.max_by_key(|(_, fit)| *fit) {
             Some((name, Fit::Correct)) => Some(name),
-            best if has_tokens && (best.is_none() || Jwt::parse(password).is_some()) => {
-                Some(OAUTHBEARER)
-            }
+            best if has_tokens && (best.is_none() || token.is_some()) => Some(OAUTHBEARER),
             best => best.map(|(name, _)| name),
         }
+    }
+
+    /// The user of an OAuth token, if this listener accepts it.
+    pub fn token_subject(&self, token: &str, now: Now) -> Option<String> {
+        let Kind::Bearer(validator) = &self.mechanism(OAUTHBEARER)?.kind else {
+            return None;
+        };
+        validator.check(token, now).ok().map(|token| token.subject)
     }
 }
 

@@ -1,8 +1,9 @@
 //! What the consoles of the cluster need from a broker: signed browser addresses, and the choice of listener and mechanism.
 
 use milena_auth::{ForwardedClient, InvalidClaim};
-use milena_base::Timestamp;
 use milena_base::address::is_loopback;
+use milena_base::{Now, Timestamp};
+use milena_config::{PASSWORD_MECHANISMS, keys};
 use milena_metadata::Broker;
 
 use super::View;
@@ -26,11 +27,28 @@ impl View {
         user: &str,
         password: &str,
     ) -> Option<&'static str> {
+        let logins = self.logins.for_listener(self.find_listener(listener)?)?;
+        let layers = self.layers();
+        let config = layers.fixed();
+        // A listener that accepts unsigned tokens may be private, so the operator must have chosen it or its tokens.
+        let chosen = config.get(keys::CONSOLE_LOGIN_LISTENER).unwrap_or_default();
+        let is_chosen_for_tokens = chosen.trim().eq_ignore_ascii_case(listener)
+            && !logins
+                .mechanisms()
+                .any(|name| PASSWORD_MECHANISMS.contains(&name));
+        let accepts_unsigned = config.reads_token_groups() || is_chosen_for_tokens;
+        logins.mechanism_for(user, password, &self.image().security, accepts_unsigned)
+    }
+
+    /// See [`milena_auth::LocalBroker::token_subject`].
+    pub fn token_subject(&self, listener: &str, token: &str, now: Now) -> Option<String> {
+        let logins = self.logins.for_listener(self.find_listener(listener)?)?;
+        logins.token_subject(token, now)
+    }
+
+    fn find_listener(&self, name: &str) -> Option<usize> {
         let mut listeners = self.settings.listeners.iter();
-        let index = listeners.position(|settings| settings.name.eq_ignore_ascii_case(listener))?;
-        let logins = self.logins.for_listener(index)?;
-        let accepts_tokens = self.layers().fixed().reads_token_groups();
-        logins.mechanism_for(user, password, &self.image().security, accepts_tokens)
+        listeners.position(|settings| settings.name.eq_ignore_ascii_case(name))
     }
 
     /// See [`milena_auth::LocalBroker::reaches_every_broker`].

@@ -29,6 +29,13 @@ impl LocalBroker for InProcessBroker {
         self.0.broker.view.mechanism_for(listener, user, password)
     }
 
+    fn token_subject(&self, listener: &str, token: &str) -> Option<String> {
+        self.0
+            .broker
+            .view
+            .token_subject(listener, token, self.now())
+    }
+
     fn audit_log(&self) -> Option<Arc<AuditLog>> {
         self.0.broker.view.audit_log().cloned()
     }
