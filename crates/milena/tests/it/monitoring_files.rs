@@ -37,7 +37,7 @@ fn rules_and_dashboard_use_exported_metrics() {
     }
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("file://{}", bucket.path().display());
-    let node_dir = NodeDir::new()
+    let node_dir = crate::shared_cluster::with_audit_log(NodeDir::new())
         .with("metrics.listener", "127.0.0.1:0")
         .with("remote.storage.backup.interval.ms", "60000")
         .with("remote.storage.url", &url);

@@ -1,5 +1,8 @@
 //! A cluster that teams share, on real nodes: the topic policy, groups from OAuth tokens, and the audit log.
 
+mod protection;
+mod tokens;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -15,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
 use crate::console::{request, with_console};
+use crate::metrics;
 use crate::node::{Node, NodeDir};
 use crate::recover_quorum::milena;
 use crate::restore::write;
@@ -38,7 +42,7 @@ fn run(node: &Node, line: &str) -> String {
     output
 }
 
-fn with_audit_log(node_dir: NodeDir) -> NodeDir {
+pub fn with_audit_log(node_dir: NodeDir) -> NodeDir {
     let path = node_dir.path().join("audit.log");
     node_dir.with("audit.log.path", &path.display().to_string())
 }
@@ -77,8 +81,11 @@ fn with_oauth(node_dir: NodeDir, port: u16) -> NodeDir {
 }
 
 fn token(user: &str, roles: &[&str]) -> String {
-    let claims =
-        json!({"sub": user, "exp": now_ms() / 1000 + 3600, "realm_access": {"roles": roles}});
+    token_until(user, roles, now_ms() / 1000 + 3600)
+}
+
+fn token_until(user: &str, roles: &[&str], expiry_seconds: i64) -> String {
+    let claims = json!({"sub": user, "exp": expiry_seconds, "realm_access": {"roles": roles}});
     let [header, claims] =
         [json!({"alg": "none"}), claims].map(|it| BASE64_URL_SAFE_NO_PAD.encode(it.to_string()));
     format!("{header}.{claims}.")
@@ -441,6 +448,7 @@ fn a_destination_that_blocks_or_fails_does_not_stop_the_node() {
 
     fs::remove_file(&path).expect("the pipe");
     let node = node_dir.start();
+    until("the file is created", || fs::remove_file(&path).ok());
     fs::create_dir(&path).expect("an obstacle");
     assert_eq!(
         create(&mut Wire::connect(&node.address), "b"),
@@ -454,4 +462,36 @@ fn a_destination_that_blocks_or_fails_does_not_stop_the_node() {
         (&events[0]["type"], &events[0]["count"]),
         (&json!("dropped"), &json!(1))
     );
+}
+
+#[test]
+fn an_unwritable_audit_log_is_reported_before_its_first_event() {
+    let node_dir = with_audit_log(NodeDir::new()).with("metrics.listener", "127.0.0.1:0");
+    // Unlike a missing permission, this also stops root.
+    let missing = node_dir.path().join("missing");
+    std::os::unix::fs::symlink(
+        missing.join("audit.log"),
+        node_dir.property("audit.log.path"),
+    )
+    .expect("a link");
+    let node = node_dir.start();
+    node_dir.wait_for_log("cannot write the audit log");
+    let has_metric = |line| {
+        metrics::get(&metrics::address(&node_dir), "/metrics", metrics::LOCAL)
+            .1
+            .contains(line)
+    };
+    let status = until("the doctor reports it", || {
+        let (status, report) = try_run(&node, "doctor");
+        report
+            .contains("cannot write its audit log")
+            .then_some(status)
+    });
+    assert_eq!(status, 1);
+    assert!(has_metric("\nmilena_audit_log_failing 1"));
+    fs::create_dir(missing).expect("a directory");
+    until("the failure ends", || {
+        has_metric("\nmilena_audit_log_failing 0").then_some(())
+    });
+    assert!(!try_run(&node, "doctor").1.contains("audit log"));
 }

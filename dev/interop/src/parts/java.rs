@@ -77,7 +77,8 @@ pub fn tool(name: &str, version: &str) -> Result<Command, String> {
     Ok(jvm(&classpath(version)?, main.trim()))
 }
 
-fn jvm(jars: &str, main: &str) -> Command {
+/// Returns a command that runs a main class.
+pub fn jvm(jars: &str, main: &str) -> Command {
     let logging = root().join("dev/interop/java/log4j2.properties");
     let mut command = Command::new("java");
     command

@@ -34,6 +34,7 @@ mod kubelet;
 mod librdkafka;
 mod logins;
 mod logs;
+mod manual_policy;
 mod metrics;
 mod mirror;
 mod moves;
@@ -445,6 +446,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "overload",
         "floods, cold reads and rebuilds on capped links and disks, beside Apache Kafka; needs cgroup v1 and FUSE",
         flood::run_beside_kafka,
+    ),
+    (
+        "manual-policy",
+        "the manual's topic policy with Kafka Streams, Kafka Connect, Spring's retry topics and dead letters",
+        manual_policy::run,
     ),
     (
         "testcontainers",
