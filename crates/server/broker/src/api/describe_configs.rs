@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, BrokerId, ErrorCode};
-use milena_config::{ConfigEntry, ConfigSource, Layers, Owner, Type, topic_policy};
+use milena_base::{ApiError, BrokerId, ErrorCode, MirrorState};
+use milena_config::{ConfigEntry, ConfigSource, Layers, MirrorMark, Owner, Type, topic_policy};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
@@ -33,7 +33,10 @@ pub(super) fn handle(
             ..DescribeConfigsResult::default()
         };
         match described {
-            Ok(entries) => {
+            Ok(mut entries) => {
+                if !is_old_undo(caller, &request) {
+                    describe_promoted_marks_as_defaults(&mut entries);
+                }
                 let keys = resource.configuration_keys.iter().flatten();
                 let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
                 let is_requested =
@@ -54,6 +57,33 @@ pub(super) fn handle(
         results: results.collect(),
         ..DescribeConfigsResponse::default()
     })
+}
+
+/// The marks of a promoted topic are permanent. Terraform and Strimzi try to delete every override that their files
+/// lack, and `kafkactl clone` copies every config that is no default, even if it is read-only.
+fn describe_promoted_marks_as_defaults(entries: &mut [ConfigEntry]) {
+    let mark = MirrorMark::read(|key| entries.iter().find(|it| it.name == key)?.value.as_deref());
+    if mark.state != MirrorState::Promoted {
+        return;
+    }
+    for entry in entries
+        .iter_mut()
+        .filter(|it| MirrorMark::has_key(&it.name))
+    {
+        entry.source = ConfigSource::Default;
+        for synonym in &mut entry.synonyms {
+            synonym.source = ConfigSource::Default;
+        }
+    }
+}
+
+/// Whether the request can be that of `milena undo` 0.4.0, which reads the marks only if they are overrides. Otherwise,
+/// a repeated undo would advise deleting the returned topic. Unlike Kafka's tools, it has no default client id.
+fn is_old_undo(caller: &Caller, request: &DescribeConfigsRequest) -> bool {
+    let software = caller.session.as_ref().map(|session| session.software());
+    software == Some(("milena", "0.4.0"))
+        && !request.include_synonyms
+        && caller.client_id.as_deref() != Some("adminclient-1")
 }
 
 /// The owner of a topic may read the `topic.policy.*` keys through it. They are returned only if the request names one,

@@ -61,6 +61,7 @@ impl Caller {
         let needs_session = matches!(
             incoming.api,
             ApiKey::ApiVersions
+                | ApiKey::DescribeConfigs
                 | ApiKey::SaslHandshake
                 | ApiKey::SaslAuthenticate
                 | ApiKey::GetTelemetrySubscriptions

@@ -62,7 +62,7 @@ impl Cluster {
         let described = configs::describe(&mut client, Target::Any, TOPIC, name, Detail::Value)
             .await
             .map_err(failed)?;
-        let own = described.iter().filter(|it| it.config_source == 1);
+        let own = described.iter();
         let mark =
             MirrorMark::read(|key| own.clone().find(|it| *it.name == *key)?.value.as_deref());
         // A mark without a topic id is that of an empty topic that was about to be removed.
