@@ -64,15 +64,20 @@ impl Partition {
         let bytes = batches.iter().map(ValidBatch::len).sum();
         let written = write(log, &mut batches, leader_epoch, now);
         let awaits_sync = self.sync_state.require_if_due(log);
+        let end = log.log_end();
+        let log_start = log.log_start();
+        // A failed write may have appended some of the batches. The mirror continues at the high watermark, which no
+        // follower's fetch advances if this is the only replica.
+        let high_watermark_moved = self.advance_high_watermark(&mut inner);
         let rolled = written?;
         Ok(Appended {
             first,
             bytes,
-            end: log.log_end(),
+            end,
             leader_epoch,
             log_append_time: Timestamp::NONE,
-            log_start: log.log_start(),
-            high_watermark_moved: self.advance_high_watermark(&mut inner),
+            log_start,
+            high_watermark_moved,
             awaits_sync,
             rolled,
         })

@@ -360,3 +360,23 @@ fn mirrored_records_wait_for_a_sync_like_produced_ones() {
         assert_eq!(partition.is_committed(&appended), !waits);
     }
 }
+
+#[test]
+fn a_mirror_continues_at_the_high_watermark_after_a_partial_append() {
+    let batch = |offset| records(2, 1_000_000).base_offset(Offset(offset)).build();
+    let options = LogOptions {
+        segment_bytes: batch(0).len() as u32,
+        ..Default::default()
+    };
+    let disk = SimDisk::new(1);
+    let partition = leader_partition(&disk, options);
+    partition.set_mirror_state(milena_base::MirrorState::Started);
+    disk.fail(Op::Write, "02.log", ErrorKind::StorageFull, 1);
+    let failed = partition.append_mirrored(Offset(0), vec![batch(0), batch(2)], now());
+    assert!(matches!(failed, Err(AppendFailure::Fault(_))));
+    assert_eq!(partition.high_watermark(), Offset(2));
+    partition
+        .append_mirrored(Offset(2), vec![batch(2)], now())
+        .unwrap();
+    assert_eq!(partition.high_watermark(), Offset(4));
+}

@@ -116,7 +116,12 @@ impl ProduceHandler<'_> {
             let first = appended.end - records;
             Ok(Appended { first, ..appended })
         };
-        let appended = self.append_with(hosted, position, append, out)?;
+        let result = self.append_with(hosted, position, append, out);
+        if result.is_err() && hosted.partition.offsets().log_end > expected_end {
+            // Some of the batches may have been written, and fetch sessions read only the partitions that have changed.
+            self.broker.waiting.wake(hosted.partition.id, out);
+        }
+        let appended = result?;
         let first = batches
             .first()
             .map_or(expected_end, |batch| batch.header().base_offset());
