@@ -6,6 +6,7 @@
 mod assignment;
 mod deleted_groups;
 mod deleted_topic;
+mod former_leaders;
 mod generations;
 mod liveness;
 mod logs;

@@ -215,6 +215,9 @@ impl Plan {
 
     async fn positions(&mut self, storage: &RemoteStorage) -> Result<StoredPositions, Error> {
         let mut positions = StoredPositions::read(storage, &self.backup.layout, 1).await?;
+        positions
+            .add_former_leaders(storage, &self.backup.layout, &self.partition_ids())
+            .await?;
         for error in &positions.unreadable {
             self.findings.warnings.push(format!(
                 "Deleted records may return, and lost offsets are not counted: {error}."
@@ -227,6 +230,14 @@ impl Plan {
         Ok(positions)
     }
 
+    fn partition_ids(&self) -> Vec<TopicIdPartition> {
+        let ids = self.image.topics.iter().flat_map(|topic| {
+            let indexes = topic.partitions.keys();
+            indexes.map(|index| TopicIdPartition::new(topic.id, *index))
+        });
+        ids.collect()
+    }
+
     /// The high watermarks in the generations that have continued the restored one.
     async fn later_ends(
         &self,
@@ -236,10 +247,11 @@ impl Plan {
         let mut end_offsets = BTreeMap::new();
         for later in successors(&self.backup.generation.id, &generations) {
             let layout = Layout::new(storage, &self.backup.cluster_id, &later.id);
-            for (id, (_, position)) in StoredPositions::read(storage, &layout, RECENT_PARTS)
-                .await?
-                .latest
-            {
+            let mut positions = StoredPositions::read(storage, &layout, RECENT_PARTS).await?;
+            positions
+                .add_former_leaders(storage, &layout, &self.partition_ids())
+                .await?;
+            for (id, (_, position)) in positions.latest {
                 let end = end_offsets.entry(id).or_insert(Offset::ZERO);
                 *end = position.high_watermark.max(*end);
             }
