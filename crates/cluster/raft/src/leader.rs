@@ -179,13 +179,14 @@ impl Leader {
             self.prune_observers(CAUGHT_UP_SESSION, now.mono);
         }
         let state = self.state_mut(replica);
+        // Kafka keeps the highest times, and so reports a clock that was ahead long after it is corrected.
         if offset >= end {
-            state.last_caught_up = state.last_caught_up.max(now.wall);
+            state.last_caught_up = now.wall;
         } else if state.leader_end_at_fetch.is_some_and(|end| offset >= end) {
-            state.last_caught_up = state.last_caught_up.max(state.last_fetch);
+            state.last_caught_up = state.last_fetch;
         }
         state.leader_end_at_fetch = Some(end);
-        state.last_fetch = state.last_fetch.max(now.wall);
+        state.last_fetch = now.wall;
         state.last_fetch_mono = now.mono;
         state.end = Some(offset);
         self.on_contact(replica, now.mono);
@@ -336,6 +337,16 @@ mod tests {
             timeout,
             Instant::ZERO,
         )
+    }
+
+    #[test]
+    fn fetch_times_follow_a_corrected_clock() {
+        let mut leader = leader(&[1, 2], 0);
+        for now in [Now::from_millis(1, 9_000), Now::from_millis(2, 1_000)] {
+            leader.on_fetch(key(2), Offset(0), Offset(0), now);
+            let state = leader.state_mut(key(2));
+            assert_eq!([state.last_fetch, state.last_caught_up], [now.wall; 2]);
+        }
     }
 
     #[test]

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::HOST;
+use hyper::header::{DATE, HOST, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -85,7 +85,7 @@ async fn serve_requests(
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| async move {
         let in_progress = slot.begin_request();
-        let response = match reject(&request, transport, &state.options) {
+        let mut response = match reject(&request, transport, &state.options) {
             Some(rejection) => rejection,
             None => {
                 let request = Request {
@@ -96,6 +96,7 @@ async fn serve_requests(
                 (state.handler)(request).await
             }
         };
+        response.0.headers_mut().insert(DATE, current_date());
         // The body owns the guard, so the request stays in progress until the body is sent.
         let keep_guard = move |error: std::io::Error| {
             let _guard = &in_progress;
@@ -121,6 +122,13 @@ async fn serve_requests(
     }
     connection.as_mut().graceful_shutdown();
     let _ = connection.await;
+}
+
+/// The doctor reads a node's clock from this header. hyper caches its own value until the clock passes it, so that one
+/// stays wrong after a clock is set back.
+fn current_date() -> HeaderValue {
+    let date = httpdate::fmt_http_date(SystemTime::now());
+    HeaderValue::try_from(date).expect("a date is printable ASCII")
 }
 
 /// The response for a request that is rejected before it reaches a page.
