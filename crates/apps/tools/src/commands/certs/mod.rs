@@ -8,9 +8,9 @@ use milena_cli::output::{self, Stop, err, out};
 use milena_cli::{connect, settings};
 use milena_client::{Client, certificates, now_millis};
 use milena_config::{NodeConfig, SecurityProtocol};
-use milena_tls::{Certificate, ClientTls, Stores};
+use milena_tls::{Certificate, ClientTls};
 
-use crate::shared::{listeners, pretty};
+use crate::shared::{issuers, listeners, pretty};
 
 const DAY_SECONDS: i64 = 86_400;
 /// The timeout for receiving a listener's certificates.
@@ -19,7 +19,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const SPEC: Spec = Spec {
     about: "Shows the certificates that nodes use and when they expire. `milena certs server.properties` reads the files \
      of one node; `milena certs --bootstrap-server host:port` connects to each listener of each broker. The exit \
-     status is 1 if a certificate has expired or cannot be read.",
+     status is 1 if a certificate or its CA has expired or cannot be read.",
     flags: &[HELP, BOOTSTRAP_SERVER, COMMAND_CONFIG],
 };
 
@@ -45,8 +45,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             if !options.has("bootstrap-server") {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
-            let client = connect::open(&connect::properties_from_flags(&options)?)?;
-            milena_cli::progress::run(from_cluster(client))?
+            let properties = connect::properties_from_flags(&options)?;
+            let client = connect::open(&properties)?;
+            let trusted = issuers::trusted_by_client(&properties);
+            milena_cli::progress::run(from_cluster(client, &trusted))?
         }
     };
     Ok(report(&found, now_millis() / 1000))
@@ -70,7 +72,8 @@ fn from_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     Ok(found.chain(client_and_ca_certificates(&config)).collect())
 }
 
-/// The certificate that a broker presents to controllers, and the unexpired CAs in its trust stores.
+/// The certificate that a broker presents to controllers, and the CAs in its trust stores. Those often keep expired
+/// CAs, which are left out unless the node's own certificate depends on them.
 fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> {
     let listener_names = config.listeners().iter().map(|l| &l.endpoint.listener);
     let controllers = config.controller_listener_names().first();
@@ -93,31 +96,32 @@ fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> 
                 certificates,
             });
         };
+        let own = ClientTls::new(&keys, &read).map_err(String::from);
+        let own = own.map(|tls| tls.certificates().to_vec());
+        let mut trusted = issuers::trusted(&keys);
+        let needed = issuers::find(own.as_deref().unwrap_or_default(), &trusted);
+        trusted.retain(|it| it.expires_at > now_millis() / 1000 || needed.contains(it));
         if Some(name) == controllers {
-            add(
-                "shows",
-                ClientTls::new(&keys, &read)
-                    .map_err(String::from)
-                    .map(|tls| tls.certificates().to_vec()),
-            );
+            add("shows", own);
         }
-        let stores = Stores::default().with_trust_store(&keys, &read);
-        let trusted = stores
-            .authorities()
-            .iter()
-            .filter(|c| c.expires_at > now_millis() / 1000);
-        add("trusts", Ok(trusted.cloned().collect()));
+        add("trusts", Ok(trusted));
     }
     found
 }
 
-/// The listeners of every broker.
-async fn from_cluster(mut client: Client) -> Result<Vec<ListenerCertificates>, String> {
+/// The listeners of every broker, with their issuers among `trusted`.
+async fn from_cluster(
+    mut client: Client,
+    trusted: &[Certificate],
+) -> Result<Vec<ListenerCertificates>, String> {
     let brokers = listeners::from_cluster(&mut client).await;
     let mut all = Vec::new();
     for (id, listeners) in brokers.map_err(|error| error.to_string())? {
         for listener in listeners.into_iter().filter(|listener| listener.has_tls) {
-            let certificates = certificates(&listener.address, HANDSHAKE_TIMEOUT).await;
+            let mut certificates = certificates(&listener.address, HANDSHAKE_TIMEOUT).await;
+            if let Ok(chain) = &mut certificates {
+                chain.extend(issuers::find(chain, trusted));
+            }
             all.push(ListenerCertificates {
                 listener: format!("{id} {} {}", listener.name, listener.address),
                 certificates,

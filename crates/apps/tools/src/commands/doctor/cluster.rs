@@ -12,6 +12,7 @@ use milena_cli::transactions::OpenTransaction;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
+use milena_tls::Certificate;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -19,6 +20,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 use super::checks::{long_transactions, quorums, shared_cluster, stuck_transactions, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
+use crate::shared::issuers;
 
 /// A value, or the reason why it could not be fetched.
 pub type Probed<T> = Result<T, String>;
@@ -33,6 +35,8 @@ pub struct Cluster {
     pub bootstrap: Address,
     /// The addresses that its host name resolves to.
     pub bootstrap_ips: Vec<IpAddr>,
+    /// The CAs in the client's trust store.
+    pub trusted: Vec<Certificate>,
     pub snapshot: Snapshot,
     /// The quorums that other addresses of this cluster report.
     pub other_quorums: Vec<(Address, Quorum)>,
@@ -154,6 +158,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
+        trusted: issuers::trusted_by_client(&settings.properties),
         snapshot,
         other_quorums,
         enforcement,
@@ -240,6 +245,7 @@ impl Cluster {
         Cluster {
             bootstrap: Address::new("10.0.0.1", 9092),
             bootstrap_ips: vec!["10.0.0.1".parse().expect("an address")],
+            trusted: Vec::new(),
             snapshot,
             other_quorums: Vec::new(),
             enforcement: Default::default(),

@@ -18,7 +18,7 @@ use milena_cli::output::{self, Stop, out};
 use milena_client::Address;
 
 use crate::shared::hints::command;
-use certificates::{Authority, NODE_DAYS};
+use certificates::Authority;
 use files::{Admin, NewFile, Node, client, server};
 
 const PORT: u16 = 9092;
@@ -289,9 +289,10 @@ fn issue_certificate(directory: &Path, file: &Path, names: &[String]) -> Result<
     let pem = authority.sign(&with_localhost(names))?;
     files::write(&[NewFile::secret(file.clone(), pem)])?;
     out(format_args!(
-        "{} contains a key and a certificate that is valid for {NODE_DAYS} days. Set ssl.keystore.location to it, \
+        "{} contains a key and a certificate that is valid {}. Set ssl.keystore.location to it, \
          or move it to that location, and restart the node.\n",
-        file.display()
+        file.display(),
+        authority.describe_validity()
     ));
     Ok(())
 }

@@ -5,6 +5,7 @@ use milena_config::NodeConfig;
 use milena_tls::Certificate;
 
 use crate::commands::doctor::cluster::Cluster;
+use crate::shared::issuers;
 use crate::shared::listeners::certificates_from_config;
 use milena_admin::health::Report;
 
@@ -12,6 +13,10 @@ const SUBJECT: &str = "certificates";
 const DAY_SECONDS: i64 = 86_400;
 const PROBLEM_DAYS: i64 = 7;
 const ADVICE_DAYS: i64 = 30;
+const RENEW: &str = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, \
+                     or restart the broker.";
+const REPLACE_CA: &str = "Add a new CA to the trust stores of all nodes and clients. Then give the nodes certificates \
+                          that it has issued.";
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let now = cluster.snapshot.taken_ms / 1000;
@@ -22,9 +27,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
         for probed in probe.listeners.iter().flatten() {
             let listener = format!("{} of broker {id}", probed.listener.name);
             match &probed.certificates {
-                Some(Ok(certificates)) => certificates
-                    .iter()
-                    .for_each(|certificate| check_validity(&listener, certificate, now, report)),
+                Some(Ok(chain)) => check_chain(&listener, chain, &cluster.trusted, now, report),
                 Some(Err(reason)) => report.not_checked(SUBJECT, format!("{listener}: {reason}")),
                 None => {}
             }
@@ -33,27 +36,50 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
 }
 
 /// `listener` is a description such as `SSL of broker 1`.
-fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &mut Report) {
-    let Certificate {
-        subject, end_date, ..
-    } = certificate;
-    let days = (certificate.expires_at - now).div_euclid(DAY_SECONDS);
-    let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
-    if certificate.expires_at < now {
-        report.problem(SUBJECT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
-    } else if certificate.not_before > now {
-        let message = format!(
-            "The certificate {subject} of listener {listener} is not valid yet: clients reject it."
+fn check_chain(
+    listener: &str,
+    chain: &[Certificate],
+    trusted: &[Certificate],
+    now: i64,
+    report: &mut Report,
+) {
+    for certificate in chain {
+        let name = format!(
+            "The certificate {} of listener {listener}",
+            certificate.subject
         );
+        check_validity(&name, certificate, RENEW, now, report);
+    }
+    for issuer in issuers::find(chain, trusted) {
+        let name = format!("The CA {} of listener {listener}", issuer.subject);
+        check_validity(&name, &issuer, REPLACE_CA, now, report);
+    }
+}
+
+fn check_validity(
+    name: &str,
+    certificate: &Certificate,
+    remedy: &str,
+    now: i64,
+    report: &mut Report,
+) {
+    let end_date = &certificate.end_date;
+    let days = (certificate.expires_at - now).div_euclid(DAY_SECONDS);
+    if certificate.expires_at < now {
+        report.problem(
+            SUBJECT,
+            format!("{name} expired on {end_date}: clients reject it."),
+            remedy,
+        );
+    } else if certificate.not_before > now {
+        let message = format!("{name} is not valid yet: clients reject it.");
         report.problem(
             SUBJECT,
             message,
             "Check the clock of this machine and the certificate's start date.",
         );
     } else if days < ADVICE_DAYS {
-        let message = format!(
-            "The certificate {subject} of listener {listener} expires in {days} days, on {end_date}."
-        );
+        let message = format!("{name} expires in {days} days, on {end_date}.");
         if days < PROBLEM_DAYS {
             report.problem(SUBJECT, message, remedy);
         } else {
@@ -68,9 +94,10 @@ pub fn check_file(config: &NodeConfig, report: &mut Report) {
     for (endpoint, certificates) in certificates_from_config(config) {
         let listener = &endpoint.listener;
         match certificates {
-            Ok(certificates) => certificates
-                .iter()
-                .for_each(|certificate| check_validity(listener, certificate, now, report)),
+            Ok(chain) => {
+                let trusted = issuers::trusted(&|key| config.at_listener(listener, key));
+                check_chain(listener, &chain, &trusted, now, report);
+            }
             Err(reason) => report.problem(
                 SUBJECT,
                 format!("Listener {listener} has no readable certificate: {reason}."),
@@ -100,6 +127,7 @@ mod tests {
             check_validity(
                 "SSL of broker 1",
                 &certificate,
+                RENEW,
                 day * DAY_SECONDS,
                 &mut report,
             );
