@@ -14,6 +14,7 @@ use crate::closing::Closing;
 use crate::ledger::{self, Entries, HEARTBEAT_INTERVAL_MAX};
 use crate::promotion::{Promoted, refused, set_promoted, source_offsets, with_source_ends};
 use crate::replicator::{Mode, Side};
+use crate::schemas::NOT_COMPARED;
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
@@ -92,6 +93,12 @@ pub async fn force_promote(
             partitions,
             end_offsets.ok().and_then(Result::ok).unwrap_or_default(),
         );
+    }
+    if timeout(TIMEOUT, shared.warn_of_global_settings())
+        .await
+        .is_err()
+    {
+        shared.warn(format!("{NOT_COMPARED}: a request timed out"));
     }
     // A mirror that was still running may have recorded more.
     let is_promoted = |name: &str| mirrors.contains_key(name);

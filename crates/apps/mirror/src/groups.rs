@@ -12,7 +12,7 @@ use milena_protocol::{ListGroupsRequest, OffsetFetchRequest, Str, TopicPartition
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::replicator::{Replicator, Side};
+use crate::replicator::Side;
 use crate::settings::Selection;
 
 const REQUESTS_IN_FLIGHT_MAX: usize = 50;
@@ -319,18 +319,4 @@ pub(crate) async fn active_groups(
         active.extend(is_active.then(|| group.id.clone()));
     }
     Ok(active)
-}
-
-/// Describes a group that has yet to read records which the target has deleted.
-pub(crate) fn find_lost_position(replicator: &Replicator, groups: &[Group]) -> Option<String> {
-    replicator.progress().find_map(|partition| {
-        let start = partition.deleted_in_target()?.end;
-let key = (partition.topic.clone(), partition.partition);
-        let group = groups.iter().find(|group| group.commits.get(&key).is_some_and(|commit| commit.offset < start))?;
-        Some(format!(
-            "group {} has not read the records of {}-{} below offset {start}, which only the source still has. Let it \
-             read them there, or exclude it with --groups",
-            group.id, key.0, key.1
-        ))
-    })
 }

@@ -11,6 +11,7 @@ use crate::catalog::{self, Action, Catalog, Listed};
 use crate::groups::Group;
 use crate::offsets::OffsetCopier;
 use crate::replicator::{Mode, Progress, Replicator, Side, State, StopReason, Totals};
+use crate::schemas::{NOT_COMPARED, compare_global_settings};
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
@@ -50,6 +51,15 @@ async fn full_status(config: &Config) -> Result<Report, Error> {
                 "{name} is promoted, and its source may have records that it will never get"
             ));
         }
+    }
+    if let Some(registries) = &config.registries {
+        report
+            .warnings
+            .extend(compare_global_settings(registries).await);
+    } else if shared.selection().settings.copies_schemas {
+        report.warnings.push(format!(
+            "{NOT_COMPARED}. Pass --from-registry and --to-registry"
+        ));
     }
     let topics = shared.mirrored_topics();
     if !topics.is_empty() {

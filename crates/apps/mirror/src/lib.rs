@@ -33,6 +33,7 @@ mod session;
 mod settings;
 mod shared;
 mod source_marks;
+mod source_records;
 mod topics;
 mod translation;
 

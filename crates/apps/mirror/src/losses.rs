@@ -3,18 +3,20 @@
 //! explain why it lacks what the source still has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::ops::Range;
 
-use milena_client::consumer::list_offsets;
-use milena_client::{Client, Error as ClientError, Target};
+use milena_client::{Client, Target, now_millis};
 use milena_config::RETENTION_ON_FULL;
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
-use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::{DescribeLogDirsRequest, FetchRequest, Records, Str, TopicPartition};
-use milena_records::BatchHeader;
+use milena_protocol::{DescribeLogDirsRequest, TopicPartition};
+use tokio::time::sleep;
 
 use crate::configs::{self, CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TopicConfigs};
-use crate::replicator::{State, StopReason};
+use crate::groups::Group;
+use crate::replicator::{Progress, State, StopReason};
 use crate::session::Session;
+use crate::source_records::first_committed;
 use crate::{Error, Report};
 
 const KEYS: [&str; 4] = [
@@ -25,8 +27,6 @@ const KEYS: [&str; 4] = [
 ];
 /// The clock of a target's broker may be this far ahead, and expire records that much earlier.
 const CLOCK_SKEW_MS_MAX: i64 = 60_000;
-/// A read from remote storage can take this long.
-const FETCH_WAIT_MS: i32 = 5_000;
 
 /// A limit of the target's retention, if it deletes anything.
 fn limit(configs: &TopicConfigs, key: &str) -> Option<i64> {
@@ -40,56 +40,187 @@ fn limit(configs: &TopicConfigs, key: &str) -> Option<i64> {
         .filter(|limit| deletes && *limit >= 0)
 }
 
+fn deletes_if_full(configs: &TopicConfigs) -> bool {
+    let value = configs.get(RETENTION_ON_FULL);
+    value.is_some_and(|it| it.text.eq_ignore_ascii_case("true"))
+}
+
+/// With equal limits, either cluster can be the first to delete a record, because their segments differ.
+fn keeps_less(target: &TopicConfigs, source: &TopicConfigs) -> bool {
+    let is_lower =
+        |key| limit(target, key).unwrap_or(i64::MAX) < limit(source, key).unwrap_or(i64::MAX);
+    deletes_if_full(target) || is_lower(RETENTION_MS) || is_lower(RETENTION_BYTES)
+}
+
+/// The offsets that only the source still has.
+type Missing = BTreeMap<TopicPartition, Range<i64>>;
+
+fn missing_offsets<'a>(partitions: impl Iterator<Item = &'a Progress>) -> Missing {
+    let missing = partitions
+        .filter_map(|it| Some(((it.topic.clone(), it.partition), it.deleted_in_target()?)));
+    missing.collect()
+}
+
+/// Why the target lacks offsets that the source still has.
+enum Cause {
+    /// They have no committed record that the source's retention keeps.
+    Ordinary,
+    ShorterRetention,
+    Loss(StopReason),
+}
+
+impl Cause {
+    fn warning(&self, (topic, index): &TopicPartition) -> Option<String> {
+        match self {
+            Cause::Ordinary => None,
+            Cause::ShorterRetention => Some(format!(
+                "{topic}: the target has deleted records that the source still has, because its retention is shorter"
+            )),
+            Cause::Loss(reason) => Some(format!("{topic}-{index}: {reason}")),
+        }
+    }
+}
+
 impl Session<'_> {
     /// Shows these partitions as stopped. It sends no request unless the target starts after the source.
     pub(crate) async fn find_lost_records(&mut self, report: &mut Report) -> Result<(), Error> {
-        let shorter = report
-            .partitions
-            .iter()
-            .filter(|it| it.deleted_in_target().is_some());
-        let names = Vec::from_iter(BTreeSet::from_iter(shorter.map(|it| it.topic.clone())));
-        let described = configs::describe(&mut self.target, &names, Some(&KEYS))
-            .await
-            .map_err(Error::in_target)?;
+        let mut causes = self
+            .find_causes(&missing_offsets(report.partitions.iter()))
+            .await?;
+        let mut warnings = BTreeSet::new();
         for partition in &mut report.partitions {
-            let Some((missing, configs)) = partition
-                .deleted_in_target()
-                .zip(described.get(&partition.topic))
-            else {
-                continue;
-            };
-            let configs = configs
-                .as_ref()
-                .map_err(|error| Error::in_target(error.clone()))?;
             let key = (partition.topic.clone(), partition.partition);
-            if self.may_be_full(&key, configs).await {
-                continue;
-            }
-            let kept_from = limit(configs, RETENTION_MS)
-                .map(|ms| report.time.0.saturating_sub(ms) + CLOCK_SKEW_MS_MAX);
-            let find =
-                async |source: &mut Client| first_kept(source, &key, kept_from, missing.end).await;
-            if let Some(first) = self
-                .source
-                .retry("listOffsets", find)
-                .await
-                .map_err(Error::in_source)?
-            {
-                partition.state = State::Stopped(StopReason::MissingInTarget {
-                    first,
-                    target_start: missing.end,
-                });
+            match causes.remove(&key) {
+                Some(Cause::Loss(reason)) => partition.state = State::Stopped(reason),
+                Some(cause) => warnings.extend(cause.warning(&key)),
+                None => {}
             }
         }
+        report.warnings.extend(warnings);
         Ok(())
+    }
+
+    /// Warns while the target lacks records. A partition is checked once for each log start offset in the target.
+    pub(crate) async fn watch_losses(mut self) -> Infallible {
+        let shared = self.shared;
+        let mut checked = BTreeMap::<TopicPartition, (i64, Cause)>::new();
+        loop {
+            sleep(shared.config.sync_interval).await;
+            let mut missing = shared.driver.read(|it| missing_offsets(it.progress()));
+            checked.retain(|key, (end, _)| missing.get(key).is_some_and(|it| it.end == *end));
+            missing.retain(|key, _| !checked.contains_key(key));
+            let causes = self.find_causes(&missing).await.inspect_err(|error| {
+                shared.warn(format!("cannot check the target for lost records: {error}"));
+            });
+            for (key, cause) in causes.unwrap_or_default() {
+                let end = missing[&key].end;
+                checked.insert(key, (end, cause));
+            }
+            let warnings = checked
+                .iter()
+                .filter_map(|(key, (_, cause))| cause.warning(key));
+            warnings.for_each(|warning| shared.warn(warning));
+        }
+    }
+
+    /// Describes a group that has yet to read records which the target has deleted.
+    pub(crate) async fn find_lost_position(
+        &mut self,
+        groups: &[Group],
+    ) -> Result<Option<String>, Error> {
+        for (key, missing) in self.shared.driver.read(|it| missing_offsets(it.progress())) {
+            let commits = groups
+                .iter()
+                .filter_map(|it| Some((it.commits.get(&key)?.offset, &it.id)));
+            let start = missing.end;
+            if let Some((offset, group)) = commits.min().filter(|(offset, _)| *offset < start)
+                && first_committed(&mut self.source, &key, offset..start, None)
+                    .await?
+                    .is_some()
+            {
+                let (topic, index) = key;
+                return Ok(Some(format!(
+                    "group {group} has not read the records of {topic}-{index} below offset {start}, which only the \
+                     source still has. Let it read them there, or exclude it with --groups"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn find_causes(
+        &mut self,
+        missing: &Missing,
+    ) -> Result<BTreeMap<TopicPartition, Cause>, Error> {
+        let mut causes = BTreeMap::new();
+        if missing.is_empty() {
+            return Ok(causes);
+        }
+        let mut names = Vec::from_iter(missing.keys().map(|(topic, _)| topic.clone()));
+        names.dedup();
+        self.target
+            .metadata("listTopics", Some(&names))
+            .await
+            .map_err(Error::in_target)?;
+        let in_target = configs::describe(&mut self.target, &names, Some(&KEYS)).await;
+        let in_target = in_target.map_err(Error::in_target)?;
+        let in_source = configs::describe_source(&mut self.source, &names, Some(&KEYS)).await;
+        let in_source = in_source.map_err(Error::in_source)?;
+        for (key, offsets) in missing {
+            let Some(target) = in_target.get(&key.0).cloned() else {
+                continue;
+            };
+            let target = target.map_err(Error::in_target)?;
+            let source = in_source
+                .get(&key.0)
+                .cloned()
+                .and_then(Result::ok)
+                .unwrap_or_default();
+            causes.insert(
+                key.clone(),
+                self.find_cause(key, offsets, &source, &target).await?,
+            );
+        }
+        Ok(causes)
+    }
+
+    async fn find_cause(
+        &mut self,
+        key: &TopicPartition,
+        missing: &Range<i64>,
+        source: &TopicConfigs,
+        target: &TopicConfigs,
+    ) -> Result<Cause, Error> {
+        if !self.may_be_full(key, target).await
+            && let Some(first) = self.first_kept(key, missing, target).await?
+        {
+            let target_start = missing.end;
+            return Ok(Cause::Loss(StopReason::MissingInTarget {
+                first,
+                target_start,
+            }));
+        }
+        if keeps_less(target, source) && self.first_kept(key, missing, source).await?.is_some() {
+            return Ok(Cause::ShorterRetention);
+        }
+        Ok(Cause::Ordinary)
+    }
+
+    /// The source's first committed record among these offsets that has not expired according to `configs`.
+    async fn first_kept(
+        &mut self,
+        key: &TopicPartition,
+        offsets: &Range<i64>,
+        configs: &TopicConfigs,
+    ) -> Result<Option<i64>, Error> {
+        let since = limit(configs, RETENTION_MS)
+            .map(|ms| now_millis().saturating_sub(ms) + CLOCK_SKEW_MS_MAX);
+        first_committed(&mut self.source, key, offsets.clone(), since).await
     }
 
     /// Whether the target may have deleted records for their size. If it does not report that size, it may have.
     async fn may_be_full(&mut self, key: &TopicPartition, configs: &TopicConfigs) -> bool {
-        if configs
-            .get(RETENTION_ON_FULL)
-            .is_some_and(|it| it.text.eq_ignore_ascii_case("true"))
-        {
+        if deletes_if_full(configs) {
             return true;
         }
         let Some(bytes) = limit(configs, RETENTION_BYTES) else {
@@ -116,83 +247,4 @@ async fn log_size(target: &mut Client, (topic, index): &TopicPartition) -> Optio
         .flat_map(|it| &it.partitions)
         .map(|it| it.partition_size + it.remote_size.max(0))
         .max()
-}
-
-/// The source's first offset below `end` whose timestamp is at least `kept_from`, if a record is among these.
-async fn first_kept(
-    source: &mut Client,
-    key: &TopicPartition,
-    kept_from: Option<i64>,
-    end: i64,
-) -> Result<Option<i64>, ClientError> {
-    source
-        .metadata_once(Some(std::slice::from_ref(&key.0)), false)
-        .await?;
-    let timestamp = kept_from.unwrap_or(0).max(0);
-    let found = list_offsets(source, &BTreeMap::from([(key.clone(), timestamp)]), false).await?;
-    let Some(first) = found
-        .get(key)
-        .map(|(offset, _)| *offset)
-        .filter(|it| (0..end).contains(it))
-    else {
-        return Ok(None);
-    };
-    if kept_from.is_none() {
-        return Ok(Some(first));
-    }
-    // The lookup also finds transaction markers, which are not copied and can be much newer than their records.
-    for offset in [first, end - 1] {
-        if has_record_since(source, key, offset, timestamp).await? {
-            return Ok(Some(first));
-        }
-    }
-    Ok(None)
-}
-
-async fn has_record_since(
-    source: &mut Client,
-    (topic, index): &(Str, i32),
-    offset: i64,
-    timestamp: i64,
-) -> Result<bool, ClientError> {
-    let partition = FetchPartition {
-        partition: *index,
-        fetch_offset: offset,
-        partition_max_bytes: 1,
-        ..FetchPartition::default()
-    };
-    let request = FetchRequest {
-        replica_id: -1,
-        max_wait_ms: FETCH_WAIT_MS,
-        min_bytes: 1,
-        session_epoch: -1,
-        topics: vec![FetchTopic {
-            topic: topic.clone(),
-            topic_id: source.topic(topic).map(|it| it.id).unwrap_or_default(),
-            partitions: vec![partition],
-        }],
-        ..FetchRequest::default()
-    };
-    let leader = Target::Node(source.leader(topic, *index)?.node);
-    let response = source.call_once(leader, &request).await?;
-    ClientError::check(response.error_code, None)?;
-    let Some(data) = response
-        .responses
-        .iter()
-        .flat_map(|it| &it.partitions)
-        .next()
-    else {
-        return Ok(false);
-    };
-    if data.error_code == milena_base::ErrorCode::OffsetOutOfRange.code() {
-        return Ok(false); // The source has just deleted it too.
-    }
-    ClientError::check(data.error_code, None)?;
-    let header = match &data.records {
-        Some(Records::Bytes(bytes)) => BatchHeader::parse(bytes),
-        _ => None,
-    };
-    Ok(header.is_some_and(|it| {
-        !it.is_control() && it.base_offset().0 <= offset && it.max_timestamp().0 >= timestamp
-    }))
 }

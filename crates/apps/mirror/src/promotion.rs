@@ -87,6 +87,7 @@ impl Session<'_> {
         last_step: Compiled<'_, Result<(), Error>>,
     ) -> Result<Vec<Promoted>, Error> {
         let catalog = self.prepare_all().await?;
+        self.shared.warn_of_global_settings().await;
         let mut copier = OffsetCopier::new(self.shared);
         if let Some(error) = copier.learn_target_groups().await.first() {
             return Err(refused(error));
@@ -152,6 +153,9 @@ impl Session<'_> {
         let mut report = self.shared.report();
         self.find_lost_records(&mut report).await?;
         check_report(&report)?;
+        for warning in report.warnings {
+            self.shared.warn(warning);
+        }
         sleep_until(quiet_until).await;
         self.check_at_rest(copier, &names, Some(&end_offsets))
             .await?;
@@ -178,8 +182,16 @@ impl Session<'_> {
 
     async fn copy_schemas(&self) -> Result<(), Error> {
         if let Some(copier) = &self.shared.schemas {
-            let round = copier.lock().await.copy(true).await;
-            self.shared.report_schemas(&round.map_err(refused)?);
+            let round = copier
+                .lock()
+                .await
+                .copy(true, &self.shared.mirrored_topics())
+                .await;
+            let round = round.map_err(refused)?;
+            self.shared.report_schemas(&round);
+            if let Some(error) = round.config_errors.first() {
+                return Err(refused(error));
+            }
         }
         Ok(())
     }
@@ -312,11 +324,7 @@ impl Session<'_> {
             let checks = self.shared.driver.read(|replicator| replicator.restarts());
             let listing = copier.list(true).await;
             let mut errors = listing.errors;
-            errors.extend(
-                self.shared
-                    .driver
-                    .read(|it| groups::find_lost_position(it, &listing.groups)),
-            );
+            errors.extend(self.find_lost_position(&listing.groups).await?);
             errors.extend(
                 copier
                     .commit_final(&listing.groups, end_offsets, Replaces::Outdated)

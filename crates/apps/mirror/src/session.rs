@@ -441,6 +441,7 @@ async fn copy(config: &Config) -> Error {
         tokio::select! {
             error = session.run() => error,
             never = OffsetCopier::new(&shared).run() => match never {},
+            never = Session::new(&shared).watch_losses() => match never {},
             never = shared.refresh_offsets() => match never {},
             never = shared.send_heartbeats() => match never {},
         }

@@ -95,7 +95,7 @@ pub(crate) struct Settings {
     exclude: Vec<Pattern>,
     groups: Vec<Pattern>,
     pub copies_acls: bool,
-    copies_schemas: bool,
+    pub copies_schemas: bool,
 }
 
 impl Settings {

@@ -17,7 +17,7 @@ use crate::gaps::{Gap, Gaps};
 use crate::ledger::{self, Ledger};
 use crate::replicator::{Mode, PartitionOffsets, Progress, Replicator, State, StopReason};
 use crate::report::UNCOMPARED;
-use crate::schemas::{SchemaCopier, SchemaRound};
+use crate::schemas::{SchemaCopier, SchemaRound, compare_global_settings};
 use crate::settings::{Purpose, Selection};
 use crate::{Config, Event, Report};
 
@@ -225,16 +225,7 @@ impl<'a> Shared<'a> {
                  before they are copied, and deleted keys would stay in the target. Check it with --verify"
             )
         });
-        let mut warnings: Vec<String> = warnings.chain(self.outage_warnings()).collect();
-        let shorter = report
-            .partitions
-            .iter()
-            .filter(|partition| partition.deleted_in_target().is_some());
-        let shorter: BTreeSet<&Str> = shorter.map(|partition| &partition.topic).collect();
-        warnings.extend(shorter.into_iter().map(|topic| {
-            format!("{topic}: the target has deleted records that the source still has, by retention or on request")
-        }));
-        report.warnings = warnings;
+        report.warnings = warnings.chain(self.outage_warnings()).collect();
         report
     }
 
@@ -264,6 +255,7 @@ impl<'a> Shared<'a> {
     async fn send_reports(&self) -> Infallible {
         let mut previous = BTreeSet::new();
         let mut incomplete_topics = BTreeSet::new();
+        let mut uncompared = BTreeSet::new();
         let mut reported_gaps = Vec::new();
         loop {
             sleep(REPORT_INTERVAL).await;
@@ -304,10 +296,8 @@ impl<'a> Shared<'a> {
                     _ => None,
                 };
                 errors.extend(error.map(|error| (Some(topic.clone()), error)));
-                if partition.is_uncompared && partition.state == State::Copying {
-                    self.warn(format!("{}: {UNCOMPARED}", name()));
-                }
             }
+            uncompared = self.warn_of_uncompared(&report, &uncompared);
             // A failure that ends within a second, such as a leader change, is no reason for a warning.
             let lasting: BTreeSet<_> = errors.intersection(&previous).cloned().collect();
             let messages = lasting
@@ -329,11 +319,25 @@ impl<'a> Shared<'a> {
         }
     }
 
+    /// Warns once of each comparison that was not possible, and returns the partitions that it has warned of.
+    fn warn_of_uncompared(&self, report: &Report, reported: &BTreeSet<String>) -> BTreeSet<String> {
+        let partitions = report.partitions.iter();
+        let uncompared = partitions.filter(|it| it.is_uncompared && it.state == State::Copying);
+        let names =
+            BTreeSet::from_iter(uncompared.map(|it| format!("{}-{}", it.topic, it.partition)));
+        for name in names.difference(reported) {
+            self.warn(format!("{name}: {UNCOMPARED}"));
+        }
+        names
+    }
+
     /// Releases records to the target once every schema that existed when they were fetched is there.
     async fn copy_schemas(&self) -> Infallible {
         let Some(copier) = &self.schemas else {
             return std::future::pending().await;
         };
+        // After a failover, the source can no longer be compared.
+        self.warn_of_global_settings().await;
         let mut due = Instant::now();
         loop {
             let is_due = Instant::now() >= due && self.is_active.get();
@@ -342,7 +346,11 @@ impl<'a> Shared<'a> {
                 continue;
             }
             self.driver.change(Replicator::prepare_release);
-            let result = copier.lock().await.copy(is_due).await;
+            let result = copier
+                .lock()
+                .await
+                .copy(is_due, &self.mirrored_topics())
+                .await;
             if let Ok(round) = &result {
                 self.driver.change(Replicator::release);
                 self.report_schemas(round);
@@ -361,7 +369,16 @@ impl<'a> Shared<'a> {
         }
     }
 
+    pub async fn warn_of_global_settings(&self) {
+        if let Some(registries) = &self.config.registries {
+            for warning in compare_global_settings(registries).await {
+                self.warn(warning);
+            }
+        }
+    }
+
     pub fn report_schemas(&self, round: &SchemaRound) {
+        self.set_errors("subject configs", round.config_errors.clone());
         if round.imported > 0 {
             self.info(format!("Copied {} schema versions", round.imported));
         }

@@ -480,6 +480,12 @@ impl Partition {
         }
     }
 
+    /// Whether either log has no record left, so that none can differ. Retention does that to every quiet partition.
+    fn is_emptied(&self) -> bool {
+        let progress = &self.progress;
+        progress.source_start >= progress.source_end || progress.target_start >= progress.target_end
+    }
+
     fn begin_copy(&mut self, is_uncompared: bool, now: Now) {
         if is_uncompared && self.was_deleted && self.topic.source.topic_id.is_zero() {
             return self.stop(StopReason::Recreated);
@@ -488,7 +494,8 @@ impl Partition {
             return self.stop(reason);
         }
         self.was_deleted = false;
-        self.progress.is_uncompared = is_uncompared;
+        self.progress.is_uncompared =
+            is_uncompared && (self.mode == Mode::VerifyEnd || !self.is_emptied());
         let start = self.progress.source_start.unwrap_or(0);
         let position = self.append_offset.max(self.accounted_to);
         if position == 0 && !self.topic.source.began_at_zero(self.progress.partition) {

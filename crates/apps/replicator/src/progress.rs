@@ -156,7 +156,7 @@ pub struct Progress {
     pub pending_since: Option<Timestamp>,
     /// The last failure, until a request succeeds again.
     pub error: Option<String>,
-    /// Whether the source has none of the last copied records, so that the logs could not be compared.
+    /// Whether both logs have records, but could not be compared because the source has none of the last copied ones.
     pub is_uncompared: bool,
     /// The highest offset that a comparison has reached.
     pub compared_to: i64,

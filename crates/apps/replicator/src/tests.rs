@@ -462,6 +462,8 @@ fn a_compacted_source_is_compared_at_the_last_record_that_it_still_has() {
         ..Log::of(&["a", "b"])
     };
     assert!(world.run_one(Mode::Copy).is_uncompared);
+    world.source.start = world.source.end;
+    assert!(!world.run_one(Mode::Copy).is_uncompared);
 }
 
 #[test]

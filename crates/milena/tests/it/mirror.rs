@@ -1,6 +1,8 @@
 //! `milena mirror` between two nodes.
 
+mod configs;
 mod failover;
+mod retention;
 mod sources;
 
 use std::process::Command;

@@ -5,16 +5,21 @@
 //! decide which version is the latest. A permanent deletion of a version becomes a soft one, so an id never disappears
 //! from the target.
 
+mod configs;
 mod pacing;
 mod registry;
+mod subjects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::percent;
 use milena_http_client::Method;
+use milena_protocol::Str;
 use serde_json::{Value, json};
 
 use crate::Error;
+use configs::{Config, is_alias};
+pub(crate) use configs::{NOT_COMPARED, compare_global_settings};
 pub use registry::Registry;
 use registry::{VersionKey, version_path};
 
@@ -29,12 +34,22 @@ const VERSIONS_PER_CHUNK: usize = 64;
 pub(crate) struct SchemaRound {
     pub imported: usize,
     pub warnings: Vec<String>,
+    pub config_errors: Vec<String>,
 }
 
 /// A version that the target is known to have with the same id.
 struct Copied {
     id: Value,
     is_deleted: bool,
+}
+
+impl Copied {
+    fn of(version: &Value) -> Copied {
+        Copied {
+            id: version["id"].clone(),
+            is_deleted: false,
+        }
+    }
 }
 
 pub(crate) struct SchemaCopier<'a> {
@@ -45,6 +60,11 @@ pub(crate) struct SchemaCopier<'a> {
     removed: BTreeMap<VersionKey, Copied>,
     /// Versions that were read in a round that failed before their import.
     read: BTreeMap<VersionKey, Value>,
+    /// The config that each subject has received in the target.
+    configs: BTreeMap<String, Config>,
+    /// The topics whose default subjects were looked up, and those of these subjects that had a config.
+    topics: BTreeSet<Str>,
+    topic_subjects: BTreeSet<String>,
 }
 
 impl<'a> SchemaCopier<'a> {
@@ -55,6 +75,9 @@ impl<'a> SchemaCopier<'a> {
             copied: BTreeMap::new(),
             removed: BTreeMap::new(),
             read: BTreeMap::new(),
+            configs: BTreeMap::new(),
+            topics: BTreeSet::new(),
+            topic_subjects: BTreeSet::new(),
         }
     }
 
@@ -91,7 +114,9 @@ impl<'a> SchemaCopier<'a> {
     pub async fn plan(&mut self) -> Result<(usize, Vec<String>), Error> {
         let mut missing = 0;
         let mut conflicts = Vec::new();
-        for (key, version) in self.read_new(self.source.list().await?).await? {
+        let mut versions = self.read_new(self.source.list().await?).await?;
+        self.resolve_aliases(&mut versions).await?;
+        for (key, version) in versions {
             let is_conflict = match self.has_version(&key, &version).await? {
                 Some(is_same) => !is_same,
                 None => {
@@ -147,19 +172,33 @@ impl<'a> SchemaCopier<'a> {
         Ok(found.is_none_or(|found| found["id"] != version["id"]))
     }
 
-    /// Copies the versions that the target lacks. Deletions are followed if there were any such versions, or if
-    /// `follows_deletions` is set.
-    pub async fn copy(&mut self, follows_deletions: bool) -> Result<SchemaRound, Error> {
+    /// Copies the versions that the target lacks, with the configs of their subjects, and then follows deletions. A full
+    /// round follows all configs and deletions, even if no version is new. `topics` are the mirrored ones.
+    pub async fn copy(&mut self, is_full: bool, topics: &[Str]) -> Result<SchemaRound, Error> {
         let listed = self.source.list().await?;
         self.find_removed(&listed);
         self.forget_replaced().await?;
-        let versions = self.read_new(listed).await?;
-        let imported = self.import_all(&versions).await?;
-        let mut warnings = Vec::new();
-        if follows_deletions || !versions.is_empty() {
-            warnings = self.follow_deletions().await?;
+        let mut versions = self.read_new(listed).await?;
+        let changed = subjects_of(&versions);
+        // The operator may have deleted such a subject in the target, with its config.
+        self.configs.retain(|subject, _| !changed.contains(subject));
+        let redirected = self.resolve_aliases(&mut versions).await?;
+        self.remove_aliases(subjects_of(&versions)).await?;
+        let imported = self.import_all(&versions).await;
+        if imported.is_ok() {
+            self.copied.extend(redirected);
         }
-        Ok(SchemaRound { imported, warnings })
+        let mut warnings = Vec::from_iter(self.find_unlisted(topics).await);
+        let config_errors = self.copy_configs(is_full).await;
+        let imported = imported?;
+        if is_full || !changed.is_empty() {
+            warnings.extend(self.follow_deletions().await?);
+        }
+        Ok(SchemaRound {
+            imported,
+            warnings,
+            config_errors,
+        })
     }
 
     async fn read_source(
@@ -208,11 +247,7 @@ impl<'a> SchemaCopier<'a> {
             match self.import(key, &versions[key]).await {
                 Ok(is_new) => {
                     *imported.entry(&key.0).or_default() += usize::from(is_new);
-                    let copied = Copied {
-                        id: versions[key]["id"].clone(),
-                        is_deleted: false,
-                    };
-                    self.copied.insert(key.clone(), copied);
+                    self.copied.insert(key.clone(), Copied::of(&versions[key]));
                 }
                 Err(error) => failure = failure.or(Some(error)),
             }
@@ -231,6 +266,7 @@ impl<'a> SchemaCopier<'a> {
         let subject = percent::encode(&key.0);
         let id = &version["id"];
         if let Some(is_same) = self.has_version(key, version).await? {
+            let is_same = is_same || self.has_unnormalized(key, version).await?;
             return is_same
                 .then_some(false)
                 .ok_or_else(|| conflict(key, version));
@@ -239,14 +275,7 @@ impl<'a> SchemaCopier<'a> {
         body["id"] = id.clone();
         body["version"] = key.1.into();
         let mode_path = format!("/mode/{subject}");
-        let import = json!({"mode": "IMPORT"});
-        self.target
-            .require(
-                Method::PUT,
-                &format!("{mode_path}?force=true"),
-                Some(&import),
-            )
-            .await?;
+        self.begin_import(&key.0).await?;
         let path = format!("/subjects/{subject}/versions");
         let registered = self.target.require(Method::POST, &path, Some(&body)).await;
         self.target.call(Method::DELETE, &mode_path, None).await?;
@@ -258,32 +287,45 @@ impl<'a> SchemaCopier<'a> {
             .ok_or_else(|| conflict(key, version))
     }
 
-    /// Copies the compatibility level.
-    async fn finish_subject(&self, subject: &str) -> Result<(), Error> {
-        let subject = percent::encode(subject);
-        let mode_path = format!("/mode/{subject}");
-        let config_path = format!("/config/{subject}");
-        // A mirror that was killed during an import has left this mode behind.
-        let mode = self.target.get(&mode_path).await?.unwrap_or_default();
-        if mode["mode"] == "IMPORT" {
-            self.target.call(Method::DELETE, &mode_path, None).await?;
-        }
-        let config = self.source.get(&config_path).await?.unwrap_or_default();
-        if let Some(level) = config["compatibilityLevel"].as_str()
-            && self.target.get(&config_path).await?.unwrap_or_default()["compatibilityLevel"]
-                != level
+    /// With `normalize`, a lookup misses the versions that were registered before it was set, except during an import.
+    async fn has_unnormalized(&self, key: &VersionKey, version: &Value) -> Result<bool, Error> {
+        if self.target.config(&key.0).await?.get("normalize") != Some(&Value::Bool(true))
+            || self
+                .target
+                .version(key)
+                .await?
+                .is_none_or(|it| it["id"] != version["id"])
         {
-            let config = json!({"compatibility": level});
-            self.target
-                .require(Method::PUT, &config_path, Some(&config))
-                .await?;
+            return Ok(false);
+        }
+        self.begin_import(&key.0).await?;
+        let found = self.has_version(key, version).await;
+        self.finish_subject(&key.0).await?;
+        Ok(found? == Some(true))
+    }
+
+    async fn begin_import(&self, subject: &str) -> Result<(), Error> {
+        let path = format!("/mode/{}?force=true", percent::encode(subject));
+        let body = json!({"mode": "IMPORT"});
+        self.target
+            .require(Method::PUT, &path, Some(&body))
+            .await
+            .map(drop)
+    }
+
+    /// Ends the mode `IMPORT`, which a mirror that was killed may also have left behind.
+    async fn finish_subject(&self, subject: &str) -> Result<(), Error> {
+        let path = format!("/mode/{}", percent::encode(subject));
+        let mode = self.target.get(&path).await?.unwrap_or_default();
+        if mode["mode"] == "IMPORT" {
+            self.target.call(Method::DELETE, &path, None).await?;
         }
         Ok(())
     }
 
     /// Soft-deletes the versions that are deleted in the source. Returns a warning for each that the target keeps.
     async fn follow_deletions(&mut self) -> Result<Vec<String>, Error> {
-        let subjects: BTreeSet<String> = self.copied.keys().map(|key| key.0.clone()).collect();
+        let subjects = subjects_of(&self.copied);
         let live = self
             .source
             .versions_of(subjects.into_iter().collect(), false)
@@ -293,7 +335,8 @@ impl<'a> SchemaCopier<'a> {
             let mut warnings = Vec::new();
             let mut has_deleted = false;
             for (key, copied) in self.copied.iter_mut().chain(&mut self.removed) {
-                if copied.is_deleted || live.contains(key) {
+                let is_redirected = self.configs.get(&key.0).is_some_and(is_alias);
+                if copied.is_deleted || is_redirected || live.contains(key) {
                     continue;
                 }
                 match self
@@ -315,6 +358,13 @@ impl<'a> SchemaCopier<'a> {
             }
         }
     }
+}
+
+fn subjects_of<T>(versions: &BTreeMap<VersionKey, T>) -> BTreeSet<String> {
+    versions
+        .keys()
+        .map(|(subject, _)| subject.clone())
+        .collect()
 }
 
 fn definition(version: &Value) -> Value {

@@ -1,6 +1,6 @@
 //! A client of the REST API that Confluent's registry defines.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::percent;
@@ -135,6 +135,25 @@ impl Registry {
                 .as_str()
                 .is_none_or(|subject| subject == key.0)
         }))
+    }
+
+    /// The versions of a subject, even if an alias hides them.
+    pub(super) async fn own_versions(
+        &self,
+        subject: &str,
+    ) -> Result<BTreeMap<VersionKey, Value>, Error> {
+        let path = format!(
+            "/schemas?deleted=true&subjectPrefix={}",
+            percent::encode(subject)
+        );
+        let listed = self.require(Method::GET, &path, None).await?;
+        let own = self
+            .items(&listed)?
+            .iter()
+            .filter(|it| it["subject"] == subject);
+        let own =
+            own.filter_map(|it| Some(((subject.into(), it["version"].as_i64()?), it.clone())));
+        Ok(own.collect())
     }
 
     /// All versions, including the soft-deleted ones.

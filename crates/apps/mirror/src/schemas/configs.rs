@@ -1,0 +1,135 @@
+//! Copies the configs of subjects, and compares the registries' global settings. Those are not copied, because they also
+//! apply to the target's own subjects.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::percent;
+use milena_http_client::Method;
+use serde_json::{Map, Value};
+
+use super::Registry;
+use crate::Error;
+
+/// The members of a response to `GET /config` that are set. It is empty if the subject has no config.
+pub(super) type Config = Map<String, Value>;
+
+fn members(response: Option<Value>) -> Config {
+    let Some(Value::Object(mut config)) = response else {
+        return Config::new();
+    };
+    config.retain(|_, value| !value.is_null());
+    config
+}
+
+fn config_path(subject: &str) -> String {
+    format!("/config/{}", percent::encode(subject))
+}
+
+pub(super) fn is_alias(config: &Config) -> bool {
+    config.get("alias").is_some_and(|alias| alias != "")
+}
+
+impl Registry {
+    pub(super) async fn config(&self, subject: &str) -> Result<Config, Error> {
+        Ok(members(self.get(&config_path(subject)).await?))
+    }
+
+    pub(super) async fn configs(
+        &self,
+        subjects: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Config>, Error> {
+        let paths = subjects.iter().map(|subject| config_path(subject));
+        let found = self.get_all(paths.collect(), |config| config).await?;
+        Ok(subjects
+            .into_iter()
+            .zip(found.into_iter().map(members))
+            .collect())
+    }
+
+    pub(super) async fn replace_config(&self, subject: &str, config: &Config) -> Result<(), Error> {
+        let current = self.config(subject).await?;
+        let path = config_path(subject);
+        if current == *config {
+            return Ok(());
+        }
+        if config.is_empty() {
+            return self.call(Method::DELETE, &path, None).await.map(drop);
+        }
+        // A request keeps the members that it omits, and has another name for the level.
+        let mut request = Config::from_iter(current.keys().map(|key| (key.clone(), Value::Null)));
+        request.extend(config.clone());
+        if let Some(level) = request.remove("compatibilityLevel") {
+            request.insert("compatibility".into(), level);
+        }
+        self.require(Method::PUT, &path, Some(&request.into()))
+            .await
+            .map(drop)
+    }
+
+    /// The config and the mode that the subjects of a context inherit. The default context is `.`.
+    async fn defaults(&self, context: &str) -> Result<Config, Error> {
+        let scope = match context {
+            "." => String::new(),
+            _ => format!("/{}", percent::encode(&format!(":{context}:"))),
+        };
+        let mut settings = Config::new();
+        for resource in ["config", "mode"] {
+            let path = format!("/{resource}{scope}?defaultToGlobal=true");
+            settings.extend(members(self.get(&path).await?));
+        }
+        // Only some registries list these defaults.
+        settings.retain(|key, value| match key.as_str() {
+            "normalize" | "validateFields" => *value != false,
+            "mode" => *value != "READWRITE",
+            _ => true,
+        });
+        Ok(settings)
+    }
+}
+
+/// A warning for each global setting that differs, or one if they cannot be read.
+pub(crate) async fn compare_global_settings([source, target]: &[Registry; 2]) -> Vec<String> {
+    let compared = differences(source, target).await;
+    compared.unwrap_or_else(|error| vec![format!("{NOT_COMPARED}: {error}")])
+}
+
+pub(crate) const NOT_COMPARED: &str = "the registries' global settings were not compared";
+
+async fn differences(source: &Registry, target: &Registry) -> Result<Vec<String>, Error> {
+    let listed = source.get("/contexts").await?.unwrap_or_default();
+    let listed = listed
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let mut warnings = Vec::new();
+    for context in BTreeSet::from_iter(listed.chain(["."])) {
+        let both = [
+            source.defaults(context).await?,
+            target.defaults(context).await?,
+        ];
+        let scope = match context {
+            "." => String::new(),
+            _ => format!(" of context {context}"),
+        };
+        for key in BTreeSet::from_iter(both.iter().flat_map(Config::keys)) {
+            let values = both.each_ref().map(|settings| settings.get(key));
+            if values[0] != values[1] {
+                let [from, to] = values.map(describe);
+                warnings.push(format!(
+                    "the registry's global {key}{scope} is {from} in the source, but {to} in the target. Global \
+                     settings are not copied"
+                ));
+            }
+        }
+    }
+    Ok(warnings)
+}
+
+fn describe(value: Option<&Value>) -> String {
+    match value {
+        None => "the default".into(),
+        Some(Value::String(text)) => text.clone(),
+        Some(value) => value.to_string(),
+    }
+}

@@ -1,0 +1,155 @@
+//! Finds out whether a range of the source's offsets has a committed record. Offsets and timestamp lookups also count
+//! transaction markers and aborted records, which the target never had.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+
+use milena_base::list_offsets::EARLIEST;
+use milena_base::{ErrorCode, Offset};
+use milena_client::consumer::list_offsets;
+use milena_client::{Client, Error as ClientError, Target};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::{FetchRequest, Records, TopicPartition};
+use milena_records::{AbortedFilter, BatchError, Limits, batches};
+
+use crate::Error;
+
+/// A read from remote storage can take this long.
+const FETCH_WAIT_MS: i32 = 5_000;
+const FETCH_BYTES_MAX: i32 = 1 << 20;
+const READ_COMMITTED: i8 = 1;
+
+/// Breaks with the offset of a record, or continues with the next offset to read.
+type Step = ControlFlow<i64, i64>;
+
+/// The first of these offsets that has a committed record. With `since`, its timestamp must be at least that.
+pub(crate) async fn first_committed(
+    source: &mut Client,
+    key: &TopicPartition,
+    offsets: Range<i64>,
+    since: Option<i64>,
+) -> Result<Option<i64>, Error> {
+    let timestamp = since.map_or(EARLIEST, |since| since.max(0));
+    let start = async |source: &mut Client| look_up(source, key, timestamp).await;
+    let start = source
+        .retry("listOffsets", start)
+        .await
+        .map_err(Error::in_source)?;
+    let mut next = start.map_or(offsets.end, |start| start.max(offsets.start));
+    while next < offsets.end {
+        let step = async |source: &mut Client| search(source, key, next..offsets.end, since).await;
+        match source
+            .retry("fetch", step)
+            .await
+            .map_err(Error::in_source)?
+        {
+            Step::Break(offset) => return Ok(Some(offset)),
+            Step::Continue(offset) => next = offset,
+        }
+    }
+    Ok(None)
+}
+
+async fn look_up(
+    source: &mut Client,
+    key: &TopicPartition,
+    timestamp: i64,
+) -> Result<Option<i64>, ClientError> {
+    source
+        .metadata_once(Some(std::slice::from_ref(&key.0)), false)
+        .await?;
+    let found = list_offsets(source, &BTreeMap::from([(key.clone(), timestamp)]), false).await?;
+    Ok(found
+        .get(key)
+        .map(|(offset, _)| *offset)
+        .filter(|offset| *offset >= 0))
+}
+
+/// Searches the response to one fetch. It fails unless it advances, because an empty response proves nothing.
+async fn search(
+    source: &mut Client,
+    key: &TopicPartition,
+    offsets: Range<i64>,
+    since: Option<i64>,
+) -> Result<Step, ClientError> {
+    let (topic, index) = key;
+    let start = offsets.start;
+    let data = fetch(source, key, start).await?;
+    let step = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+        // The source has just deleted these offsets too.
+        Step::Continue(look_up(source, key, EARLIEST).await?.unwrap_or(start))
+    } else {
+        ClientError::check(data.error_code, None)?;
+        scan(&data, offsets, since).map_err(|error| {
+            ClientError::Config(format!("{topic}-{index} has an invalid batch: {error}"))
+        })?
+    };
+    match step {
+        Step::Continue(next) if next <= start => Err(ClientError::NotKnown(format!(
+            "{topic}-{index} returns no records for offset {start}"
+        ))),
+        step => Ok(step),
+    }
+}
+
+fn scan(data: &PartitionData, offsets: Range<i64>, since: Option<i64>) -> Result<Step, BatchError> {
+    let mut next = offsets.start;
+    let Some(Records::Bytes(bytes)) = &data.records else {
+        return Ok(Step::Continue(next));
+    };
+    let aborted = data.aborted_transactions.iter().flatten();
+    let aborted = aborted.map(|it| (it.producer_id, Offset(it.first_offset)));
+    let mut aborted = AbortedFilter::new(aborted.collect());
+    for batch in batches(bytes.clone()) {
+        let batch = batch?;
+        next = batch.header().next_offset().0;
+        if aborted.skips(&batch) {
+            continue;
+        }
+        for record in batch.records(Limits::default()) {
+            let record = record?;
+            if record.offset.0 >= offsets.end {
+                return Ok(Step::Continue(offsets.end));
+            }
+            if record.offset.0 >= offsets.start && Some(record.timestamp.0) >= since {
+                return Ok(Step::Break(record.offset.0));
+            }
+        }
+    }
+    Ok(Step::Continue(next))
+}
+
+async fn fetch(
+    source: &mut Client,
+    (topic, index): &TopicPartition,
+    offset: i64,
+) -> Result<PartitionData, ClientError> {
+    source
+        .metadata_once(Some(std::slice::from_ref(topic)), false)
+        .await?;
+    let partition = FetchPartition {
+        partition: *index,
+        fetch_offset: offset,
+        partition_max_bytes: FETCH_BYTES_MAX,
+        ..FetchPartition::default()
+    };
+    let request = FetchRequest {
+        replica_id: -1,
+        max_wait_ms: FETCH_WAIT_MS,
+        min_bytes: 1,
+        isolation_level: READ_COMMITTED,
+        session_epoch: -1,
+        topics: vec![FetchTopic {
+            topic: topic.clone(),
+            topic_id: source.topic(topic).map(|it| it.id).unwrap_or_default(),
+            partitions: vec![partition],
+        }],
+        ..FetchRequest::default()
+    };
+    let leader = Target::Node(source.leader(topic, *index)?.node);
+    let response = source.call_once(leader, &request).await?;
+    ClientError::check(response.error_code, None)?;
+    let mut partitions = response.responses.into_iter().flat_map(|it| it.partitions);
+    Ok(partitions.next().unwrap_or_default())
+}

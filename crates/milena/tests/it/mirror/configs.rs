@@ -1,0 +1,127 @@
+//! The configs of promoted topics and of subjects.
+
+use milena_client::configs::{Detail, describe_request};
+use milena_config::ConfigSource;
+use milena_protocol::ApiVersionsRequest;
+
+use super::*;
+
+/// Checks the source of all five marks of `t`, as a client with this software gets them.
+fn assert_marks(node: &Node, [name, version]: [&'static str; 2], source: ConfigSource) {
+    let mut wire = Wire::connect(&node.address);
+    let software = ApiVersionsRequest {
+        client_software_name: name.into(),
+        client_software_version: version.into(),
+        ..Default::default()
+    };
+    assert_eq!(wire.call(&software, 3).error_code, 0);
+    let request = describe_request(TOPIC_CONFIG, &["t".into()], None, Detail::Value);
+    let configs = wire.call(&request, 4).results.remove(0).configs;
+    let marks = configs.iter().filter(|it| it.name.starts_with("mirror."));
+    assert_eq!(
+        Vec::from_iter(marks.map(|it| it.config_source)),
+        [source.id(); 5]
+    );
+}
+
+#[test]
+fn the_marks_of_a_promoted_topic_are_no_overrides() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[("retention.ms", "86400000")]);
+    write(&mut source, "t", "a");
+    let _mirror = pair.mirror("");
+    pair.wait_for_offset("t", LATEST, 1);
+    let describe = || run(&pair.target, "kafka-topics", "--describe --topic t");
+    assert_contains(&describe(), "mirror.started=true");
+    pair.run("--promote", 0);
+    assert_contains(&describe(), "retention.ms=86400000");
+    assert!(!describe().contains("mirror."));
+    assert_marks(&pair.target, ["sarama", "1"], ConfigSource::Default);
+    assert_marks(
+        &pair.target,
+        ["milena", "0.4.0"],
+        ConfigSource::DynamicTopic,
+    );
+}
+
+/// Two clusters with the ports of their registries, and the flags that name those.
+fn with_registries() -> (Pair, [u16; 2], String) {
+    let [from, to] = free_ports();
+    let pair = Pair::start(|dir, index| with_registry(dir, [from, to][index]));
+    pair.wires().0.create_topic("t", 1, &[]);
+    let flags =
+        format!("--from-registry http://127.0.0.1:{from} --to-registry http://127.0.0.1:{to}");
+    (pair, [from, to], flags)
+}
+
+fn set_config(port: u16, path: &str, config: Value) {
+    let response = call(port, &format!("PUT /config{path}"), "", &config.to_string());
+    assert!(response["error_code"].is_null(), "{response}");
+}
+
+fn wait_until_equal(ports: [u16; 2], path: &str) {
+    until(path, || {
+        let [source, target] = ports.map(|port| call(port, &format!("GET {path}"), "", ""));
+        (source == target).then_some(())
+    });
+}
+
+#[test]
+fn the_configs_of_subjects_are_followed_and_global_ones_are_compared() {
+    let (pair, ports @ [from, to], flags) = with_registries();
+    register(from, "s", "", "a");
+    register(from, ":.team:s", "", "a");
+    set_config(from, "", json!({"compatibility": "FULL_TRANSITIVE"}));
+    set_config(from, "/:.team:", json!({"normalize": true}));
+    let _mirror = pair.mirror(&flags);
+    for config in [
+        json!({"normalize": true, "compatibilityGroup": "major"}),
+        json!({"compatibilityGroup": null, "defaultMetadata": {"properties": {"owner": "shop"}}}),
+    ] {
+        set_config(from, "/s", config);
+        wait_until_equal(ports, "/config/s");
+    }
+    register(from, "s", "", "b");
+    wait_until_equal(ports, "/subjects/s/versions");
+    call(from, "DELETE /config/s", "", "");
+    wait_until_equal(ports, "/config/s");
+
+    pair.wait_for_status(0, "global settings were not compared");
+    let context = "normalize of context .team is true in the source";
+    assert_contains(&pair.run(&format!("--status {flags}"), 0), context);
+    set_config(to, "/:.team:", json!({"normalize": true}));
+    for command in ["--status", "--promote"] {
+        let output = pair.run(&format!("{command} {flags}"), 0);
+        assert_contains(
+            &output,
+            "is FULL_TRANSITIVE in the source, but BACKWARD in the target",
+        );
+        assert!(!output.contains(context), "{output}");
+    }
+}
+
+#[test]
+fn aliases_are_copied_with_the_versions_that_they_hide() {
+    let (pair, ports @ [from, to], flags) = with_registries();
+    for subject in ["early", "late", "new"] {
+        register(from, subject, "", subject);
+    }
+    for path in ["/early", "/t-value"] {
+        set_config(from, path, json!({"alias": "new"}));
+    }
+    let _mirror = pair.mirror(&flags);
+    for path in ["/config/early", "/config/t-value"] {
+        wait_until_equal(ports, path);
+    }
+    set_config(from, "/late", json!({"alias": "new"}));
+    wait_until_equal(ports, "/config/late");
+    call(from, "DELETE /config/early", "", "");
+    register(from, "early", "", "again");
+    wait_until_equal(ports, "/subjects/early/versions");
+    pair.run(&format!("--promote {flags}"), 0);
+    for (subject, id) in [("early", 1), ("late", 3), ("t-value", 3)] {
+        let version = call(to, &format!("GET /subjects/{subject}/versions/1"), "", "");
+        assert_eq!(version["id"], id, "{subject}");
+    }
+}
