@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::RemoteStorage;
@@ -14,6 +15,8 @@ use crate::positions::StoredPositions;
 
 /// A broker's next part lacks a partition that it no longer leads, possibly before the new leader has looked for it.
 pub(crate) const RECENT_PARTS: usize = 3;
+/// The number of generations that are read at a time.
+const CONCURRENT_GENERATIONS: usize = 4;
 
 /// A log according to the backups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,12 +54,19 @@ impl BackedUpLogs {
         layouts.extend(earlier.map(|id| Layout::new(storage, cluster_id, id)));
         let mut positions = BTreeMap::new();
         let mut missing_key = None;
-        for layout in layouts.iter().rev() {
-            let stored = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
-            positions.extend(stored.latest);
-            // An ancestor is never written again, so it outlives its key pair.
-            let error = stored.unreadable.iter().find(|it| !it.is_damage());
-            missing_key = error.map(Error::to_string);
+        for chunk in layouts.rchunks(CONCURRENT_GENERATIONS) {
+            let reads = Vec::from_iter(
+                chunk
+                    .iter()
+                    .rev()
+                    .map(|it| StoredPositions::read_recent(storage, it, RECENT_PARTS)),
+            );
+            for stored in try_join_all(reads).await? {
+                positions.extend(stored.latest);
+                // An ancestor is never written again, so it outlives its key pair.
+                let error = stored.unreadable.iter().find(|it| !it.is_damage());
+                missing_key = error.map(Error::to_string);
+            }
         }
         Ok(BackedUpLogs {
             layouts,

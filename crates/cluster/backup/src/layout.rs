@@ -9,6 +9,7 @@
 //! | `ID/logs/TOPIC_ID/PARTITION/EPOCH-TIME-FROM-TO-EPOCH-TIME` | A [`Piece`] of a log |
 //! | `ID/writers/BROKER.EPOCH.INCARNATION` | The claim of a broker's process to the generation |
 //! | `ID/heartbeats/BROKER-NUMBER` | Shows that the cluster is running. The number is optional |
+//! | `ID/summary` | The times of the latest parts, so that only one broker has to list them |
 //!
 //! Format version 1 has one generation, directly below `milena-backup/v1/CLUSTER_ID/`. It has no claims, and its
 //! positions have no time in their keys.
@@ -22,9 +23,9 @@ use milena_base::{BrokerId, Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uu
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
-use milena_tiered::store::ObjectInfo;
+use milena_tiered::store::{ObjectInfo, Selection};
 
-use crate::Error;
+use crate::{Error, dating};
 
 pub const ROOT: &str = "milena-backup/";
 /// The generation id of a backup of format version 1.
@@ -45,7 +46,7 @@ pub fn are_related(first: &str, second: &str) -> bool {
     first == second || copy_id(first) == second || copy_id(second) == first
 }
 
-/// The ids of the clusters that have backups of format version 2. This lists all of their objects.
+/// The ids of the clusters that have backups of format version 2.
 pub async fn cluster_ids(storage: &RemoteStorage) -> Result<BTreeSet<String>, Error> {
     let dir = format!("{}{ROOT}v2/", storage.key_prefix());
     let mut ids = BTreeSet::new();
@@ -53,7 +54,11 @@ pub async fn cluster_ids(storage: &RemoteStorage) -> Result<BTreeSet<String>, Er
         let name = object.key.strip_prefix(&dir).unwrap_or_default();
         ids.extend(name.split_once('/').map(|(id, _)| id.to_owned()));
     };
-    storage.store().list(&dir, &mut add).await?;
+    let selection = Selection {
+        is_shallow: true,
+        ..Selection::all(&dir)
+    };
+    storage.store().list(selection, &mut add).await?;
     Ok(ids)
 }
 
@@ -137,11 +142,18 @@ impl Layout {
         format!("{}positions/", self.root)
     }
 
+    /// The start of the keys of a broker's parts, which sort by time.
+    pub fn positions_of(&self, broker: BrokerId) -> String {
+        format!("{}{broker}-", self.positions_dir())
+    }
+
     pub fn positions(&self, part: Part) -> String {
         let suffix = if part.is_complete { "" } else { PARTIAL };
-        let dir = self.positions_dir();
-        let broker = part.broker;
-        format!("{dir}{broker}-{:020}{suffix}", part.time.0)
+        format!(
+            "{}{:020}{suffix}",
+            self.positions_of(part.broker),
+            part.time.0
+        )
     }
 
     pub fn parse_positions(&self, key: &str) -> Option<Part> {
@@ -157,27 +169,37 @@ impl Layout {
         self.is_visible(part.time).then_some(part)
     }
 
-    /// The time of the object that a restore uses for each component. `objects` is in the order of the keys.
-    pub fn latest_times(&self, objects: &[ObjectInfo]) -> BTreeMap<Component, Timestamp> {
-        let parse = |object: &ObjectInfo| match self.parse_metadata(&object.key) {
-            Some((_, time)) => Some((Component::Metadata, time)),
-            None => {
-                let part = self
-                    .parse_positions(&object.key)
-                    .filter(|it| it.is_complete)?;
-                Some((Component::Broker(part.broker), part.time))
-            }
-        };
-        let mut latest = BTreeMap::new();
-        latest.extend(objects.iter().filter_map(parse));
-        latest
+    /// The component that an object completes, and its time.
+    pub fn parse_component(&self, key: &str) -> Option<(Component, Timestamp)> {
+        if let Some((_, time)) = self.parse_metadata(key) {
+            return Some((Component::Metadata, time));
+        }
+        let part = self.parse_positions(key).filter(|it| it.is_complete)?;
+        Some((Component::Broker(part.broker), part.time))
     }
 
     /// The time as of which these objects hold all components.
-    pub fn complete_at(&self, objects: &[ObjectInfo], image: &Image) -> Option<Timestamp> {
-        let latest = self.latest_times(objects);
+    pub fn complete_at(
+        &self,
+        objects: &[ObjectInfo],
+        image: &Image,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        let mut times = BTreeMap::<_, Vec<_>>::new();
+        for (component, time) in objects
+            .iter()
+            .filter_map(|it| self.parse_component(&it.key))
+        {
+            times.entry(component).or_default().push(time);
+        }
         let required = Component::required(image).into_iter();
-        required.map(|it| latest.get(&it).copied()).min()?
+        required
+            .map(|it| dating::latest(times.remove(&it)?, now))
+            .min()?
+    }
+
+    pub fn summary(&self) -> String {
+        format!("{}summary", self.root)
     }
 
     pub fn writers_dir(&self) -> String {
@@ -221,7 +243,7 @@ impl Layout {
         let dir = self.partition_dir(id);
         format!(
             "{dir}{}-{}-{from}-{to}-{}-{}",
-            epoch.0, started.0, piece.last_epoch.0, piece.time.0
+            epoch.0, started.0, piece.last_epoch.0, piece.key_time.0
         )
     }
 
@@ -237,7 +259,24 @@ impl Layout {
                 pieces.entry(id).or_default().push(piece);
             }
         }
+        let now = storage.runtime().now().wall;
+        pieces.retain(|_, pieces| {
+            dating::correct_times(pieces, now);
+            pieces.retain(|it| self.is_visible(it.time));
+            !pieces.is_empty()
+        });
         Ok(pieces)
+    }
+
+    /// The pieces of one log as their keys describe them, including the empty ones.
+    pub async fn stored_pieces(
+        &self,
+        storage: &RemoteStorage,
+        id: TopicIdPartition,
+    ) -> Result<Vec<Piece>, Error> {
+        let objects = list(storage, &self.partition_dir(id)).await?;
+        let pieces = objects.iter().filter_map(|it| self.parse_piece(it));
+        Ok(pieces.map(|(_, piece)| piece).collect())
     }
 
     /// The pieces of one log.
@@ -267,9 +306,10 @@ impl Layout {
             to: Offset(to),
             last_epoch: Epoch(last_epoch.try_into().ok()?),
             time: Timestamp(time),
+            key_time: Timestamp(time),
             stored_bytes: object.size,
         };
-        (from < to && self.is_visible(piece.time)).then_some((id, piece))
+        (from <= to).then_some((id, piece))
     }
 }
 
@@ -300,11 +340,22 @@ pub struct Part {
 
 /// The objects whose keys start with a prefix, in the order of their keys.
 pub async fn list(storage: &RemoteStorage, prefix: &str) -> Result<Vec<ObjectInfo>, Error> {
-    let dir = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
+    list_after(storage, prefix, None).await
+}
+
+/// Like [`list`], without the keys up to `after`.
+pub async fn list_after(
+    storage: &RemoteStorage,
+    prefix: &str,
+    after: Option<&str>,
+) -> Result<Vec<ObjectInfo>, Error> {
+    let selection = Selection {
+        after,
+        ..Selection::all(prefix)
+    };
     let mut objects = Vec::new();
     let mut add = |object: ObjectInfo| objects.push(object);
-    storage.store().list(dir, &mut add).await?;
-    objects.retain(|object| object.key.starts_with(prefix));
+    storage.store().list(selection, &mut add).await?;
     objects.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(objects)
 }
@@ -333,14 +384,16 @@ pub struct Piece {
     pub to: Offset,
     /// The leader epoch of the last record.
     pub last_epoch: Epoch,
+    /// When it was written. It differs from `key_time` only after a clock was wrong: see [`dating`].
     pub time: Timestamp,
+    pub key_time: Timestamp,
     pub stored_bytes: u64,
 }
 
 impl Piece {
     pub fn is_first(&self) -> bool {
         let (_, chain_start) = self.chain;
-        self.time == chain_start
+        self.key_time == chain_start
     }
 }
 
@@ -349,7 +402,9 @@ pub fn current_chain(pieces: &[Piece]) -> Vec<Piece> {
     let first = pieces.iter().filter(|piece| piece.is_first());
     let first = first.max_by_key(|piece| piece.chain).copied();
     let next = |last: &Piece| {
-        let follows = |piece: &&Piece| piece.chain == last.chain && piece.from == last.to;
+        let follows = |piece: &&Piece| {
+            piece.chain == last.chain && piece.from == last.to && piece.to > last.to
+        };
         let candidates = pieces.iter().filter(follows);
         candidates
             .max_by_key(|piece| (piece.last_epoch, piece.to))
@@ -376,17 +431,7 @@ pub fn chain_with_gaps(pieces: &[Piece]) -> Vec<Piece> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn piece(chain: (i32, i64), from: i64, to: i64, time: i64) -> Piece {
-        Piece {
-            chain: (Epoch(chain.0), Timestamp(chain.1)),
-            from: Offset(from),
-            to: Offset(to),
-            last_epoch: Epoch(chain.0),
-            time: Timestamp(time),
-            stored_bytes: 1,
-        }
-    }
+    use crate::testing::{Bucket, PARTITION, piece};
 
     #[test]
     fn the_latest_leaders_chain_is_followed_to_its_first_gap() {
@@ -414,7 +459,7 @@ mod tests {
             cluster: "b/".into(),
             generation: "g".into(),
             root: "b/g/".into(),
-            until: Some(Timestamp(61)),
+            until: None,
         };
         let id = TopicIdPartition {
             topic_id: Uuid([9; 16]),
@@ -424,7 +469,24 @@ mod tests {
         let valid = piece((2, 50), 8, 12, 61);
         assert_eq!(parse(layout.piece(id, &valid)), Some((id, valid)));
         assert_eq!(parse(layout.piece(id, &valid) + ".tmp"), None);
-        assert_eq!(parse(layout.piece(id, &piece((2, 50), 8, 8, 61))), None);
-        assert_eq!(parse(layout.piece(id, &piece((2, 50), 8, 12, 62))), None);
+        assert_eq!(parse(layout.piece(id, &piece((2, 50), 8, 7, 61))), None);
+    }
+
+    #[test]
+    fn empty_and_later_pieces_are_not_listed() {
+        let bucket = Bucket::new();
+        let pieces = [
+            piece((2, 50), 0, 8, 50),
+            piece((2, 50), 8, 8, 61),
+            piece((2, 50), 8, 12, 62),
+        ];
+        for piece in &pieces {
+            bucket.add_key(&bucket.layout.piece(PARTITION, piece));
+        }
+        let layout = bucket.layout.as_of(Some(Timestamp(61)));
+        let listed = bucket
+            .runtime
+            .run(layout.pieces_of(&bucket.storage, PARTITION));
+        assert_eq!(listed.unwrap(), pieces[..1]);
     }
 }

@@ -12,13 +12,17 @@
 #![forbid(unsafe_code)]
 
 mod blobs;
+mod dating;
 pub mod deletions;
 pub mod end_offsets;
 mod layout;
 pub mod losses;
 mod positions;
 mod proof;
+mod recent;
 pub mod restore;
+#[cfg(test)]
+mod testing;
 pub mod topic_configs;
 pub mod writer;
 

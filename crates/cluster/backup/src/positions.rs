@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_tiered::RemoteStorage;
+use milena_tiered::store::ObjectInfo;
 
 use crate::blobs::{self, Position, Positions};
+use crate::dating::is_future;
 use crate::layout::{Layout, list};
+use crate::recent::{self, CONCURRENT_BROKERS};
 use crate::{Error, RELISTINGS_MAX};
-
-/// The number of objects that are read at a time. A large cluster has hundreds, and a new leader waits for them.
-const CONCURRENT_READS: usize = 16;
 
 /// The offsets in a generation.
 #[derive(Debug, Default)]
@@ -32,33 +32,53 @@ impl StoredPositions {
         layout: &Layout,
         count: usize,
     ) -> Result<StoredPositions, Error> {
-        for _ in 0..RELISTINGS_MAX {
-            let read = StoredPositions::read_listed(storage, layout, count).await?;
-            if !read.unreadable.iter().any(Error::is_not_found) {
+        let mut relistings = 0;
+        loop {
+            let objects = list(storage, &layout.positions_dir()).await?;
+            let read = StoredPositions::read_listed(storage, layout, objects, count).await?;
+            if relistings == RELISTINGS_MAX || !read.unreadable.iter().any(Error::is_not_found) {
                 return Ok(read);
             }
+            relistings += 1;
         }
-        StoredPositions::read_listed(storage, layout, count).await
+    }
+
+    /// Like [`StoredPositions::read`], for a running broker. It lists the retained history only if all recent parts of
+    /// a broker may be damaged or replaced.
+    pub async fn read_recent(
+        storage: &RemoteStorage,
+        layout: &Layout,
+        count: usize,
+    ) -> Result<StoredPositions, Error> {
+        let objects = recent::parts(storage, layout, count).await?;
+        let read = StoredPositions::read_listed(storage, layout, objects, count).await?;
+        let damaged = read.unreadable.iter().filter(|it| it.is_damage()).count();
+        if damaged < count && !read.unreadable.iter().any(Error::is_not_found) {
+            return Ok(read);
+        }
+        StoredPositions::read(storage, layout, count).await
     }
 
     async fn read_listed(
         storage: &RemoteStorage,
         layout: &Layout,
+        objects: Vec<ObjectInfo>,
         count: usize,
     ) -> Result<StoredPositions, Error> {
+        let now = storage.runtime().now().wall;
         let mut series = BTreeMap::<_, Vec<String>>::new();
-        for object in list(storage, &layout.positions_dir()).await? {
+        for object in objects {
             if let Some(part) = layout.parse_positions(&object.key) {
-                let keys = series.entry((part.broker, part.is_complete)).or_default();
-                keys.push(object.key);
+                let kind = (part.broker, part.is_complete, is_future(part.time, now));
+                series.entry(kind).or_default().push(object.key);
             }
         }
         let mut stored = StoredPositions::default();
         let mut parts = Vec::new();
-        for chunk in Vec::from_iter(series).chunks(CONCURRENT_READS) {
+        for chunk in Vec::from_iter(series).chunks(CONCURRENT_BROKERS) {
             let reads: Vec<_> = chunk
                 .iter()
-                .map(|((_, is_complete), keys)| read_newest(storage, keys, *is_complete, count))
+                .map(|((_, is_complete, _), keys)| read_newest(storage, keys, *is_complete, count))
                 .collect();
             for (intact, unreadable) in try_join_all(reads).await? {
                 parts.extend(intact);
@@ -68,6 +88,9 @@ impl StoredPositions {
         parts.sort_by_key(|(time, is_complete, _)| (*time, *is_complete));
         for (time, is_complete, positions) in parts {
             for (id, position) in positions {
+                if is_future(time, now) && stored.has_reached(id, position) {
+                    continue;
+                }
                 if is_complete {
                     stored.complete_ends.insert(id, position.high_watermark);
                 }
@@ -75,6 +98,14 @@ impl StoredPositions {
             }
         }
         Ok(stored)
+    }
+
+    /// Offsets only grow within a generation, so they order positions whose times cannot be trusted.
+    fn has_reached(&self, id: TopicIdPartition, position: Position) -> bool {
+        let offsets = |it: &Position| (it.high_watermark, it.log_start);
+        self.latest
+            .get(&id)
+            .is_some_and(|(_, known)| offsets(known) >= offsets(&position))
     }
 }
 

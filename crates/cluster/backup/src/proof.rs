@@ -31,7 +31,7 @@ impl DeletionProof for Superseded {
     }
 }
 
-/// The object is a heartbeat, a claim or the announcement of this writer's generation. These hold no data.
+/// The object is a heartbeat, a claim, the summary or the announcement of this writer's generation. These hold no data.
 pub struct ControlObjectProof<'a>(&'a Layout);
 
 impl<'a> ControlObjectProof<'a> {
@@ -55,6 +55,7 @@ impl DeletionProof for ControlObjectProof<'_> {
         let prefixes = [
             layout.heartbeats_dir(),
             layout.writers_dir(),
+            layout.summary(),
             layout.announcement(),
         ];
         prefixes.iter().any(|prefix| key.starts_with(prefix))

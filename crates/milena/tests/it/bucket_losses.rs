@@ -204,6 +204,38 @@ fn backups_from_before_a_clock_was_set_back_do_not_hide_newer_ones() {
 }
 
 #[test]
+fn a_log_that_was_copied_a_year_ahead_can_be_restored_as_of_the_next_backup() {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node) = with_table(bucket.path());
+    let pieces = pieces_of_table(bucket.path(), &node);
+    node.stop();
+    for path in pieces() {
+        let fields = path.file_name().unwrap().to_str().unwrap().split('-');
+        let shifted = fields.zip([0, YEAR_MS, 0, 0, 0, YEAR_MS]);
+        let shifted = shifted.map(|(field, ms)| (field.parse::<i64>().unwrap() + ms).to_string());
+        fs::rename(
+            &path,
+            path.with_file_name(Vec::from_iter(shifted).join("-")),
+        )
+        .unwrap();
+    }
+    for end in [10, 12] {
+        let node = node_dir.start();
+        let mut wire = Wire::connect(&node.address);
+        wait_for_leader(&mut wire, "table");
+        write(&mut wire, "table", 10..end);
+        wait_for_backup(bucket.path());
+        wait_for_backup(bucket.path());
+        node.stop();
+        let listed = restore_ok(&node_dir, &["--list"]);
+        let (_, rest) = listed.rsplit_once("Last backup:").unwrap();
+        let as_of = ["--as-of", rest.lines().next().unwrap()];
+        assert_eq!(offsets_of_table(&node_dir, &as_of), Some(end));
+    }
+}
+
+#[test]
 fn an_expired_object_of_an_unchanged_log_is_written_again() {
     let bucket = tempfile::tempdir().unwrap();
     let (node_dir, node) = with_table(bucket.path());

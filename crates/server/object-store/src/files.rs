@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_disk::{Disk, File, OpenMode, OsDisk};
-use milena_tiered::store::{BACKUP_DIRECTORY, ObjectInfo, Store, StoreError, StoreResult, Upload};
+use milena_tiered::store::{
+    BACKUP_DIRECTORY, ObjectInfo, Selection, Store, StoreError, StoreResult, Upload,
+};
 
 use crate::runtime::random;
 
@@ -128,14 +130,15 @@ impl Root {
         OsDisk.open(path, OpenMode::Create)
     }
 
-    /// The names in a directory, each with its size if it is a file.
-    fn entries(&self, directory: &str) -> io::Result<Vec<(String, Option<u64>)>> {
+    /// The names in a directory that start with `prefix`, each with its size if it is a file.
+    fn entries(&self, directory: &str, prefix: &str) -> io::Result<Vec<(String, Option<u64>)>> {
         let mut found = Vec::new();
         let entries = self.if_found(std::fs::read_dir(self.path.join(directory)))?;
         for entry in entries.into_iter().flatten() {
             let entry = entry?;
-            if let Some(metadata) = self.if_found(entry.metadata())?
-                && let Ok(name) = entry.file_name().into_string()
+            if let Ok(name) = entry.file_name().into_string()
+                && name.starts_with(prefix)
+                && let Some(metadata) = self.if_found(entry.metadata())?
             {
                 found.push((name, (!metadata.is_dir()).then_some(metadata.len())));
             }
@@ -261,7 +264,7 @@ impl Store for FileStore {
                 .await?;
             self.run(move |root| {
                 // An interrupted backup leaves its file among the incomplete objects.
-                let staged = root.entries(STAGING)?.into_iter();
+                let staged = root.entries(STAGING, "")?.into_iter();
                 keys.extend(staged.map(|(name, _)| format!("{STAGING}/{name}")));
                 // A file of another broker's user must not leave the remaining ones readable.
                 let results = keys.iter().map(|key| root.protect_existing(key));
@@ -299,34 +302,43 @@ impl Store for FileStore {
     fn abort_uploads<'a>(&'a self, key: &'a str) -> StoreResult<'a, ()> {
         let prefix = staged_prefix(key);
         Box::pin(self.run(move |root| {
-            for (name, _) in root.entries(STAGING)? {
-                if name.starts_with(&prefix) {
-                    root.if_found(std::fs::remove_file(root.path.join(STAGING).join(name)))?;
-                }
+            for (name, _) in root.entries(STAGING, &prefix)? {
+                root.if_found(std::fs::remove_file(root.path.join(STAGING).join(name)))?;
             }
             Ok(())
         }))
     }
 
-    fn list<'a>(
+    fn list_selection<'a>(
         &'a self,
-        directory: &'a str,
+        selection: Selection<'a>,
         visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
     ) -> StoreResult<'a, ()> {
         Box::pin(async move {
+            let directory = selection.directory();
             if !directory.is_empty() {
                 self.path(directory.strip_suffix('/').unwrap_or(directory))?;
             }
             let mut pending = vec![directory.to_owned()];
             while let Some(directory) = pending.pop() {
                 let listed = directory.clone();
-                for (name, size) in self.run(move |root| root.entries(&listed)).await? {
+                let prefix = selection
+                    .prefix
+                    .strip_prefix(&directory)
+                    .unwrap_or_default()
+                    .to_owned();
+                for (name, size) in self.run(move |root| root.entries(&listed, &prefix)).await? {
                     let key = format!("{directory}{name}");
-                    match size {
-                        Some(size) => visit(ObjectInfo { key, size }),
-                        None if name == STAGING => {}
-                        None => pending.push(key + "/"),
-                    }
+                    let entry = match size {
+                        Some(size) => selection.entry(&key, size),
+                        None if name == STAGING => None,
+                        None if selection.is_shallow => selection.entry(&(key + "/"), 0),
+                        None => {
+                            pending.push(key + "/");
+                            None
+                        }
+                    };
+                    entry.into_iter().for_each(&mut *visit);
                 }
             }
             Ok(())

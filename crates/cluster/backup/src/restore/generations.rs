@@ -9,9 +9,9 @@ use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
 use super::{reject, takeover};
-use crate::Error;
 use crate::blobs::{self, Heartbeat};
 use crate::layout::{Layout, ROOT, VERSION_1, list};
+use crate::{Error, dating};
 
 /// What a bucket holds of one generation.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct Backup {
     pub generation: Generation,
     /// The newest metadata that can be read. Its provenance has the time of the backup.
     pub image: Option<Image>,
-    /// The time of the newest part of a backup.
+    /// The time of the newest part of a backup. It is in the future only if all are.
     pub last_backup: Option<Timestamp>,
     /// The time as of which all parts exist.
     pub complete_at: Option<Timestamp>,
@@ -132,12 +132,13 @@ impl Backup {
             None => layout.parse_positions(key).map(|part| part.time),
         });
         let recorded = image.as_ref().and_then(Generation::from_image);
+        let now = storage.runtime().now().wall;
         let complete_at = image
             .as_ref()
-            .and_then(|it| layout.complete_at(objects, it));
+            .and_then(|it| layout.complete_at(objects, it, now));
         Ok(Backup {
             cluster_id,
-            last_backup: times.max(),
+            last_backup: dating::latest(times, now),
             // Format version 1 does not show when a broker's part was complete.
             complete_at: complete_at.filter(|_| generation.id != VERSION_1),
             generation: recorded

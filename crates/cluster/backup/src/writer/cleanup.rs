@@ -12,6 +12,7 @@ use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 
+use super::age::{MonoMs, mono_ms};
 use super::sweep::needs_no_copy;
 use super::{Host, Settings, Task, Writer};
 use crate::Error;
@@ -46,17 +47,23 @@ pub(super) enum Outdated {
 
 #[derive(Clone, Copy, Debug)]
 struct Replacement {
-    time: Timestamp,
+    /// The monotonic clock keeps a wall clock that was wrong from extending the delay.
+    replaced_at: MonoMs,
     found_at: Instant,
 }
 
 impl Replacement {
+    fn new(time: Timestamp, now: Now) -> Replacement {
+        Replacement {
+            replaced_at: mono_ms(now) - now.wall.0.saturating_sub(time.0).max(0),
+            found_at: now.mono,
+        }
+    }
+
     fn is_due(self, outdated: &Outdated, settings: Settings, now: Now) -> bool {
         let waited = now.mono.since(self.found_at);
-        // A clock that was wrong must not keep an object forever.
-        let age_ms = now.wall.0.saturating_sub(self.time.0).max(0);
-        let is_delay_over =
-            Duration::from_millis(age_ms as u64).max(waited) >= settings.deletion_delay;
+        let age_ms = mono_ms(now).saturating_sub(self.replaced_at).max(0);
+        let is_delay_over = Duration::from_millis(age_ms as u64) >= settings.deletion_delay;
         let grace = settings.intervals(GRACE_INTERVALS).min(GRACE_MAX);
         match outdated {
             Outdated::Obsolete(_) => true,
@@ -86,14 +93,13 @@ impl Cleanup {
     }
 
     /// Each object comes with the time at which it was replaced.
-    pub fn add(&self, proof: Superseded, found: Vec<(Outdated, Timestamp)>, found_at: Instant) {
+    pub fn add(&self, proof: Superseded, found: Vec<(Outdated, Timestamp)>, now: Now) {
         let mut queue = self.lock();
         queue.proof = Some(proof);
         for (outdated, time) in found {
-            queue
-                .outdated
-                .entry(outdated)
-                .or_insert(Replacement { time, found_at });
+            let new = Replacement::new(time, now);
+            let known = queue.outdated.entry(outdated).or_insert(new);
+            known.replaced_at = known.replaced_at.min(new.replaced_at);
         }
     }
 
@@ -163,7 +169,7 @@ async fn delete<H: Host>(
         }
         Outdated::Log(id, end) => {
             let layout = proof.layout();
-            let pieces = layout.pieces_of(storage, *id).await?;
+            let pieces = layout.stored_pieces(storage, *id).await?;
             if pieces.iter().any(|it| it.to > *end)
                 || !needs_no_copy(&writer.host, image, *id, *end)
             {
@@ -185,7 +191,7 @@ async fn delete<H: Host>(
         }
         Outdated::Chain(id, chain) => {
             let layout = proof.layout();
-            let pieces = layout.pieces_of(storage, *id).await?;
+            let pieces = layout.stored_pieces(storage, *id).await?;
             // The newer copy may have been lost since.
             if current_chain(&pieces)
                 .first()
@@ -193,7 +199,10 @@ async fn delete<H: Host>(
             {
                 return Ok(());
             }
-            let old = pieces.iter().filter(|it| it.chain == *chain);
+            // Earlier releases leave the empty pieces of a chain behind.
+            let old = pieces
+                .iter()
+                .filter(|it| it.chain == *chain || it.chain < *chain && it.from == it.to);
             delete_all(
                 storage,
                 proof,
@@ -250,16 +259,14 @@ mod tests {
 
     #[test]
     fn the_delay_counts_from_the_replacement_and_the_grace_period_from_its_discovery() {
-        let is_due = |delay_ms, replaced_ms, waited_ms| {
+        let is_due = |delay_ms, replaced_ms, waited_ms: u64| {
             let settings = Settings {
                 interval: Duration::from_secs(1),
                 may_delete: true,
                 deletion_delay: Duration::from_millis(delay_ms),
             };
-            let replacement = Replacement {
-                time: Timestamp(replaced_ms),
-                found_at: Instant::ZERO,
-            };
+            let found_at = Now::from_millis(0, 100_000 - waited_ms as i64);
+            let replacement = Replacement::new(Timestamp(replaced_ms), found_at);
             let now = Now::from_millis(waited_ms, 100_000);
             replacement.is_due(&Outdated::Positions(String::new()), settings, now)
         };

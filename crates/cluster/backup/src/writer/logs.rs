@@ -1,6 +1,6 @@
 //! Backs up a compacted log as a chain of pieces.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{Epoch, Instant, Offset, Plant, Timestamp, TopicIdPartition, planted};
@@ -13,6 +13,7 @@ use super::cleanup::Outdated;
 use super::{Host, INSPECTION_INTERVALS, LeaderPartition, LogProgress, Progress, Round};
 use crate::Error;
 use crate::blobs;
+use crate::dating::is_future;
 use crate::layout::{Chain, Piece, chain_with_gaps, current_chain};
 
 const READ_BYTES: u32 = 1 << 20;
@@ -40,6 +41,14 @@ enum Defect {
     OldKey,
 }
 
+impl LogProgress {
+    /// The last inspection, unless the clock was set back since.
+    fn inspection(self, now: Timestamp) -> Option<Instant> {
+        self.inspected_at
+            .filter(|_| !is_future(self.complete_at, now))
+    }
+}
+
 impl<H: Host> Round<'_, H> {
     pub(super) async fn back_up_log(
         &self,
@@ -52,7 +61,7 @@ impl<H: Host> Round<'_, H> {
         let known = progress.logs.get(&id).copied();
         let damaged = self.writer.damaged.lock().get(&id).copied();
         let period = self.settings.intervals(INSPECTION_INTERVALS);
-        let inspected_at = known.and_then(|it| it.inspected_at);
+        let inspected_at = known.and_then(|it| it.inspection(now.wall));
         let is_empty = end <= leader.reader.log_start();
         let is_valid = |at: &Instant| {
             let is_recent = now.mono.since(*at) < period && damaged.is_none();
@@ -81,21 +90,21 @@ impl<H: Host> Round<'_, H> {
                         && is_prefix_of(last, &leader.reader) =>
                 {
                     inspected_at = inspected_at.filter(|_| is_sound);
-                    last.chain
+                    *last
                 }
                 Some(last) if is_sound && can_extend(&chain, leader, known, now.wall) => {
-                    self.extend(id, leader, last).await?;
-                    last.chain
+                    self.extend(id, leader, last).await?
                 }
                 Some(last) if is_lost(last, leader)? => return Ok(Outcome::Truncated),
                 _ => {
                     defect.inspect(|defect| log_defect(*defect, leader));
-                    let chain = self.begin_chain(id, leader, &pieces).await?;
-                    copied_clean_to = Some((chain, leader.cleaned_to));
-                    chain
+                    let last = self.begin_chain(id, leader, &pieces).await?;
+                    copied_clean_to = Some((last.chain, leader.cleaned_to));
+                    last
                 }
             };
-            outdated = older_chains(id, &pieces, current);
+            self.correct_time(id, &current).await?;
+            outdated = older_chains(id, &pieces, &current);
         }
         if damaged.is_some() && (inspected_at.is_some() || is_empty) {
             self.writer.damaged.lock().remove(&id);
@@ -131,22 +140,27 @@ impl<H: Host> Round<'_, H> {
         Ok(None)
     }
 
+    /// Returns the last piece of the new chain.
     async fn begin_chain(
         &self,
         id: TopicIdPartition,
         leader: &LeaderPartition,
         earlier: &[Piece],
-    ) -> Result<Chain, Error> {
-        let time = self.time_after(earlier.iter().max_by_key(|it| (it.chain, it.time)));
+    ) -> Result<Piece, Error> {
+        let previous = earlier.iter().max_by_key(|it| (it.chain, it.time));
+        let time = self.time_after(previous.map_or(Timestamp::NONE, |piece| match piece.chain {
+            (epoch, _) if epoch < leader.leader_epoch => piece.time,
+            (_, started) => piece.time.max(started),
+        }));
         let chain = (leader.leader_epoch, time);
         let from = leader.reader.log_start();
         let first = self.write_piece(id, leader, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
         let current = self.host.leader_partition(id);
-        if let Some(leader) = current.filter(|it| it.high_watermark > first.to) {
-            self.extend(id, &leader, &first).await?;
+        match current.filter(|it| it.high_watermark > first.to) {
+            Some(leader) => self.extend(id, &leader, &first).await,
+            None => Ok(first),
         }
-        Ok(chain)
     }
 
     async fn extend(
@@ -155,15 +169,33 @@ impl<H: Host> Round<'_, H> {
         leader: &LeaderPartition,
         last: &Piece,
     ) -> Result<Piece, Error> {
-        let time = self.time_after(Some(last));
+        let time = other_than_start(last.chain, self.time_after(last.time));
         self.write_piece(id, leader, last.chain, last.to, time)
             .await
     }
 
-    /// Times order the chains and identify their first pieces, so they increase even if the clock does not.
-    fn time_after(&self, piece: Option<&Piece>) -> Timestamp {
-        let earliest = piece.map_or(0, |piece| piece.time.0.saturating_add(1));
-        Timestamp(self.now().0.max(earliest))
+    /// Times order the chains of a leader epoch, so they increase even if the clock does not.
+    fn time_after(&self, previous: Timestamp) -> Timestamp {
+        self.now().max(Timestamp(previous.0.saturating_add(1)))
+    }
+
+    /// If a chain ends in the future, adds an empty piece with the present time.
+    async fn correct_time(&self, id: TopicIdPartition, last: &Piece) -> Result<(), Error> {
+        let now = self.now();
+        if !is_future(last.time, now) {
+            return Ok(());
+        }
+        let empty = Piece {
+            from: last.to,
+            key_time: other_than_start(last.chain, now),
+            ..*last
+        };
+        let key = self.layout.piece(id, &empty);
+        Ok(self
+            .storage
+            .store()
+            .put(&key, Bytes::from_static(b"\n"))
+            .await?)
     }
 
     async fn write_piece(
@@ -182,6 +214,7 @@ impl<H: Host> Round<'_, H> {
             to,
             last_epoch,
             time,
+            key_time: time,
             stored_bytes: 0,
         };
         let mut blob = self
@@ -203,6 +236,11 @@ impl<H: Host> Round<'_, H> {
         blobs::close(blob, written).await?;
         Ok(piece)
     }
+}
+
+/// Only the first piece of a chain may have the time of its start.
+fn other_than_start((_, started): Chain, time: Timestamp) -> Timestamp {
+    Timestamp(time.0.saturating_add(i64::from(time == started)))
 }
 
 fn find_listed_defect(
@@ -241,19 +279,24 @@ fn log_defect(defect: Defect, leader: &LeaderPartition) {
     warn!("The backup of {partition} cannot be restored and is written again, because {reason}.");
 }
 
-/// The chains before the current one, each with the beginning of the next.
+/// The chains before that of `current`, each with the earliest beginning of a later one.
 fn older_chains(
     id: TopicIdPartition,
     pieces: &[Piece],
-    current: Chain,
+    current: &Piece,
 ) -> Vec<(Outdated, Timestamp)> {
-    let older = pieces.iter().map(|it| it.chain).filter(|it| *it < current);
-    let chains = Vec::from_iter(BTreeSet::from_iter(older.chain([current])));
-    let replaced = |pair: &[Chain]| {
-        let (_, replaced_at) = pair[1];
-        (Outdated::Chain(id, pair[0]), replaced_at)
-    };
-    chains.windows(2).map(replaced).collect()
+    let mut beginnings = BTreeMap::new();
+    for piece in pieces.iter().filter(|it| it.chain <= current.chain) {
+        let time = beginnings.entry(piece.chain).or_insert(piece.time);
+        *time = piece.time.min(*time);
+    }
+    let mut replaced_at = beginnings.remove(&current.chain).unwrap_or(current.time);
+    let mut outdated = Vec::new();
+    for (chain, began_at) in beginnings.into_iter().rev() {
+        outdated.push((Outdated::Chain(id, chain), replaced_at));
+        replaced_at = replaced_at.min(began_at);
+    }
+    outdated
 }
 
 fn epoch_before(reader: &LogReader, offset: Offset) -> Epoch {

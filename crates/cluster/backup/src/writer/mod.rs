@@ -9,6 +9,7 @@ mod claims;
 mod cleanup;
 mod final_uploads;
 mod heartbeats;
+mod latest;
 mod logs;
 mod neighbors;
 mod round;

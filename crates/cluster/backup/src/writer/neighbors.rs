@@ -1,24 +1,90 @@
 //! The other generations of this cluster id, and those of its copies or its original.
 
-use milena_base::{Plant, Timestamp, planted};
+use std::collections::BTreeMap;
+
+use milena_base::{Instant, Now, Plant, Timestamp, planted};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{EPOCH_STEP, Generation, Origin};
 use milena_tiered::RemoteStorage;
 
+use super::Writer;
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
+use crate::dating::is_future;
 use crate::layout::{Layout, VERSION_1, cluster_ids, copy_id, list, list_generations};
 use crate::proof::ControlObjectProof;
 
 /// When a cluster begins a generation, its brokers write heartbeats of the previous one for at most this long.
 const CHANGEOVER_MS: i64 = 5_000;
 
-pub(super) struct Neighbors<'a> {
-    pub storage: &'a RemoteStorage,
-    pub cluster_id: &'a str,
+/// How long a running cluster can be without a new heartbeat.
+fn silence_ms_max(heartbeat: Heartbeat) -> i64 {
+    3 * heartbeat.period.as_millis() as i64 + CHANGEOVER_MS
 }
 
-impl Neighbors<'_> {
+/// The heartbeats of a generation that are dated in the future. Only their change shows that a cluster is running.
+struct Observation {
+    heartbeats: Vec<Heartbeat>,
+    since: Instant,
+    /// `None` until they have changed, or have stayed the same for long enough.
+    is_running: Option<bool>,
+    /// Whether the current check has read them.
+    is_current: bool,
+}
+
+/// The observations by the root of their generation.
+#[derive(Default)]
+pub(super) struct Observations(BTreeMap<String, Observation>);
+
+impl Observations {
+    /// Whether a second writer can neither be reported nor be ruled out yet.
+    pub fn is_undecided(&self) -> bool {
+        self.0.values().any(|it| it.is_running.is_none())
+    }
+
+    /// Forgets the generations that no longer have such heartbeats.
+    pub fn finish_check(&mut self) {
+        self.0.retain(|_, it| std::mem::take(&mut it.is_current));
+    }
+
+    fn is_running(&mut self, layout: &Layout, heartbeats: Vec<Heartbeat>, now: Now) -> bool {
+        let Some(silence_ms) = heartbeats.iter().copied().map(silence_ms_max).max() else {
+            return false;
+        };
+        let known = self
+            .0
+            .entry(layout.root().to_owned())
+            .or_insert_with(|| Observation {
+                heartbeats: heartbeats.clone(),
+                since: now.mono,
+                is_running: None,
+                is_current: true,
+            });
+        known.is_current = true;
+        if known.heartbeats != heartbeats {
+            known.heartbeats = heartbeats;
+            known.since = now.mono;
+            known.is_running = Some(true);
+        } else if now.mono.since(known.since).as_millis() as i64 >= silence_ms {
+            known.is_running = Some(false);
+        }
+        known.is_running == Some(true)
+    }
+}
+
+pub(super) struct Neighbors<'a> {
+    storage: &'a RemoteStorage,
+    cluster_id: &'a str,
+}
+
+impl<'a> Neighbors<'a> {
+    pub fn of<H>(writer: &'a Writer<H>) -> Neighbors<'a> {
+        Neighbors {
+            storage: &writer.storage,
+            cluster_id: &writer.identity.cluster_id,
+        }
+    }
+
     fn layout(&self, generation: &str) -> Layout {
         Layout::new(self.storage, self.cluster_id, generation)
     }
@@ -90,13 +156,16 @@ impl Neighbors<'_> {
         &self,
         current: &Generation,
         ids: &[String],
+        observations: &mut Observations,
     ) -> Result<Option<String>, Error> {
         for id in ids {
             let layout = |generation| Layout::new(self.storage, id, generation);
             let others = list_generations(self.storage, &layout(&current.id)).await?;
             for other in &others {
                 if other.is_child_of(&current.id)
-                    || self.is_running(&layout(&other.id), Timestamp::NONE).await?
+                    || self
+                        .is_running(&layout(&other.id), Timestamp::NONE, observations)
+                        .await?
                 {
                     return Ok(Some(format!(
                         "a read-only copy was made writable, so cluster {id} uses the same remote segments in \
@@ -110,13 +179,24 @@ impl Neighbors<'_> {
     }
 
     /// Whether a generation has a recent heartbeat that is later than `since`.
-    async fn is_running(&self, layout: &Layout, since: Timestamp) -> Result<bool, Error> {
-        let is_recent = |heartbeat: &Heartbeat| {
-            let silence_ms_max = 3 * heartbeat.period.as_millis() as i64 + CHANGEOVER_MS;
-            heartbeat.time > since && self.now().0.saturating_sub(heartbeat.time.0) < silence_ms_max
+    async fn is_running(
+        &self,
+        layout: &Layout,
+        since: Timestamp,
+        observations: &mut Observations,
+    ) -> Result<bool, Error> {
+        let heartbeats = Heartbeat::all(self.storage, layout)
+            .await?
+            .into_iter()
+            .flatten();
+        let now = self.storage.runtime().now();
+        let (future, past): (Vec<_>, Vec<_>) =
+            heartbeats.partition(|it| is_future(it.time, now.wall));
+        let is_recent = |heartbeat: Heartbeat| {
+            (heartbeat.time > since || is_future(since, now.wall))
+                && now.wall.0.saturating_sub(heartbeat.time.0) < silence_ms_max(heartbeat)
         };
-        let heartbeats = Heartbeat::all(self.storage, layout).await?;
-        Ok(heartbeats.iter().flatten().any(is_recent))
+        Ok(observations.is_running(layout, future, now) || past.into_iter().any(is_recent))
     }
 
     pub async fn has_version_1(&self) -> Result<bool, Error> {
@@ -130,6 +210,7 @@ impl Neighbors<'_> {
         &self,
         current: &Generation,
         others: &[Generation],
+        observations: &mut Observations,
     ) -> Result<Option<String>, Error> {
         if let Some(child) = others.iter().find(|other| other.is_child_of(&current.id)) {
             return Ok(Some(format!(
@@ -141,7 +222,10 @@ impl Neighbors<'_> {
         }
         let since = Timestamp(current.started.0.saturating_add(CHANGEOVER_MS));
         for other in others {
-            if self.is_running(&self.layout(&other.id), since).await? {
+            if self
+                .is_running(&self.layout(&other.id), since, observations)
+                .await?
+            {
                 let id = &other.id;
                 return Ok(Some(format!(
                     "another cluster with this cluster's id is writing generation {id}"
@@ -149,5 +233,41 @@ impl Neighbors<'_> {
             }
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::{Bucket, HOUR, NOW};
+
+    #[test]
+    fn a_heartbeat_in_the_future_shows_a_second_writer_only_while_it_changes() {
+        let bucket = Bucket::new();
+        let neighbors = Neighbors {
+            storage: &bucket.storage,
+            cluster_id: "c",
+        };
+        let mut observations = Observations::default();
+        let mut check = |time: i64| {
+            let key = bucket.layout.heartbeats_dir() + "1";
+            bucket
+                .store
+                .set_object(&key, Some(format!("{time} 1000").into()));
+            bucket
+                .runtime
+                .run(bucket.storage.runtime().sleep(Duration::from_secs(30)));
+            let is_running =
+                neighbors.is_running(&bucket.layout, Timestamp(NOW + HOUR), &mut observations);
+            let is_running = bucket.runtime.run(is_running).unwrap();
+            observations.finish_check();
+            Some(is_running).filter(|_| !observations.is_undecided())
+        };
+        let verdicts = [2, 2, 3, 3].map(|hours| check(NOW + hours * HOUR));
+        assert_eq!(verdicts, [None, Some(false), Some(true), Some(false)]);
+        // The own generation began in the future.
+        assert_eq!(check(NOW + 150_000), Some(true));
     }
 }

@@ -10,6 +10,7 @@ use super::logs::Outcome;
 use super::{Host, Progress, Settings, SoleWriter, Writer, is_backed_up, leader_partitions};
 use crate::Error;
 use crate::blobs::{self, Position, Positions, Stored};
+use crate::dating::is_future;
 use crate::end_offsets::{BackedUpLogs, RECENT_PARTS};
 use crate::layout::{Layout, Part, list};
 use crate::positions::StoredPositions;
@@ -42,7 +43,7 @@ impl<H: Host> Round<'_, H> {
     fn supersede(&self, newer: &Stored, outdated: Vec<(Outdated, Timestamp)>) {
         if self.may_delete() {
             let proof = Superseded::by(newer, &self.sole_writer, self.layout);
-            let now = self.storage.runtime().now().mono;
+            let now = self.storage.runtime().now();
             self.writer.cleanup.add(proof, outdated, now);
         }
     }
@@ -125,7 +126,8 @@ impl<H: Host> Round<'_, H> {
             if stored.is_none() {
                 // A part that began after this metadata may be that of a later leader, whose log is longer.
                 let earlier = self.layout.as_of(Some(self.image.provenance.timestamp));
-                stored = Some(StoredPositions::read(self.storage, &earlier, RECENT_PARTS).await?);
+                stored =
+                    Some(StoredPositions::read_recent(self.storage, &earlier, RECENT_PARTS).await?);
             }
             let position = stored.as_ref().and_then(|it| it.latest.get(id));
             if position.is_some_and(|(_, it)| it.high_watermark > leader.reader.log_end())
@@ -164,14 +166,13 @@ impl<H: Host> Round<'_, H> {
         let mut next = new.time;
         let mut next_complete = new.is_complete.then_some(new.time);
         let mut outdated = Vec::new();
-        for object in list(self.storage, &self.layout.positions_dir())
+        for object in list(self.storage, &self.layout.positions_of(new.broker))
             .await?
             .into_iter()
             .rev()
         {
             let old = self.layout.parse_positions(&object.key);
-            let Some(old) = old.filter(|old| old.broker == new.broker && old.time != new.time)
-            else {
+            let Some(old) = old.filter(|old| old.time != new.time) else {
                 continue;
             };
             let replaced_at = if old.is_complete {
@@ -208,6 +209,14 @@ impl<H: Host> Round<'_, H> {
             }
         }
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
+        // A backup that is dated in the future was written before the next one.
+        let mut next_time = time;
+        for (_, written_at) in older.iter_mut().rev() {
+            if is_future(*written_at, time) {
+                *written_at = next_time;
+            }
+            next_time = *written_at;
+        }
         let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
         outdated.extend(older.windows(2).take(count).map(|pair| {
             let (key, _) = pair[0].clone();

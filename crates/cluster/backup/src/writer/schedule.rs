@@ -12,13 +12,14 @@ use tracing::{error, info, warn};
 
 use super::age::{Age, MonoMs, mono_ms};
 use super::claims::Claims;
-use super::neighbors::Neighbors;
+use super::latest::Latest;
+use super::neighbors::{Neighbors, Observations};
 use super::{
     Host, Leadership, Progress, Round, Settings, Status, TICK, Task, Writer, has_tiered_topic,
     leader_partitions,
 };
 use crate::Error;
-use crate::layout::{Component, VERSION_1, list};
+use crate::layout::{Component, VERSION_1};
 
 /// The longest wait before a failed backup is retried, and between two looks for a second writer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -51,6 +52,8 @@ struct GenerationState {
     /// The other cluster ids that can share the remote segments. They are looked up once.
     related_ids: Vec<String>,
     second_writer: Option<String>,
+    observations: Observations,
+    latest: Latest,
     age: Age,
 }
 
@@ -97,10 +100,7 @@ impl<H: Host> Schedule<H> {
     }
 
     fn neighbors(&self) -> Neighbors<'_> {
-        Neighbors {
-            storage: &self.writer.storage,
-            cluster_id: &self.writer.identity.cluster_id,
-        }
+        Neighbors::of(&self.writer)
     }
 
     async fn tick(&mut self) {
@@ -143,7 +143,8 @@ impl<H: Host> Schedule<H> {
         let enabled_at = *self.enabled_at.get_or_insert(mono_ms(now));
         let restorable_at = state.age.complete_at.filter(|_| !state.progress.is_broken);
         let since = restorable_at.or(state.age.started_at).unwrap_or(enabled_at);
-        let unchecked = (state.generation.is_some() && !state.is_checked).then_some(UNCHECKED);
+        let is_checked = state.is_checked && !state.observations.is_undecided();
+        let unchecked = (state.generation.is_some() && !is_checked).then_some(UNCHECKED);
         let reason = state.second_writer.as_deref().or(unchecked);
         self.writer.suspend_deletions(reason);
         // The report lasts until the operator allows deletions again.
@@ -195,7 +196,10 @@ impl<H: Host> Schedule<H> {
         } else if !is_check_due {
             return Ok(());
         }
-        result.and(self.update_complete_at(image, &generation).await)
+        result.and(
+            self.update_complete_at(image, &generation, settings, rank)
+                .await,
+        )
     }
 
     fn is_backup_due(&mut self, image: &Image, settings: Settings, now: Instant) -> bool {
@@ -280,12 +284,16 @@ impl<H: Host> Schedule<H> {
         if self.state.related_ids.is_empty() {
             self.state.related_ids = self.neighbors().related_ids().await?;
         }
-        let neighbors = self.neighbors();
+        let neighbors = Neighbors::of(&self.writer);
+        let observations = &mut self.state.observations;
         let others = neighbors.others(current).await?;
-        let second_writer = match neighbors.second_writer(current, &others).await? {
+        let second_writer = match neighbors
+            .second_writer(current, &others, observations)
+            .await?
+        {
             None => {
                 neighbors
-                    .related_writer(current, &self.state.related_ids)
+                    .related_writer(current, &self.state.related_ids, observations)
                     .await?
             }
             found => found,
@@ -295,6 +303,7 @@ impl<H: Host> Schedule<H> {
             ids.extend(neighbors.has_version_1().await?.then_some(VERSION_1));
             log_generations(current, &ids);
         }
+        observations.finish_check();
         self.set_second_writer(second_writer);
         self.state.is_checked = true;
         Ok(())
@@ -351,17 +360,29 @@ impl<H: Host> Schedule<H> {
         &mut self,
         image: &Image,
         generation: &Generation,
+        settings: Settings,
+        rank: usize,
     ) -> Result<(), Error> {
         let storage = &self.writer.storage;
         let layout = self.writer.layout(generation);
-        let mut objects = list(storage, &layout.metadata_dir()).await?;
-        objects.extend(list(storage, &layout.positions_dir()).await?);
-        let times = layout.latest_times(&objects);
         let required = Component::required(image);
-        let now = self.now();
+        let latest = &mut self.state.latest;
+        // A backup takes its time slightly after its interval begins, so the next one can be earlier by as much.
+        let mut age_max = settings.interval.saturating_sub(TICK);
+        if rank > 0 {
+            latest.read_summary(storage, &layout).await?;
+            // The backup takes time, and then waits for the first broker's next check.
+            age_max += settings.interval.min(2 * RETRY_INTERVAL);
+        }
+        let due = latest.older_than(&required, age_max, storage.runtime().now().wall);
+        latest.list(storage, &layout, &due).await?;
+        let now = storage.runtime().now();
         self.state
             .age
-            .update(times, &required, generation.started, now);
+            .update(latest.times.clone(), &required, generation.started, now);
+        if rank == 0 && image.cluster.brokers.len() > 1 {
+            latest.write_summary(storage, &layout).await?;
+        }
         Ok(())
     }
 }

@@ -13,8 +13,10 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_tiered::store::{ObjectInfo, Store, StoreError, StoreResult, Upload};
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use milena_tiered::store::{
+    BACKUP_DIRECTORY, ObjectInfo, Selection, Store, StoreError, StoreResult, Upload,
+};
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutOptions};
@@ -187,7 +189,13 @@ impl Bucket {
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = path(key)?;
-        let options = PutOptions::from(self.attributes.clone());
+        // The data of a backup is written with uploads. Its other objects, such as heartbeats, are tiny and short-lived,
+        // and a colder class bills each write for a minimum size and time.
+        let options = if key.contains(BACKUP_DIRECTORY) {
+            PutOptions::default()
+        } else {
+            PutOptions::from(self.attributes.clone())
+        };
         let request = || {
             self.client
                 .put_opts(&path, bytes.clone().into(), options.clone())
@@ -220,6 +228,50 @@ impl Bucket {
             }
         };
         self.call(key, request).await
+    }
+
+    async fn page(
+        &self,
+        selection: Selection<'_>,
+        page_token: Option<String>,
+    ) -> Result<PaginatedListResult, StoreError> {
+        let prefix = Some(selection.prefix).filter(|prefix| !prefix.is_empty());
+        let options = PaginatedListOptions {
+            offset: selection
+                .after
+                .filter(|_| page_token.is_none())
+                .map(str::to_owned),
+            delimiter: selection.is_shallow.then(|| "/".into()),
+            page_token,
+            ..PaginatedListOptions::default()
+        };
+        let request = || self.client.list_paginated(prefix, options.clone());
+        self.call(selection.prefix, request).await
+    }
+
+    /// Passes the keys and sizes in a page and in all later ones to `visit`.
+    async fn read_pages(
+        &self,
+        selection: Selection<'_>,
+        mut page: PaginatedListResult,
+        visit: &mut (dyn FnMut(&str, u64) + Send),
+    ) -> Result<(), StoreError> {
+        loop {
+            for object in &page.result.objects {
+                visit(object.location.as_ref(), object.size);
+            }
+            for directory in &page.result.common_prefixes {
+                visit(&format!("{directory}/"), 0);
+            }
+            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else {
+                return Ok(());
+            };
+            page = self.page(selection, Some(token.clone())).await?;
+            if page.page_token == Some(token) {
+                let text = format!("{}: a listing repeats its page", self.location);
+                return Err(StoreError::Unavailable(text));
+            }
+        }
     }
 
     async fn abort(&self, key: &str, id: &str) -> Result<(), StoreError> {
@@ -299,31 +351,23 @@ impl Store for CloudStore {
         })
     }
 
-    fn list<'a>(
+    fn list_selection<'a>(
         &'a self,
-        directory: &'a str,
+        selection: Selection<'a>,
         visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
     ) -> StoreResult<'a, ()> {
         Box::pin(async move {
-            let prefix = Some(directory).filter(|directory| !directory.is_empty());
-            let mut options = PaginatedListOptions::default();
-            loop {
-                let request = || self.0.client.list_paginated(prefix, options.clone());
-                let page = self.0.call(directory, request).await?;
-                for object in page.result.objects {
-                    let key = object.location.to_string();
-                    let size = object.size;
-                    visit(ObjectInfo { key, size });
+            // Not every store applies all parameters of a listing, and some refuse them.
+            let mut filter =
+                |key: &str, size| selection.entry(key, size).into_iter().for_each(&mut *visit);
+            let whole = Selection::all(selection.directory());
+            let (requested, first) = match self.0.page(selection, None).await {
+                Err(StoreError::Refused(_)) if selection != whole => {
+                    (whole, self.0.page(whole, None).await?)
                 }
-                match page.page_token.filter(|token| !token.is_empty()) {
-                    None => return Ok(()),
-                    token if token == options.page_token => {
-                        let text = format!("{}: a listing repeats its page", self.0.location);
-                        return Err(StoreError::Unavailable(text));
-                    }
-                    token => options.page_token = token,
-                }
-            }
+                page => (selection, page?),
+            };
+            self.0.read_pages(requested, first, &mut filter).await
         })
     }
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use bytes::Bytes;
 use milena_base::{Now, Prng};
 use milena_disk::{Disk, FileSlice, Generation, OpenMode, SimDisk};
-use milena_tiered::store::{SimRuntime, SimStore};
+use milena_tiered::store::{Selection, SimRuntime, SimStore};
 use milena_tiered::{Store, StoreError};
 
 use crate::mock::Mock;
@@ -30,6 +30,7 @@ fn is_missing<T>(result: Result<T, StoreError>) -> bool {
 /// `can_abort` is unset for a store that cannot discard the parts of an upload.
 pub async fn check(store: &dyn Store, can_abort: bool) {
     objects(store).await;
+    selections(store).await;
     uploads(store).await;
     uploads_from_a_file(store).await;
     if can_abort {
@@ -72,6 +73,37 @@ async fn objects(store: &dyn Store) {
     assert_eq!(keys(store, "a b=c/").await.len(), 3);
     assert_eq!(keys(store, "none/").await, []);
     for key in others.into_iter().chain([key]) {
+        store.delete(key).await.unwrap();
+    }
+}
+
+async fn selections(store: &dyn Store) {
+    let all = [
+        "s/1-1", "s/1-2", "s/1-3", "s/1-4", "s/10-1", "s/a/b/1", "s/a/c",
+    ];
+    for key in all {
+        store.put(key, "x".into()).await.unwrap();
+    }
+    for (prefix, after, is_shallow, expected) in [
+        ("s/1-", None, false, &all[..4]),
+        ("s/1-", Some("s/1-1"), false, &all[1..4]),
+        ("s/", Some("s/1-9"), false, &all[4..]),
+        ("s/a/", None, true, &["s/a/b/", "s/a/c"][..]),
+    ] {
+        let selection = Selection {
+            prefix,
+            after,
+            is_shallow,
+        };
+        let mut found = Vec::new();
+        store
+            .list_selection(selection, &mut |it| found.push(it.key))
+            .await
+            .unwrap();
+        found.sort();
+        assert_eq!(found, expected);
+    }
+    for key in all {
         store.delete(key).await.unwrap();
     }
 }

@@ -1,6 +1,7 @@
 //! Retries, timeouts, errors and credentials, against the mock server.
 
 use milena_tiered::StoreError;
+use milena_tiered::store::Selection;
 
 use crate::mock::{Fault, Mock};
 use crate::{SECRET, open, open_with, s3_lines};
@@ -203,4 +204,55 @@ fn a_policy_that_cannot_work_is_named() {
         let text = error.to_string();
         assert!(text.contains(meaning) && !text.contains(SECRET), "{text}");
     }
+}
+
+#[test]
+fn a_narrow_listing_is_requested_first_and_the_directory_if_that_is_refused() {
+    let mock = Mock::start();
+    let opened = open(&s3_lines(mock.port, "bucket"));
+    mock.state().objects = ["d/a1", "d/a2", "d/b"]
+        .map(|key| (key.into(), Vec::new()))
+        .into();
+    mock.state().faults.push_back(status(501, "NotImplemented"));
+    let selection = Selection {
+        after: Some("d/a1"),
+        ..Selection::all("d/a")
+    };
+    let mut keys = Vec::new();
+    opened
+        .block_on(
+            opened
+                .store
+                .list_selection(selection, &mut |it| keys.push(it.key)),
+        )
+        .unwrap();
+    assert_eq!(keys, ["d/a2"]);
+    let requests = &mock.state().requests;
+    assert!(
+        requests[0].contains("prefix=d%2fa&start-after=d%2fa1"),
+        "{requests:?}"
+    );
+    assert!(!requests[1].contains("start-after"));
+}
+
+#[test]
+fn the_storage_class_applies_to_the_data_of_a_backup_but_not_to_heartbeats() {
+    let mock = Mock::start();
+    let lines = s3_lines(mock.port, "bucket");
+    let opened = open(&format!(
+        "{lines}\nremote.storage.option.storage_class=STANDARD_IA"
+    ));
+    opened.block_on(async {
+        let heartbeat = opened
+            .store
+            .put("p/milena-backup/v2/c/g/heartbeats/1-0", "1 1".into());
+        heartbeat.await.unwrap();
+        let upload = opened
+            .store
+            .start_upload("p/milena-backup/v2/c/g/metadata/1-1");
+        upload.await.unwrap().complete().await.unwrap();
+    });
+    let requests = &mock.state().requests;
+    let has_class = requests.iter().map(|it| it.contains("x-amz-storage-class"));
+    assert_eq!(Vec::from_iter(has_class), [false, true]);
 }

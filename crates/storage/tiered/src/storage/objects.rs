@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Shared;
 use crate::StoreError;
-use crate::store::{ObjectInfo, Store};
+use crate::store::{ObjectInfo, Selection, Store};
 
 /// Evidence that objects may be deleted or overwritten. Implement it only for a type with private fields whose
 /// constructor checks a positive record, never an absence. `docs/internals/deletions.md` lists every implementation.
@@ -38,13 +38,13 @@ impl Objects<'_> {
         self.0.store.get_range(key, range).await
     }
 
-    /// Passes every object below `directory`, which is empty or ends with a slash, to `visit`, in any order.
+    /// Passes the selected entries to `visit`, in any order.
     pub async fn list(
         self,
-        directory: &str,
+        selection: Selection<'_>,
         visit: &mut (dyn FnMut(ObjectInfo) + Send),
     ) -> Result<(), StoreError> {
-        self.0.store.list(directory, visit).await
+        self.0.store.list_selection(selection, visit).await
     }
 
     /// Writes an object under a key that has never been used.

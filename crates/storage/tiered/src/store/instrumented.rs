@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_base::Timestamp;
 use milena_disk::FileSlice;
 
-use super::{ObjectInfo, Runtime, Store, StoreError, StoreResult, Upload, lock};
+use super::{ObjectInfo, Runtime, Selection, Store, StoreError, StoreResult, Upload, lock};
 
 /// A kind of call. Each needs its own permission, so each can fail while the others succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,12 +207,12 @@ impl Store for WatchedStore {
         Box::pin(async { self.watch.record(Operation::List, call.await) })
     }
 
-    fn list<'a>(
+    fn list_selection<'a>(
         &'a self,
-        directory: &'a str,
+        selection: Selection<'a>,
         visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
     ) -> StoreResult<'a, ()> {
-        let call = self.store.list(directory, visit);
+        let call = self.store.list_selection(selection, visit);
         Box::pin(async { self.watch.record(Operation::List, call.await) })
     }
 }

@@ -1,6 +1,7 @@
 //! The ports through which tiered storage reaches an object store, timers and randomness.
 
 mod instrumented;
+mod selection;
 mod sim_runtime;
 mod sim_store;
 
@@ -15,6 +16,7 @@ use milena_base::Now;
 use milena_disk::FileSlice;
 
 pub use instrumented::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
+pub use selection::Selection;
 pub use sim_runtime::SimRuntime;
 pub use sim_store::{SimCounts, SimFaults, SimStore};
 
@@ -78,6 +80,15 @@ pub trait Store: fmt::Debug + Send + Sync {
     fn list<'a>(
         &'a self,
         directory: &'a str,
+        visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
+    ) -> StoreResult<'a, ()> {
+        self.list_selection(Selection::all(directory), visit)
+    }
+
+    /// Passes the selected entries to `visit`, in any order.
+    fn list_selection<'a>(
+        &'a self,
+        selection: Selection<'a>,
         visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
     ) -> StoreResult<'a, ()>;
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::Prng;
 
-use super::{ObjectInfo, Runtime, Store, StoreError, StoreResult, Upload, lock};
+use super::{ObjectInfo, Runtime, Selection, Store, StoreError, StoreResult, Upload, lock};
 
 /// The faults of one client. Each percentage applies to every request independently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +43,7 @@ pub struct SimCounts {
     /// Deletions and aborted uploads.
     pub deletes: u64,
     pub lists: u64,
+    pub listed_keys: u64,
     pub bytes_downloaded: u64,
     pub bytes_uploaded: u64,
 }
@@ -250,19 +251,18 @@ impl Store for SimStore {
         Box::pin(self.request(|counts| &mut counts.deletes, effect))
     }
 
-    fn list<'a>(
+    fn list_selection<'a>(
         &'a self,
-        directory: &'a str,
+        selection: Selection<'a>,
         visit: &'a mut (dyn FnMut(ObjectInfo) + Send),
     ) -> StoreResult<'a, ()> {
         let effect = move |bucket: &mut Bucket| {
-            let objects = bucket.objects.range(directory.to_owned()..);
-            let below = objects.take_while(|(key, _)| key.starts_with(directory));
-            let info = |(key, bytes): (&String, &Bytes)| ObjectInfo {
-                key: key.clone(),
-                size: bytes.len() as u64,
-            };
-            let mut found: Vec<ObjectInfo> = below.map(info).collect();
+            let objects = bucket.objects.range(selection.prefix.to_owned()..);
+            let below = objects.take_while(|(key, _)| key.starts_with(selection.prefix));
+            let entries = below.filter_map(|(key, bytes)| selection.entry(key, bytes.len() as u64));
+            let mut found = Vec::from_iter(entries);
+            found.dedup();
+            bucket.counts.listed_keys += found.len() as u64;
             bucket.prng.shuffle(&mut found);
             Ok(found)
         };
