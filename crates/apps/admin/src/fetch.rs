@@ -224,6 +224,7 @@ async fn broker(
         refusing_brokers: log_dirs
             .as_ref()
             .map_or(Vec::new(), |it| it.refusing_brokers.clone()),
+        remote_segments: log_dirs.as_ref().map_or(0, |it| it.remote_segments),
         memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
         exporter_problems: log_dirs
             .as_ref()

@@ -42,6 +42,7 @@ pub fn broker(id: i32) -> Broker {
         demotion: None,
         awaits_peers: false,
         refusing_brokers: Vec::new(),
+        remote_segments: 0,
         memory_wait_ms: 0,
         exporter_problems: Vec::new(),
         backup: Default::default(),

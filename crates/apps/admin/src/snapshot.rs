@@ -78,6 +78,8 @@ pub struct Broker {
     pub demotion: Option<DemotedBroker>,
     /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.
     pub memory_wait_ms: i64,
+    /// The remote segments whose metadata it keeps in memory. It is 0 for Apache Kafka.
+    pub remote_segments: i64,
     /// Whether it has just started, and other brokers do not reach it yet. Apache Kafka never reports that.
     pub awaits_peers: bool,
     /// The brokers that keep closing its new connections. Apache Kafka never reports any.

@@ -729,3 +729,47 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     bucket.recover();
     bucket.wait_for(&cluster.node_dirs[2], 0..0);
 }
+
+#[test]
+fn a_follower_rolls_by_age_and_as_the_leader_uploads_nothing_again() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::start_each(|node_dir| {
+        bucket.configure(node_dir.with("remote.storage.upload.max.age.ms", "200"))
+    });
+    let client = cluster.client();
+    client.create_topic(TOPIC, &[&[1, 2]], 1);
+    let first = cluster.node(1).address.clone();
+    alter(&first, TOPIC_CONFIG, "remote.storage.enable", "true");
+    produce(&first, 1);
+    bucket.wait_for(&cluster.node_dirs[0], 0..1);
+    let next_segment = cluster.node_dirs[1]
+        .data()
+        .join(format!("{TOPIC}-0/{:020}.log", 1));
+    until("the follower rolls", || next_segment.exists().then_some(()));
+
+    // A follower that catches up gets uploaded and new records into one segment.
+    cluster.stop(2);
+    produce(&first, 1);
+    wait_for_offset(&cluster.node_dirs[0], &first, LATEST_TIERED, 1);
+    alter(
+        &first,
+        BROKER_CONFIG,
+        "remote.storage.upload.max.age.ms",
+        "-1",
+    );
+    cluster.restart(2);
+    until("all replicas in sync", || {
+        client.all_in_sync(TOPIC).and(client.all_in_sync(METADATA))
+    });
+    cluster.stop(1);
+    let second = cluster.node(2).address.clone();
+    produce(&second, 1);
+    alter(&second, TOPIC_CONFIG, "local.retention.bytes", "0");
+    wait_for_offset(&cluster.node_dirs[1], &second, EARLIEST_LOCAL, 3);
+    assert_eq!(bucket.segments(), Some(vec![0, 1, 2]));
+    let (_, records) = crate::restore::read(&mut Wire::connect(&second), TOPIC);
+    assert_eq!(Vec::from_iter(records.into_keys()), [0, 1, 2]);
+    until("the segments are counted", || {
+        (log_dirs(&second).remote_segments == 3).then_some(())
+    });
+}

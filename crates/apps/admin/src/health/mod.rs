@@ -16,6 +16,7 @@ mod memory;
 mod quorum;
 mod racks;
 mod reassignments;
+mod remote_segments;
 mod remote_storage;
 mod replication;
 mod report;
@@ -75,4 +76,5 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     backups::check(snapshot, report);
     losses::check(snapshot, report);
     remote_storage::check(snapshot, command, report);
+    remote_segments::check(snapshot, command, report);
 }

@@ -419,6 +419,35 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
 }
 
 #[test]
+fn many_remote_segments_or_a_large_metadata_topic_get_advice_that_names_the_key() {
+    const KEY: &str = "remote.storage.upload.max.age.ms";
+    let report_with = |segments, bytes, age_ms| {
+        let mut snapshot = cluster(3);
+        add_topic(&mut snapshot, "__remote_log_metadata", ALL, ALL, "2");
+        for id in 1..=3 {
+            broker(&mut snapshot, id).remote_segments = segments;
+            broker(&mut snapshot, id).configs = Ok(config(KEY, age_ms));
+            dir(&mut snapshot, id).replicas.push(StoredReplica {
+                partition: TopicPartition::new("__remote_log_metadata", 0),
+                bytes,
+                ..StoredReplica::default()
+            });
+        }
+        run_checks(&snapshot)
+    };
+    assert_findings(&report_with(199_999, 1_000 << 20, "3600000"), &[]);
+    assert_findings(&report_with(876_000, 0, "21600000"), &[]);
+    assert_findings(
+        &report_with(9, 1 << 30, "3600000"),
+        &["The cluster has 9 remote"],
+    );
+    let report = report_with(876_000, 0, "3600000");
+    let message = "The cluster has 876000 remote segments. Their metadata takes about 100 MiB";
+    assert_findings(&report, &[message]);
+    assert!(report.is_healthy() && format!("{report:?}").contains(&format!("{KEY}=21600000")));
+}
+
+#[test]
 fn stuck_threads_are_a_problem() {
     let mut snapshot = cluster(3);
     broker(&mut snapshot, 2).stuck_threads = Some("groups: in JoinGroup for 41.000 s".into());

@@ -68,6 +68,7 @@ pub(super) fn handle(
         }
     });
     let backup = broker.view.counts.backup.get();
+    let remote_segments = broker.view.counts.tiering.lock().remote_segments;
     let memory_wait = broker.view.counts.memory_wait_seconds.max(caller.now.mono);
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
@@ -77,6 +78,7 @@ pub(super) fn handle(
         audit_log_error: audit_log_error(broker, caller.now),
         exporter_problems: broker.view.counts.exporter_problems.all(),
         lost_logs: lost_logs(broker, caller.now),
+        remote_segments: remote_segments as i64,
         memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),

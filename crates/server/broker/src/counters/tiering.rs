@@ -132,6 +132,8 @@ pub(crate) struct TieringStats {
     pub health: TieringHealth,
     /// The hosted tiered partitions whose metadata is not loaded or not current.
     pub loading_partitions: usize,
+    /// The segments of the whole cluster, whose metadata this broker keeps in memory.
+    pub remote_segments: usize,
     /// The share of upload and deletion slots that are free.
     pub idle_ratio: f64,
     /// The last segment that a read did not find in the store.

@@ -200,9 +200,12 @@ impl RemoteLogManager {
         )?;
         let next_base = upload.next_base?;
         let base = upload.base;
-        let files =
+        let from = view.highest_remote.map_or(base, |highest| highest + 1);
+        let (start, files) =
             self.call_on_replica(&view.hosted, out, move |partitions, hosted, out| {
-                let files = hosted.partition.with_log(|log| log.closed_segment(base))?;
+                let files = hosted
+                    .partition
+                    .with_log(|log| log.closed_segment_from(base, from))?;
                 files
                     .map_err(|fault| partitions.on_fault(fault, out))
                     .ok()?
@@ -215,19 +218,19 @@ impl RemoteLogManager {
                 partition: id,
                 id: Uuid::random(&mut self.prng),
             },
-            start_offset: upload.base,
+            start_offset: start,
             end_offset: next_base - 1,
             broker: self.broker.view.node(),
             max_timestamp: upload.max_timestamp,
             event_timestamp: now.wall,
-            epochs: plan::segment_epochs(&view.local.epochs, upload.base, next_base),
-            size: upload.size,
+            epochs: plan::segment_epochs(&view.local.epochs, start, next_base),
+            size: files.records.length,
             custom_metadata: None,
             state: CopyStarted,
             is_txn_index_empty: files.txn_index.is_none(),
         };
         self.copy_rate
-            .record(upload.size.into(), self.options.copy_windows, now.mono);
+            .record(segment.size.into(), self.options.copy_windows, now.mono);
         self.add_job(JobKind::Upload(epoch), vec![segment], Some(files), now);
         Some(())
     }
@@ -327,7 +330,12 @@ impl RemoteLogManager {
     fn is_deletion_delayed(&self, segment: &SegmentMetadata, now: Now) -> bool {
         let log = self.metadata_topic.log(segment.id.partition);
         let entry = log.and_then(|log| log.get(segment.start_offset, segment.id.id));
-        entry.is_some_and(|it| it.is_deletion_delayed(self.options.deletion_delay_ms, now.wall))
+        let tracked = self.tracked_partitions.get(&segment.id.partition);
+        let waited = tracked.map(|it| it.deletion_wait(segment.id.id, now.mono));
+        let delay_ms = self.options.deletion_delay_ms;
+        entry.is_some_and(|it| {
+            it.is_deletion_delayed(delay_ms, now.wall, waited.unwrap_or_default())
+        })
     }
 
     /// Whether the segment has reached or passed this state.

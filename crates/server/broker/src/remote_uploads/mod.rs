@@ -340,7 +340,9 @@ impl RemoteLogManager {
                 .record_success(TieringActivity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;
+        let remote_segments = self.metadata_topic.segment_count();
         let mut counts = self.counts();
+        counts.remote_segments = remote_segments;
         counts.idle_ratio = slots.saturating_sub(self.jobs.len()) as f64 / slots as f64;
         let loading = self
             .loading_partitions

@@ -1,6 +1,6 @@
 //! Follows the partitions that have or may get remote segments, and finds their uploads and deletions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use milena_base::{Epoch, Instant, Now, Offset, Plant, TopicIdPartition, Uuid, pl
 use milena_config::TopicSettings;
 use milena_log::{LeaderEpochs, Log, LogStartProof, SegmentSummary, UploadProof};
 use milena_metadata::{ConfigResource, Image, Topic};
-use milena_tiered::RemoteLog;
 use milena_tiered::catalog::{Entry, MetadataRecord};
 use milena_tiered::plan::{self, Backlog, CopyLag, ExpiredBelow, LocalLog, Retention};
+use milena_tiered::{RemoteLog, SegmentState};
 use tracing::info;
 
 use super::RemoteLogManager;
@@ -48,6 +48,8 @@ pub(super) struct TrackedPartition {
     /// The segments to delete, with their total size.
     pub expired_segments: VecDeque<(Offset, Uuid, u32)>,
     pub expired_bytes: u64,
+    /// The segments whose deletion was recorded with a time in the future, and when this broker found that.
+    future_deletions: BTreeMap<Uuid, Instant>,
     pub upload_backoff: Backoff,
     pub delete_backoff: Backoff,
     /// Delays the next search of the store for segments without records.
@@ -65,6 +67,25 @@ impl TrackedPartition {
 
     pub fn is_metadata_current(&self) -> bool {
         self.barrier_id.is_none()
+    }
+
+    /// How long a recorded deletion has waited at least, whatever its time is.
+    pub fn deletion_wait(&self, segment: Uuid, now: Instant) -> Duration {
+        let found_at = self.future_deletions.get(&segment);
+        found_at.map_or(Duration::ZERO, |at| now.since(*at))
+    }
+
+    fn find_future_deletions(&mut self, entries: &[&Entry], now: Now) {
+        let known = std::mem::take(&mut self.future_deletions);
+        for entry in entries
+            .iter()
+            .filter(|it| it.state == SegmentState::DeleteStarted)
+        {
+            let found_now = (entry.event_timestamp > now.wall).then_some(now.mono);
+            if let Some(found_at) = known.get(&entry.id).copied().or(found_now) {
+                self.future_deletions.insert(entry.id, found_at);
+            }
+        }
     }
 }
 
@@ -176,6 +197,7 @@ impl RemoteLogManager {
                 changed_at: now.mono,
                 expired_segments: VecDeque::new(),
                 expired_bytes: 0,
+                future_deletions: BTreeMap::new(),
                 upload_backoff: Backoff::default(),
                 delete_backoff: Backoff::default(),
                 listing_backoff: Backoff::default(),
@@ -333,7 +355,7 @@ impl RemoteLogManager {
             let mode = tracked.mode;
             self.schedule_inspection(id, now.mono + self.options.interval);
             match mode {
-                TieringMode::Follower => drop(self.refresh_remote_offsets(id, now, out)),
+                TieringMode::Follower => self.inspect_follower(id, now, out),
                 TieringMode::Leader(_) => self.inspect_leader(id, now, out),
                 TieringMode::Disabled(_) => self.expire_all_segments(id, now),
                 TieringMode::Deleted => self.inspect_deleted(id, now),
@@ -457,6 +479,17 @@ impl RemoteLogManager {
         is_raised
     }
 
+    /// A follower rolls as often as its leader, because local retention deletes only whole segments.
+    fn inspect_follower(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        self.refresh_remote_offsets(id, now, out);
+        if self.tracked_partitions[&id].copy_lag.is_some()
+            && self.options.may_upload
+            && let Some(hosted) = self.hosted(id)
+        {
+            self.roll_if_old(&hosted, now, out);
+        }
+    }
+
     fn inspect_leader(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
         let Some(view) = self.refresh_remote_offsets(id, now, out) else {
             return;
@@ -496,7 +529,7 @@ impl RemoteLogManager {
         if expiry.log_start.log_start() == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, out)
         {
-            self.set_expired_segments(id, expiry.segments.into_iter(), now);
+            self.set_expired_segments(id, expiry.segments, now);
             self.publish_tier_stats(
                 id,
                 plan::backlog(&view.segments, &view.local, view.highest_remote),
@@ -540,18 +573,17 @@ impl RemoteLogManager {
         });
     }
 
-    fn set_expired_segments<'a>(
-        &mut self,
-        id: TopicIdPartition,
-        entries: impl Iterator<Item = &'a Entry>,
-        now: Now,
-    ) {
+    fn set_expired_segments(&mut self, id: TopicIdPartition, mut entries: Vec<&Entry>, now: Now) {
         let Some(tracked) = self.tracked_partitions.get_mut(&id) else {
             return;
         };
         let delay_ms = self.options.deletion_delay_ms;
-        let entries = entries.filter(|entry| !entry.is_deletion_delayed(delay_ms, now.wall));
-        tracked.expired_segments = entries.map(|e| (e.start, e.id, e.size)).collect();
+        tracked.find_future_deletions(&entries, now);
+        entries.retain(|entry| {
+            let waited = tracked.deletion_wait(entry.id, now.mono);
+            !entry.is_deletion_delayed(delay_ms, now.wall, waited)
+        });
+        tracked.expired_segments = entries.iter().map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked
             .expired_segments
             .iter()
@@ -577,7 +609,7 @@ impl RemoteLogManager {
             let purged = tracked.segments_to_purge.get_or_insert_with(all_ids);
             entries.retain(|entry| entry.last_epoch() <= epoch && purged.contains(&entry.id));
         }
-        self.set_expired_segments(id, entries.into_iter(), now);
+        self.set_expired_segments(id, entries, now);
         if remote.is_empty() {
             self.counts().partitions.remove(&id);
         } else {

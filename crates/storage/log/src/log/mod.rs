@@ -12,6 +12,7 @@ mod recover;
 mod replace;
 mod roll;
 mod snapshots;
+mod suffix;
 mod tiered;
 mod truncate;
 mod unflushed;

@@ -367,7 +367,13 @@ impl Log {
     /// Rolls the active segment if its first record arrived more than `age_ms` ago, so that it can be uploaded. The next
     /// flush includes the closed segment.
     pub fn roll_if_older(&mut self, age_ms: i64, now: Now) -> Result<bool, Fault> {
-        if self.active.size() == 0 || now.wall.0 - self.first_arrival()?.0 <= age_ms {
+        if self.active.size() == 0 {
+            return Ok(false);
+        }
+        // If the arrival is dated in the future, the age counts from now on.
+        let arrival = self.first_arrival()?.min(now.wall);
+        self.appender.set_first_arrival(arrival);
+        if now.wall.0 - arrival.0 <= age_ms {
             return Ok(false);
         }
         drop(self.roll(now)?);

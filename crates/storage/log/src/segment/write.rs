@@ -77,6 +77,11 @@ impl Appender {
         self.first_arrival = Some(now);
     }
 
+    /// Replaces the estimate of when the first batch arrived.
+    pub(crate) fn set_first_arrival(&mut self, time: Timestamp) {
+        self.first_arrival = Some(time);
+    }
+
     /// When the first batch of the segment arrived. After a restart, its timestamp is the best estimate.
     pub(crate) fn first_arrival(&self, segment: &Segment) -> io::Result<Timestamp> {
         let first = match self.first_arrival {

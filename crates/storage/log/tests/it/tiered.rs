@@ -155,6 +155,48 @@ fn the_age_of_the_active_segment_counts_from_arrival() {
 }
 
 #[test]
+fn a_segment_that_began_while_the_clock_was_ahead_is_rolled_in_time() {
+    let disk = SimDisk::new(1);
+    let mut log = LogFixture::simulated(&disk, tiered()).open_new();
+    disk.set_now(Timestamp(LATER));
+    let appended =
+        log.append_as_leader(batch(1, 10, 500), Epoch(0), AppendOrigin::Client, at(LATER));
+    drop(appended.unwrap());
+    assert!(!log.roll_if_older(100, at(1_000)).unwrap());
+    assert!(log.roll_if_older(100, at(1_101)).unwrap());
+}
+
+#[test]
+fn the_end_of_a_segment_has_the_files_of_a_segment_that_begins_there() {
+    let files_from = |rolls_at: i64, from: i64| {
+        let mut log = LogFixture::simulated(&SimDisk::new(1), tiered()).open_new();
+        for timestamp in [1, 2, 3, 4, 5, 1] {
+            append(&mut log, batch(2, 400, 100 * timestamp));
+            if [rolls_at, 12].contains(&log.log_end().0) {
+                drop(log.roll(at(1_000)).unwrap());
+            }
+        }
+        let files = log.closed_segment_from(Offset(rolls_at), Offset(from));
+        files.unwrap().unwrap()
+    };
+    let (start, split) = files_from(0, 4);
+    let (_, rolled) = files_from(4, 4);
+    assert_eq!(start, Offset(4));
+    assert_eq!(
+        split.records.read().unwrap(),
+        rolled.records.read().unwrap()
+    );
+    assert_eq!(parse_offset_index(&split.offset_index).unwrap().len(), 3);
+    assert_eq!(split.offset_index, rolled.offset_index);
+    assert_eq!(parse_time_index(&split.time_index).unwrap().len(), 3);
+    assert!(split.time_index.ends_with(&rolled.time_index));
+    // These are within a batch, and after the largest timestamp.
+    for from in [5, 10] {
+        assert_eq!(files_from(0, from).0, Offset::ZERO);
+    }
+}
+
+#[test]
 fn a_full_disk_drops_only_local_copies() {
     let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     log.set_uploaded(Some(&Uploaded(9)));

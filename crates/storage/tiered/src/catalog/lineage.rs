@@ -121,10 +121,15 @@ impl RemoteLog {
     /// The first of these offsets that a log cannot read from any segment.
     pub fn first_unknown(&self, epochs: &LeaderEpochs, offsets: Range<Offset>) -> Option<Offset> {
         let mut next = offsets.start;
+        let mut entries = self.finished_in(offsets.clone()).peekable();
         while next < offsets.end {
-            match self.readable_segment_at(epochs, next) {
-                Some((_, end)) => next = end,
-                None => return Some(next),
+            let Some((_, end)) = self.readable_segment_at(epochs, next) else {
+                return Some(next);
+            };
+            next = end;
+            // Only a gap, or a segment without a common epoch, needs another lookup.
+            while let Some(entry) = entries.next_if(|entry| entry.start <= next) {
+                next = next.max(entry.shared_end(epochs).unwrap_or(next));
             }
         }
         None

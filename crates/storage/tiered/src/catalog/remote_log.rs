@@ -1,6 +1,7 @@
 //! The remote segments of one partition.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Epoch, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted};
@@ -81,10 +82,11 @@ impl Entry {
     }
 
     /// Whether the deletion of this segment was recorded less than `delay_ms` ago, so that its objects have to stay.
-    pub fn is_deletion_delayed(&self, delay_ms: i64, now: Timestamp) -> bool {
+    /// `waited` is how long the caller has known the record, whose time can be in the future.
+    pub fn is_deletion_delayed(&self, delay_ms: i64, now: Timestamp, waited: Duration) -> bool {
+        let age_ms = now.0.saturating_sub(self.event_timestamp.0);
         self.state == SegmentState::DeleteStarted
-            && delay_ms > 0
-            && now.0.saturating_sub(self.event_timestamp.0) < delay_ms
+            && age_ms.max(waited.as_millis() as i64) < delay_ms
             && !planted(Plant::UndelayedDeletion)
     }
 
@@ -144,17 +146,41 @@ impl Entry {
 #[derive(Clone, Debug)]
 pub struct SegmentDeletion(pub(crate) SegmentMetadata);
 
+/// Consecutive entries, with the bounds that let a lookup skip those that end before an offset.
+#[derive(Clone, Debug)]
+struct Chunk {
+    entries: Arc<Vec<Entry>>,
+    /// No segment of this chunk ends further than this after its start.
+    span_max: i64,
+    /// The highest end offset in this chunk and all earlier ones.
+    end_max: Offset,
+}
+
+impl Chunk {
+    /// [`RemoteLog::update_bounds`] sets the bounds.
+    fn new(entries: Vec<Entry>) -> Chunk {
+        Chunk {
+            entries: Arc::new(entries),
+            span_max: 0,
+            end_max: Offset::NONE,
+        }
+    }
+
+    fn candidates(&self, from: Offset) -> &[Entry] {
+        let first = Offset(from.0.saturating_sub(self.span_max));
+        &self.entries[self.entries.partition_point(|entry| entry.start < first)..]
+    }
+}
+
 /// An immutable view of one partition's remote segments. Cloning it is cheap.
 #[derive(Clone, Debug)]
 pub struct RemoteLog {
     topic: Arc<str>,
     partition: TopicIdPartition,
     /// Ordered by start offset and id. No chunk is empty.
-    chunks: Arc<Vec<Arc<Vec<Entry>>>>,
+    chunks: Arc<Vec<Chunk>>,
     len: usize,
     size_bytes: u64,
-    /// No segment ends further than this after its start.
-    span_max: i64,
     /// The highest offset after a finished segment whose deletion is recorded.
     pub(super) deleted_below: Offset,
 }
@@ -167,7 +193,6 @@ impl RemoteLog {
             chunks: Arc::default(),
             len: 0,
             size_bytes: 0,
-            span_max: 0,
             deleted_below: Offset::ZERO,
         }
     }
@@ -233,17 +258,20 @@ impl RemoteLog {
 
     /// The segments in any state that end at or after `from`, ordered by their start.
     pub fn entries(&self, from: Offset) -> impl Iterator<Item = &Entry> + Send {
-        let first = Offset(from.0.saturating_sub(self.span_max));
-        let (chunk, at) = self.locate((first, Uuid::ZERO));
-        let head = self.chunks.get(chunk).map_or(&[][..], |c| &c[at..]);
-        let tail = self.chunks.get(chunk + 1..).unwrap_or_default();
-        let all = head.iter().chain(tail.iter().flat_map(|c| c.iter()));
-        all.filter(move |entry| entry.end >= from)
+        self.candidates(from).filter(move |entry| entry.end >= from)
+    }
+
+    /// The entries that a lookup of `from` has to examine.
+    fn candidates(&self, from: Offset) -> impl Iterator<Item = &Entry> + Send {
+        let first = self.chunks.partition_point(|chunk| chunk.end_max < from);
+        self.chunks[first..]
+            .iter()
+            .flat_map(move |chunk| chunk.candidates(from))
     }
 
     pub fn get(&self, start: Offset, id: Uuid) -> Option<&Entry> {
         let (chunk, at) = self.locate((start, id));
-        let entry = self.chunks.get(chunk)?.get(at);
+        let entry = self.chunks.get(chunk)?.entries.get(at);
         entry.filter(|entry| entry.key() == (start, id))
     }
 
@@ -270,9 +298,11 @@ impl RemoteLog {
 
     /// The chunk and index at which an entry with this key is or would be inserted.
     fn locate(&self, key: (Offset, Uuid)) -> (usize, usize) {
-        let after = self.chunks.partition_point(|chunk| chunk[0].key() <= key);
+        let after = self
+            .chunks
+            .partition_point(|chunk| chunk.entries[0].key() <= key);
         let chunk = after.saturating_sub(1);
-        let entries = self.chunks.get(chunk).map_or(&[][..], |c| &c[..]);
+        let entries = self.chunks.get(chunk).map_or(&[][..], |c| &c.entries[..]);
         (chunk, entries.partition_point(|entry| entry.key() < key))
     }
 
@@ -284,13 +314,16 @@ impl RemoteLog {
         if self.is_empty() || is_last && at == CHUNK_ENTRIES_MAX {
             return self.push_chunk(vec![entry]);
         }
-        self.span_max = self.span_max.max(entry.end - entry.start);
         let chunks = Arc::make_mut(&mut self.chunks);
-        let chunk = Arc::make_mut(&mut chunks[index]);
+        let chunk = Arc::make_mut(&mut chunks[index].entries);
         self.size_bytes += entry.finished_bytes();
         if is_known {
             self.size_bytes -= chunk[at].finished_bytes();
+            let has_same_end = chunk[at].end == entry.end;
             chunk[at] = entry;
+            if !has_same_end {
+                self.update_bounds(index);
+            }
             return;
         }
         self.len += 1;
@@ -302,21 +335,38 @@ impl RemoteLog {
         if chunk.len() > CHUNK_ENTRIES_MAX {
             let upper = chunk.split_off(CHUNK_ENTRIES_MAX / 2);
             chunk.shrink_to_fit();
-            chunks.insert(index + 1, Arc::new(upper));
+            chunks.insert(index + 1, Chunk::new(upper));
+            self.update_bounds(index + 1);
+        }
+        self.update_bounds(index);
+    }
+
+    /// Computes the bounds of a chunk that has changed, and of the later ones that this affects.
+    fn update_bounds(&mut self, index: usize) {
+        let (earlier, rest) = Arc::make_mut(&mut self.chunks).split_at_mut(index);
+        let mut end_max = earlier.last().map_or(Offset::NONE, |chunk| chunk.end_max);
+        for chunk in rest {
+            chunk.span_max = 0;
+            for entry in chunk.entries.iter() {
+                chunk.span_max = chunk.span_max.max(entry.end - entry.start);
+                end_max = end_max.max(entry.end);
+            }
+            if std::mem::replace(&mut chunk.end_max, end_max) == end_max {
+                break;
+            }
         }
     }
 
     /// Appends entries, which must be ordered, follow all others, and not be empty.
     pub(super) fn push_chunk(&mut self, entries: Vec<Entry>) {
-        let spans = entries.iter().map(|entry| entry.end - entry.start);
-        self.span_max = spans.fold(self.span_max, i64::max);
         self.len += entries.len();
         self.size_bytes += entries.iter().map(Entry::finished_bytes).sum::<u64>();
-        Arc::make_mut(&mut self.chunks).push(Arc::new(entries));
+        Arc::make_mut(&mut self.chunks).push(Chunk::new(entries));
+        self.update_bounds(self.chunks.len() - 1);
     }
 
     pub(super) fn chunks(&self) -> impl Iterator<Item = &[Entry]> {
-        self.chunks.iter().map(|chunk| &chunk[..])
+        self.chunks.iter().map(|chunk| &chunk.entries[..])
     }
 
     pub(super) fn remove(&mut self, start: Offset, id: Uuid) {
@@ -325,11 +375,51 @@ impl RemoteLog {
         }
         let (index, at) = self.locate((start, id));
         let chunks = Arc::make_mut(&mut self.chunks);
-        let chunk = Arc::make_mut(&mut chunks[index]);
+        let chunk = Arc::make_mut(&mut chunks[index].entries);
         self.size_bytes -= chunk.remove(at).finished_bytes();
         self.len -= 1;
         if chunk.is_empty() {
             chunks.remove(index);
         }
+        self.update_bounds(index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::testing::{log_of, segment};
+
+    #[test]
+    fn one_large_segment_does_not_make_lookups_scan_the_history() {
+        let mut segments = Vec::from_iter((0..2_000).map(|n| segment(n as u64, n, n, &[(0, n)])));
+        segments.push(segment(2_000, 2_000, 1_000_000, &[(0, 2_000)]));
+        let log = log_of(&segments);
+        for from in [1_000, 1_999, 5_000].map(Offset) {
+            let skipped = log.candidates(from).position(|entry| entry.end >= from);
+            assert!(skipped.unwrap() < CHUNK_ENTRIES_MAX);
+        }
+    }
+
+    #[test]
+    fn a_segment_that_overlaps_several_chunks_is_found_until_it_is_removed() {
+        let mut segments = Vec::from_iter((0..1_000).map(|n| segment(n as u64, n, n, &[(0, n)])));
+        segments.push(segment(1_000, 5, 2_000, &[(0, 5)]));
+        let mut log = log_of(&segments);
+        let starts =
+            |log: &RemoteLog| Vec::from_iter(log.entries(Offset(999)).map(|it| it.start.0));
+        assert_eq!(starts(&log), [5, 999]);
+        log.remove(Offset(5), segments[1_000].id.id);
+        assert_eq!(starts(&log), [999]);
+    }
+
+    #[test]
+    fn a_deletion_that_is_dated_in_the_future_waits_only_for_the_delay() {
+        let mut entry = Entry::new(&segment(1, 0, 9, &[(0, 0)]));
+        entry.state = SegmentState::DeleteStarted;
+        entry.event_timestamp = Timestamp(i64::MAX);
+        let is_delayed =
+            |ms| entry.is_deletion_delayed(100, Timestamp(0), Duration::from_millis(ms));
+        assert!(is_delayed(99) && !is_delayed(100));
     }
 }

@@ -95,6 +95,8 @@ pub struct Shard {
     pub position: Position,
     /// A partition keeps its entry after its last segment is deleted, until its topic is deleted too.
     pub(super) partitions: BTreeMap<TopicIdPartition, State>,
+    /// `None` after a change.
+    pub(super) segment_count: Option<usize>,
 }
 
 impl Shard {
@@ -106,6 +108,12 @@ impl Shard {
         self.partitions.values().map(|state| &state.log)
     }
 
+    /// The number of segments in any state.
+    pub fn segment_count(&mut self) -> usize {
+        let count = || self.partitions.values().map(|state| state.log.len()).sum();
+        *self.segment_count.get_or_insert_with(count)
+    }
+
     /// Whether the partition still has segments although the deletion of its topic is recorded.
     pub fn is_deleted(&self, partition: TopicIdPartition) -> bool {
         let state = self.partitions.get(&partition);
@@ -114,6 +122,7 @@ impl Shard {
 
     /// Applies a record. As in Kafka, invalid transitions and updates of unknown segments are ignored.
     pub fn apply(&mut self, record: &MetadataRecord) {
+        self.segment_count = None;
         let partition = record.partition();
         if let MetadataRecord::Add(segment) = record {
             let empty = || State::new(RemoteLog::empty(segment.id.topic.clone(), partition), false);

@@ -70,7 +70,7 @@ fn retained_from(
     for (entry, bytes) in distinct(remote, local) {
         // Without a usable timestamp, the age counts from the upload.
         let newest = match entry.max_timestamp {
-            newest if newest == Timestamp::NONE || newest > now => entry.event_timestamp,
+            newest if newest == Timestamp::NONE || newest > now => upload_time(remote, entry, now),
             newest => newest,
         };
         let age_ms = now.0.saturating_sub(newest.0);
@@ -89,6 +89,19 @@ fn retained_from(
         log_start = entry.end + 1;
     }
     log_start
+}
+
+/// If an upload is dated in the future, the next one with a valid time shows when it had happened.
+fn upload_time(remote: &RemoteLog, entry: &Entry, now: Timestamp) -> Timestamp {
+    let later = remote
+        .entries(entry.end + 1)
+        .filter(|it| it.last_epoch() >= entry.last_epoch());
+    let mut times = std::iter::once(entry)
+        .chain(later)
+        .map(|it| it.event_timestamp);
+    times
+        .find(|time| *time <= now)
+        .unwrap_or(entry.event_timestamp)
 }
 
 /// The segments of the lineage that add records, each with an estimate of the bytes that it adds. Counting overlaps

@@ -122,6 +122,24 @@ fn a_segment_with_a_future_timestamp_expires_by_the_time_of_its_upload() {
 }
 
 #[test]
+fn an_upload_that_is_dated_in_the_future_expires_by_the_time_of_the_next() {
+    let mut segments = hundreds(2);
+    segments[0].max_timestamp = Timestamp(i64::MAX);
+    segments[0].event_timestamp = Timestamp(i64::MAX);
+    segments[0].state = SegmentState::CopyFinished;
+    let remote = log_of(&segments[1..]).with_unrecorded(&segments);
+    let log = local(0, 200, 250, &[(0, 0)]);
+    let apply = |ms| {
+        let retention = Retention {
+            ms: Some(ms),
+            bytes: None,
+        };
+        starts(&expire(&remote, &log, 0, retention, Timestamp(1005))).0
+    };
+    assert_eq!([apply(1001), apply(1000)], [0, 100]);
+}
+
+#[test]
 fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
     // The records from 120 to 309 were compacted before the second replica copied the log.
     let histories: [&[(i32, i64)]; 2] = [&[(0, 0), (1, 120), (2, 290)], &[(0, 0), (2, 310)]];

@@ -162,6 +162,13 @@ impl MetadataTopic {
         logs.map(RemoteLog::partition)
     }
 
+    pub fn segment_count(&mut self) -> usize {
+        self.readers
+            .iter_mut()
+            .map(|reader| reader.shard.segment_count())
+            .sum()
+    }
+
     /// Whether this broker leads the shard of a partition.
     pub fn is_local_leader(&self, partition: TopicIdPartition) -> bool {
         let leader = self.readers[self.shard_index_of(partition)].leader;
