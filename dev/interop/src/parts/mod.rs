@@ -1,6 +1,7 @@
 //! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
 mod acls;
+mod aging;
 mod archive;
 mod avro;
 mod backlogs;
@@ -436,6 +437,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "silent",
         "10,000 unauthenticated connections use under 512 MiB, block no client, and are closed after 30 s",
         silent::run,
+    ),
+    (
+        "aging",
+        "months of load, weeks of tiering with restarts, and an old standby, on stepped clocks. MILENA_AGING selects scenes",
+        aging::run,
     ),
     (
         "shared-cluster",
