@@ -3,27 +3,23 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::MirrorState;
 use milena_base::list_offsets::{EARLIEST, LATEST};
-use milena_base::{ErrorCode, MirrorState};
-use milena_client::{Client, Error as ClientError, now_millis, topics};
-use milena_config::{MIRROR_CONFIGS, MIRROR_SOURCE, MirrorMark, MirrorSource};
+use milena_client::{Client, Error as ClientError, now_millis};
+use milena_config::{MIRROR_CONFIGS, MirrorMark};
 use milena_protocol::Str;
-use tokio::time::{Instant, sleep};
 
-use crate::catalog::{self, Listed};
+use crate::Error;
 use crate::configs::{
     self, CLEANUP_POLICY, Changes, Owned, PRODUCER_KEYS, RETENTION_KEYS, RETENTION_MS, TopicConfigs,
 };
 use crate::promotion::offsets_at;
-use crate::replicator::Side;
 use crate::session::Session;
-use crate::shared::SETUP_PAUSE;
-use crate::{Error, marks};
 
 type OwnConfigs = BTreeMap<String, String>;
 
-/// Throttles name the brokers of one reassignment.
-fn is_returned(key: &str) -> bool {
+/// Whether a returning topic gets this config. Throttles name the brokers of one reassignment.
+pub fn is_returned_config(key: &str) -> bool {
     !MirrorMark::has_key(key) && !key.ends_with(".replication.throttled.replicas")
 }
 
@@ -31,7 +27,7 @@ fn is_returned(key: &str) -> bool {
 pub(crate) fn own_configs(configs: &TopicConfigs) -> OwnConfigs {
     let own = configs
         .iter()
-        .filter(|(key, value)| value.is_set_on_topic && is_returned(key));
+        .filter(|(key, value)| value.is_set_on_topic && is_returned_config(key));
     own.map(|(key, value)| (key.clone(), value.text.clone()))
         .collect()
 }
@@ -175,106 +171,6 @@ impl Expiry {
     pub fn is_refused(&self) -> bool {
         self.expired > self.total / 2
     }
-}
-
-/// Deletes a topic if it never had a record. It is marked first, so that no record can arrive after the check.
-pub async fn remove_empty_topic(
-    target: &mut Client,
-    name: &Str,
-    source_cluster: &str,
-) -> Result<(), Error> {
-    let (_, mut listed) = catalog::list(Side::Target, target, &|it| it == name.as_str()).await?;
-    let Some(topic) = listed.remove(name) else {
-        return Ok(());
-    };
-    let refuse = |reason: &str| {
-        Error::Refused(format!(
-            "the existing topic {name} is kept, because {reason}"
-        ))
-    };
-    let source = MirrorSource {
-        cluster_id: source_cluster.into(),
-        topic: name.to_string(),
-        ..MirrorSource::default()
-    };
-    if let Some((_, error)) = marks::set(
-        target,
-        MIRROR_SOURCE,
-        [(name.clone(), Some(source.to_string()))],
-    )
-    .await?
-    .pop_first()
-    {
-        return Err(refuse(&format!("it cannot be made read-only: {error}")));
-    }
-    if let Some(reason) = find_obstacle(target, name, &topic).await? {
-        marks::set(target, MIRROR_SOURCE, [(name.clone(), None)]).await?;
-        return Err(refuse(reason));
-    }
-    let ids = BTreeMap::from([(name.clone(), topic.id)]);
-    let delete = async |target: &mut Client| {
-        let results = topics::delete_once(target, &ids).await?;
-        results
-            .iter()
-            .try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
-    };
-    let is_deleted = ErrorCode::UnknownTopicId;
-    let deleted = target.change("deleteTopics", is_deleted, delete).await;
-    if deleted
-        .as_ref()
-        .is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation))
-    {
-        marks::set(target, MIRROR_SOURCE, [(name.clone(), None)]).await?;
-        return Err(refuse(
-            "it is protected. Remove it from topic.policy.protected.pattern first",
-        ));
-    }
-    deleted.map_err(Error::in_target)?;
-    let deadline = Instant::now() + target.config().api_timeout;
-    // A broker that still lists it would make the mirror refuse its mark.
-    while Instant::now() < deadline {
-        let (_, listed) = catalog::list(Side::Target, target, &|it| it == name.as_str()).await?;
-        if listed.get(name).is_none_or(|it| it.id != topic.id) {
-            break;
-        }
-        sleep(SETUP_PAUSE).await;
-    }
-    Ok(())
-}
-
-/// Waits until all leaders of a marked topic reject producers and are still empty.
-async fn find_obstacle(
-    target: &mut Client,
-    name: &Str,
-    topic: &Listed,
-) -> Result<Option<&'static str>, Error> {
-    let names = std::slice::from_ref(name);
-    let deadline = Instant::now() + target.config().api_timeout;
-    while Instant::now() < deadline {
-        target
-            .metadata("listTopics", Some(names))
-            .await
-            .map_err(Error::in_target)?;
-        if target.topic(name).is_none_or(|it| it.id != topic.id) {
-            return Ok(Some("it was just replaced"));
-        }
-        let positions = marks::probe(target, names)
-            .await
-            .remove(name)
-            .unwrap_or_default();
-        if positions.iter().flatten().any(|it| it.log_end > 0) {
-            return Ok(Some("it has records"));
-        }
-        if !positions.is_empty()
-            && positions
-                .iter()
-                .all(|it| it.is_some_and(|it| it.state.is_read_only()))
-        {
-            return Ok(None);
-        }
-        sleep(SETUP_PAUSE).await;
-    }
-    Ok(Some("not all of its leaders confirm that it is empty"))
 }
 
 #[cfg(test)]

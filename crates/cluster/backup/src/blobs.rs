@@ -35,7 +35,7 @@ pub async fn close(blob: BlobWriter, written: Result<(), Error>) -> Result<Store
     Ok(Stored(()))
 }
 
-async fn write(storage: &RemoteStorage, key: &str, bytes: &[u8]) -> Result<Stored, Error> {
+pub async fn write(storage: &RemoteStorage, key: &str, bytes: &[u8]) -> Result<Stored, Error> {
     let mut blob = storage.write_blob(key).await?;
     let written = blob.write(bytes).await.map_err(Error::from);
     close(blob, written).await
@@ -100,6 +100,14 @@ impl Input {
             return Err(Error::corrupt(&self.key, "it ends too early"));
         }
         Ok(self.buffer.split_to(length).freeze())
+    }
+
+    /// All remaining bytes.
+    pub async fn rest(mut self) -> Result<Bytes, Error> {
+        while let Some(piece) = self.blob.next_piece().await? {
+            self.buffer.extend_from_slice(&piece);
+        }
+        Ok(self.buffer.freeze())
     }
 
     /// The next batch of a piece, which is a sequence of batches as in a segment.

@@ -1,9 +1,12 @@
-//! The notes that the last leaders of a deleted tiered topic leave in the bucket. A note shows where a log ended, and
-//! that segments follow which `__remote_log_metadata` does not record. It is all in its key:
+//! The notes that the last leaders of a deleted topic leave in the bucket. The key of a note shows where a log ended,
+//! and whether segments follow which `__remote_log_metadata` does not record:
 //!
-//! `milena-backup/deleted/v1/CLUSTER_ID/TOPIC/TOPIC_ID.PARTITION.LOG_START.FIRST_UPLOAD.HIGH_WATERMARK.TIME`
+//! `milena-backup/deleted/v1/CLUSTER_ID/TOPIC/TOPIC_ID.PARTITION.LOG_START.FIRST_UPLOAD.LOG_END.TIME`
 //!
-//! It belongs to no generation, because generations share their remote segments.
+//! It belongs to no generation, because generations share their remote segments. Its contents describe the topic, unless
+//! release 0.4.0 has written it.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
@@ -12,17 +15,23 @@ use milena_node_dirs::recovery::Generation;
 use milena_tiered::{DeletionProof, RemoteStorage};
 
 use crate::Error;
+use crate::blobs::{self, Input};
 use crate::layout::{ROOT, list};
+use crate::proof::Superseded;
+use crate::topic_description::TopicDescription;
 
-/// A tiered partition at the deletion of its topic.
+/// Every broker begins a backup no sooner than this after a deletion, so that it has the commits that were in flight.
+pub(crate) const BACKUP_DELAY: Duration = Duration::from_secs(2);
+
+/// A partition at the deletion of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deletion {
     pub topic: String,
     pub id: TopicIdPartition,
     pub log_start: Offset,
-    /// The base offset of the first segment that was not uploaded completely.
+    /// The base offset of the first segment that was not uploaded completely. If no segment follows, it is `log_end`.
     pub first_upload: Offset,
-    pub high_watermark: Offset,
+    pub log_end: Offset,
     pub time: Timestamp,
 }
 
@@ -37,25 +46,19 @@ impl Deletion {
             id,
             log_start,
             first_upload,
-            high_watermark,
+            log_end,
             time,
         } = self;
         format!(
-            "{topic}/{}.{}.{log_start}.{first_upload}.{high_watermark}.{}",
+            "{topic}/{}.{}.{log_start}.{first_upload}.{log_end}.{}",
             id.topic_id, id.partition, time.0
         )
     }
 
     pub(crate) fn parse(name: &str) -> Option<Deletion> {
         let (topic, fields) = name.split_once('/')?;
-        let [
-            topic_id,
-            partition,
-            log_start,
-            first_upload,
-            high_watermark,
-            time,
-        ] = Vec::from_iter(fields.split('.'))[..]
+        let [topic_id, partition, log_start, first_upload, log_end, time] =
+            Vec::from_iter(fields.split('.'))[..]
         else {
             return None;
         };
@@ -64,7 +67,7 @@ impl Deletion {
             id: TopicIdPartition::new(topic_id.parse().ok()?, partition.parse().ok()?),
             log_start: Offset(log_start.parse().ok()?),
             first_upload: Offset(first_upload.parse().ok()?),
-            high_watermark: Offset(high_watermark.parse().ok()?),
+            log_end: Offset(log_end.parse().ok()?),
             time: Timestamp(time.parse().ok()?),
         })
     }
@@ -73,9 +76,26 @@ impl Deletion {
         &self,
         storage: &RemoteStorage,
         cluster_id: &str,
+        description: Option<&TopicDescription>,
     ) -> Result<(), Error> {
         let key = directory(storage, cluster_id) + &self.name();
-        Ok(storage.store().put(&key, Bytes::from_static(b"\n")).await?)
+        match description {
+            Some(it) => blobs::write(storage, &key, &it.encode()).await.map(drop),
+            None => Ok(storage.store().put(&key, Bytes::from_static(b"\n")).await?),
+        }
+    }
+
+    /// Returns `None` if the note has no description that this process can read.
+    pub(crate) async fn read_description(
+        &self,
+        storage: &RemoteStorage,
+        cluster_id: &str,
+    ) -> Result<Option<TopicDescription>, Error> {
+        let key = directory(storage, cluster_id) + &self.name();
+        match async { Input::open(storage, &key).await?.rest().await }.await {
+            Err(error) if error.is_unreadable() => Ok(None),
+            bytes => Ok(TopicDescription::decode(&bytes?)),
+        }
     }
 
     /// The notes of all topics, or of those that had this name.
@@ -100,6 +120,7 @@ impl Deletion {
         storage: &RemoteStorage,
         cluster_id: &str,
         image: &Image,
+        superseded: &Superseded,
     ) -> Result<(), Error> {
         let exists = image.topics.get(self.id.topic_id).is_some();
         if exists && Generation::from_image(image).is_none_or(|it| it.started <= self.time) {
@@ -120,6 +141,10 @@ impl Deletion {
             // In this order, a manifest goes before the objects that it describes.
             for object in objects.iter().rev() {
                 storage.store().delete(&object.key, &proof).await?;
+            }
+            // No other cleanup finds the log of a topic that no backup of the metadata has.
+            for object in list(storage, &superseded.layout().partition_dir(self.id)).await? {
+                superseded.delete(storage, &object.key).await?;
             }
         }
         Ok(storage.store().delete(&proof.note, &proof).await?)

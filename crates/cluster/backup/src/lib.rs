@@ -24,6 +24,7 @@ pub mod restore;
 #[cfg(test)]
 mod testing;
 pub mod topic_configs;
+mod topic_description;
 pub mod writer;
 
 pub use layout::copy_id;

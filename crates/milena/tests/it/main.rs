@@ -76,5 +76,6 @@ mod transactional;
 mod transactions;
 mod tutorial;
 mod undo;
+mod undo_promises;
 mod wire;
 mod zookeeper;

@@ -24,7 +24,7 @@ use crate::transactional::{Producer, TV2};
 use crate::wire::{Wire, batch};
 
 const MANUAL: &str = include_str!("../../../../docs/operations/undo.md");
-const DELAY: &str = "remote.storage.deletion.delay.ms";
+pub const DELAY: &str = "remote.storage.deletion.delay.ms";
 
 /// A filled node whose deletions are delayed, and a time at which its backup was complete.
 fn node_before_the_mistake(bucket: &Path) -> (NodeDir, Node, String) {
@@ -150,7 +150,7 @@ fn the_manuals_procedure_returns_a_deleted_topic() {
 }
 
 /// The topic's own configs, without those of the mirror.
-fn configs_of(node: &Node, topic: &str) -> Vec<String> {
+pub fn configs_of(node: &Node, topic: &str) -> Vec<String> {
     let described = run(
         node,
         "kafka-configs",
@@ -173,7 +173,7 @@ fn wait_for_final_upload(bucket: &Path) {
     });
 }
 
-fn undo(node_dir: &NodeDir, node: &Node, args: &str) -> (bool, String) {
+pub fn undo(node_dir: &NodeDir, node: &Node, args: &str) -> (bool, String) {
     let (file, dir) = (
         properties_file(node_dir),
         node_dir.path().display().to_string(),
@@ -322,13 +322,20 @@ fn a_final_upload_continues_after_a_restart_and_is_deleted_after_the_delay() {
     fs::create_dir(&bucket).unwrap();
     let (node_dir, node, _) = node_before_the_mistake(&bucket);
     fs::rename(&bucket, &away).unwrap();
-    run(&node, "kafka-topics", "--delete --topic tiered");
+    write(&mut Wire::connect(&node.address), "table", 30..32);
+    run(&node, "kafka-topics", "--delete --topic tiered,table");
+    until("both uploads are saved", || {
+        let paths = files(&node_dir.data()).into_keys();
+        (paths.filter(|it| it.ends_with("final-upload")).count() == 2).then_some(())
+    });
     node_dir.wait_for_log("cannot upload the rest of a deleted topic");
     node.kill();
     drop(fs::remove_dir_all(&bucket));
     fs::rename(&away, &bucket).unwrap();
     let node = node_dir.start();
     wait_for_final_upload(&bucket);
+    let (succeeded, printed) = undo(&node_dir, &node, "--topic table --dry-run");
+    assert!(succeeded && printed.contains("0 to 31"), "{printed}");
 
     assert_eq!(
         Wire::connect(&node.address)

@@ -1,6 +1,7 @@
 //! The code that several commands use: requests, tables and file readers. Nothing here uses a command, and
 //! `cargo xtask arrows` checks that these modules have no cycles.
 
+pub(crate) mod amounts;
 pub(crate) mod api_versions;
 pub(crate) mod config_resources;
 pub(crate) mod delete_records;

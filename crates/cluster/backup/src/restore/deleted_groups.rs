@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::{Timestamp, TopicIdPartition};
+use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_protocol::{
     GroupCoordinatorKey, GroupCoordinatorValue, ShareCoordinatorKey, ShareCoordinatorValue,
 };
@@ -18,11 +18,16 @@ use milena_tiered::RemoteStorage;
 use super::pieces::{CONCURRENT_LOGS, PieceReader};
 use super::records::bounded_records;
 use super::{DeletedTopic, Plan};
-use crate::layout::{Piece, current_chain};
+use crate::deletions::BACKUP_DELAY;
+use crate::end_offsets::RECENT_PARTS;
+use crate::layout::{Piece, chain_with_gaps};
+use crate::positions::StoredPositions;
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 /// A tombstone that is this much older than the last backup with the topic has another cause, even if clocks differ.
 const TOMBSTONE_MARGIN_MS: i64 = 60_000;
+/// The tombstones of a deletion precede its first note by less than this.
+const NOTE_MARGIN_MS: i64 = 5_000;
 /// The delivery states of KIP-932 in which a record is not delivered again.
 const ACKNOWLEDGED: i8 = 2;
 const ARCHIVED: i8 = 4;
@@ -39,6 +44,10 @@ pub struct GroupOffsets {
     pub consumers: BTreeMap<String, BTreeMap<i32, (i64, String)>>,
     /// The progress of share groups, by group and partition.
     pub shares: BTreeMap<String, BTreeMap<i32, ShareProgress>>,
+    /// The groups with offsets in a transaction whose outcome no backup has yet.
+    pub undecided: BTreeSet<String>,
+    /// Whether a missing or damaged object may have had later offsets.
+    pub is_damaged: bool,
 }
 
 /// How far a share group has processed one partition.
@@ -50,16 +59,9 @@ pub struct ShareProgress {
     pub finished: Vec<Range<i64>>,
 }
 
-/// The last state of a group in one partition.
-struct Stored {
-    key: Key,
-    offset: i64,
-    metadata: String,
-    finished: BTreeSet<(i64, i64)>,
-}
-
 struct Replay<'a> {
     deleted: &'a DeletedTopic,
+    first_tombstone_time: Timestamp,
     offsets: BTreeMap<Key, (i64, String)>,
     /// The commits of open transactions, by producer id.
     pending: BTreeMap<i64, Vec<(Key, Commit)>>,
@@ -67,9 +69,40 @@ struct Replay<'a> {
     ended: BTreeSet<Key>,
     /// The first and last offsets of the finished records beyond the start offset of each share partition.
     finished: BTreeMap<Key, BTreeSet<(i64, i64)>>,
+    /// The offset after the last batch.
+    next: Offset,
+    is_damaged: bool,
 }
 
 impl DeletedTopic {
+    /// Whether every log of the coordinators was backed up after the deletion, or an earlier time was chosen.
+    pub async fn has_last_offsets(&self, storage: &RemoteStorage) -> Result<bool, Error> {
+        let Some((image, deleted_at)) = self.later_image.as_ref().zip(self.deleted_at()) else {
+            return Ok(self.as_of.is_some());
+        };
+        // A coordinator's clock may differ from the leader's by half of the delay, in either direction.
+        let since_ms = deleted_at.0 + BACKUP_DELAY.as_millis() as i64 / 2;
+        let layout = &self.backup.layout;
+        let positions = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
+        let topics = [GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].map(|it| image.topics.named(it));
+        for topic in topics.into_iter().flatten() {
+            let logs = layout.pieces(storage, &layout.topic_dir(topic.id)).await?;
+            for (index, partition) in &topic.partitions {
+                let id = TopicIdPartition::new(topic.id, *index);
+                let end_offsets = logs.get(&id).into_iter().flatten().map(|it| it.to);
+                let is_current = positions.latest.get(&id).is_some_and(|(time, it)| {
+                    let end = end_offsets.fold(it.log_start, Offset::max);
+                    time.0 >= since_ms && end >= it.high_watermark
+                });
+                // A backup repeats the old position of a partition without a leader.
+                if !is_current || !partition.has_leader() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// The offsets of its groups, within the logs of `plan`.
     pub async fn group_offsets(
         &self,
@@ -77,111 +110,124 @@ impl DeletedTopic {
         plan: &Plan,
     ) -> Result<GroupOffsets, Error> {
         let mut found = GroupOffsets::default();
+        // The first group can be newer than the last backup with the topic.
+        let image = self.later_image.as_ref().unwrap_or(&self.image);
         for name in [GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC] {
-            let Some(topic_id) = self.image.topics.id(name) else {
+            let Some(topic_id) = image.topics.id(name) else {
                 continue;
             };
             let layout = self.backup.layout.as_of(self.as_of);
             let logs = layout.pieces(storage, &layout.topic_dir(topic_id)).await?;
             let reads =
                 stream::iter(logs).map(|(id, pieces)| self.replay_log(storage, name, id, pieces));
-            for stored in reads.buffered(CONCURRENT_LOGS).try_concat().await? {
-                let (group, index) = stored.key;
-                let Some(log) = plan
-                    .partitions
-                    .get(&TopicIdPartition::new(self.topic.id, index))
-                else {
-                    continue;
-                };
-                let offset = log.continuation.group_offset(stored.offset);
-                if name == SHARE_STATE_TOPIC {
-                    let within_log = stored.finished.iter().map(|(first, last)| {
-                        *first..last.saturating_add(1).min(log.continuation.next.0)
-                    });
-                    let progress = ShareProgress {
-                        start: offset,
-                        finished: within_log.filter(|it| !it.is_empty()).collect(),
-                    };
-                    found
-                        .shares
-                        .entry(group)
-                        .or_default()
-                        .insert(index, progress);
-                } else {
-                    found
-                        .consumers
-                        .entry(group)
-                        .or_default()
-                        .insert(index, (offset, stored.metadata));
-                }
+            let mut reads = reads.buffered(CONCURRENT_LOGS);
+            while let Some(replay) = reads.try_next().await? {
+                replay.add_to(&mut found, name, plan);
             }
         }
         Ok(found)
     }
 
-    /// The chain that was current at the last backup with the topic, and those up to the first one after its deletion.
-    fn relevant_pieces(&self, pieces: &[Piece]) -> Vec<Piece> {
-        let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
-        let began_by = |time: Timestamp| chains.iter().rposition(|(_, began)| *began <= time);
-        let first = began_by(self.as_of.unwrap_or(self.seen_at())).unwrap_or(0);
-        let count = self.absent_at.map_or(chains.len(), |time| {
-            began_by(time).map_or(1, |last| last + 2)
-        });
-        let relevant = chains.iter().take(count).skip(first).flat_map(|chain| {
-            current_chain(&Vec::from_iter(
-                pieces.iter().copied().filter(|it| it.chain == *chain),
-            ))
-        });
-        relevant.collect()
-    }
-
+    /// Replays the chain that was current at the last backup with the topic, those up to the first one after its
+    /// deletion, and further ones while a transaction is undecided.
     async fn replay_log(
         &self,
         storage: &RemoteStorage,
         name: &str,
         id: TopicIdPartition,
         pieces: Vec<Piece>,
-    ) -> Result<Vec<Stored>, Error> {
+    ) -> Result<Replay<'_>, Error> {
         let mut replay = Replay {
             deleted: self,
+            first_tombstone_time: self.first_tombstone_time(),
             offsets: BTreeMap::new(),
             pending: BTreeMap::new(),
             ended: BTreeSet::new(),
             finished: BTreeMap::new(),
+            next: Offset::ZERO,
+            is_damaged: false,
         };
-        let mut pieces = PieceReader::new(
-            storage,
-            &self.backup.layout,
-            id,
-            self.relevant_pieces(&pieces),
-        );
-        let mut next = milena_base::Offset::ZERO;
-        while let Some((_, input)) = pieces.next().await {
-            let mut input = input?;
-            while let Some(batch) = input.batch().await? {
-                // A later chain repeats the records of the earlier one.
-                if batch.header().next_offset() > next {
-                    next = batch.header().next_offset();
-                    let batch = Batch::parse(batch.to_bytes())
-                        .map_err(|reason| Error::corrupt(name, reason))?;
-                    replay.apply(name, &batch)?;
-                }
+        let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
+        let began_by = |time: Timestamp| chains.iter().rposition(|(_, began)| *began <= time);
+        let first = began_by(self.as_of.unwrap_or(self.seen_at())).unwrap_or(0);
+        let count = self.absent_at.map_or(chains.len(), |time| {
+            began_by(time).map_or(1, |last| last + 2)
+        });
+        for (number, chain) in chains.iter().enumerate().skip(first) {
+            if number >= count && replay.pending.is_empty() {
+                break;
+            }
+            let own = Vec::from_iter(pieces.iter().copied().filter(|it| it.chain == *chain));
+            let reader = PieceReader::new(storage, &self.backup.layout, id, chain_with_gaps(&own));
+            match replay.apply_chain(name, reader).await {
+                Err(error) if error.is_damage() => replay.is_damaged = true,
+                applied => applied?,
             }
         }
-        let stored = replay
-            .offsets
-            .into_iter()
-            .map(|(key, (offset, metadata))| Stored {
-                finished: replay.finished.remove(&key).unwrap_or_default(),
-                key,
-                offset,
-                metadata,
-            });
-        Ok(stored.filter(|it| it.offset >= 0).collect())
+        Ok(replay)
+    }
+
+    /// No tombstone of the deletion is older than this.
+    fn first_tombstone_time(&self) -> Timestamp {
+        let noted = self.deleted_at().filter(|_| !self.deletions.is_empty());
+        let earliest = noted.map_or(0, |time| time.0 - NOTE_MARGIN_MS);
+        self.seen_at().max(Timestamp(earliest))
     }
 }
 
 impl Replay<'_> {
+    fn add_to(mut self, found: &mut GroupOffsets, name: &str, plan: &Plan) {
+        found.is_damaged |= self.is_damaged;
+        if self.deleted.as_of.is_none() {
+            let pending = self.pending.into_values().flatten();
+            found.undecided.extend(pending.map(|((group, _), _)| group));
+        }
+        for (key, (offset, metadata)) in self.offsets {
+            let finished = self.finished.remove(&key).unwrap_or_default();
+            let (group, index) = key;
+            let id = TopicIdPartition::new(self.deleted.id, index);
+            let Some(log) = plan.partitions.get(&id).filter(|_| offset >= 0) else {
+                continue;
+            };
+            let offset = log.continuation.group_offset(offset);
+            if name == SHARE_STATE_TOPIC {
+                let within_log = finished.iter().map(|(first, last)| {
+                    *first..last.saturating_add(1).min(log.continuation.next.0)
+                });
+                let progress = ShareProgress {
+                    start: offset,
+                    finished: within_log.filter(|it| !it.is_empty()).collect(),
+                };
+                let partitions = found.shares.entry(group).or_default();
+                partitions.insert(index, progress);
+            } else {
+                let partitions = found.consumers.entry(group).or_default();
+                partitions.insert(index, (offset, metadata));
+            }
+        }
+    }
+
+    async fn apply_chain(&mut self, name: &str, mut pieces: PieceReader<'_>) -> Result<(), Error> {
+        let mut end = None;
+        while let Some((piece, input)) = pieces.next().await {
+            let previous_end = end.replace(piece.to);
+            if !piece.is_first() && previous_end != Some(piece.from) {
+                return Err(Error::corrupt(name, "an object of its backup is missing"));
+            }
+            let mut input = input?;
+            while let Some(batch) = input.batch().await? {
+                // A later chain repeats the records of the earlier one.
+                if batch.header().next_offset() > self.next {
+                    self.next = batch.header().next_offset();
+                    let batch = Batch::parse(batch.to_bytes())
+                        .map_err(|reason| Error::corrupt(name, reason))?;
+                    self.apply(name, &batch)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn apply(&mut self, name: &str, batch: &Batch) -> Result<(), Error> {
         let header = batch.header();
         for record in bounded_records(name, batch) {
@@ -223,7 +269,7 @@ impl Replay<'_> {
         match commit {
             Some(commit) => drop(self.offsets.insert(key, commit)),
             None if is_before_deletion => drop(self.offsets.remove(&key)),
-            None if time >= deleted.seen_at() => drop(self.ended.insert(key)),
+            None if time >= self.first_tombstone_time => drop(self.ended.insert(key)),
             None => {}
         }
     }
@@ -241,7 +287,7 @@ impl Replay<'_> {
             GroupCoordinatorKey::LegacyOffsetCommit(key) => (&key.group, &key.topic, key.partition),
             _ => return None,
         };
-        let key = (*topic == self.deleted.topic.name).then(|| (group.to_string(), partition))?;
+        let key = (*topic == self.deleted.name).then(|| (group.to_string(), partition))?;
         let Some(value) = value else {
             return Some((key, None));
         };
@@ -263,7 +309,7 @@ impl Replay<'_> {
                 .deleted
                 .absent_at
                 .is_none_or(|absent_at| time <= absent_at);
-        let is_own = topic_id.map_or(is_in_time, |id| id == self.deleted.topic.id);
+        let is_own = topic_id.map_or(is_in_time, |id| id == self.deleted.id);
         is_own.then(|| (key, Some((offset, metadata.to_string()))))
     }
 
@@ -274,7 +320,7 @@ impl Replay<'_> {
             ShareCoordinatorKey::ShareSnapshot(key) => (&key.group_id, key.topic_id, key.partition),
             ShareCoordinatorKey::ShareUpdate(key) => (&key.group_id, key.topic_id, key.partition),
         };
-        let key = (topic_id == self.deleted.topic.id).then(|| (group.to_string(), partition))?;
+        let key = (topic_id == self.deleted.id).then(|| (group.to_string(), partition))?;
         let Some(value) = value else {
             return Some((key, None));
         };

@@ -1,15 +1,15 @@
-//! Finds a deleted topic in the backups, and plans a read-only copy that has only this topic.
+//! A deleted topic according to the bucket, and the plan of a read-only copy that has only this topic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use futures_util::{StreamExt, stream};
-use milena_base::{Offset, Timestamp, TopicIdPartition, Uuid};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use milena_base::{Timestamp, TopicIdPartition, Uuid};
 use milena_config::{NodeConfig, keys};
-use milena_metadata::{ConfigResource, Image, Topic};
-use milena_protocol::{ConfigRecord, MetadataRecord, RemoveTopicRecord, Str};
+use milena_metadata::{ConfigResource, Image};
+use milena_protocol::{MetadataRecord, RemoveTopicRecord, Str};
 use milena_tiered::{RemoteStorage, catalog};
 
-use super::{Backup, Plan, Progress, reject};
+use super::{Backup, Plan, Progress, Search};
 use crate::Error;
 use crate::blobs::{self, Position};
 use crate::deletions::Deletion;
@@ -17,150 +17,115 @@ use crate::end_offsets::RECENT_PARTS;
 use crate::layout::list;
 use crate::losses::Cause;
 use crate::positions::StoredPositions;
+use crate::topic_description::{
+    LogKind, TopicDescription, config_record, define_topic, replica_count, set_config,
+};
 
-const CONCURRENT_READS: usize = 4;
+const CONCURRENT_NOTES: usize = 16;
 
-/// Which deleted topic to find.
-pub struct Search<'a> {
-    pub cluster_id: &'a str,
-    pub name: &'a str,
-    /// The id of the topic that has this name now.
-    pub current_id: Option<Uuid>,
-    /// By default, the last topic with this name that had records.
-    pub id: Option<Uuid>,
-    /// By default, the time of the deletion.
-    pub as_of: Option<Timestamp>,
-}
-
-/// A deleted topic according to the last backup of the metadata that has it.
+/// A deleted topic according to the last backup of the metadata before its deletion, and the notes of its last leaders.
 #[derive(Debug)]
 pub struct DeletedTopic {
-    pub topic: Topic,
-    pub image: Image,
+    pub name: Str,
+    pub id: Uuid,
     /// The generation of that backup.
     pub backup: Backup,
     /// The time of the next backup, if there is one that lacks the topic.
     pub absent_at: Option<Timestamp>,
-    /// The notes of its last leaders, by partition.
+    /// The notes, by partition.
     pub deletions: BTreeMap<i32, Deletion>,
-    /// The later topics with this name, which never had a record.
-    pub skipped_ids: Vec<Uuid>,
+    /// The contents of the note with the most replicas. With `as_of`, they do not apply.
+    pub(super) description: Option<TopicDescription>,
+    /// The metadata of that backup, with the topic as the notes describe it.
+    pub(super) image: Image,
+    /// The newest metadata of the generation, once it shows the deletion.
+    pub(super) later_image: Option<Image>,
+    /// A backup after this time that lacks the topic follows its deletion, instead of preceding its creation.
+    pub(super) existed_at: Timestamp,
     pub(super) as_of: Option<Timestamp>,
-    positions: StoredPositions,
+    pub(super) positions: StoredPositions,
     backups: Vec<Backup>,
 }
 
-/// The generation that was written last, and its ancestors.
-fn history(backups: &[Backup]) -> Vec<&Backup> {
-    let latest = backups.iter().max_by_key(|it| it.last_backup);
-    let parent = |child: &&Backup| {
-        backups
-            .iter()
-            .find(|it| child.generation.is_child_of(&it.generation.id))
-    };
-    std::iter::successors(latest, parent)
-        .take(backups.len())
-        .collect()
-}
-
-/// The backups of the metadata in that history, newest first, each with its generation and its time.
-async fn metadata_keys<'a>(
-    storage: &RemoteStorage,
-    backups: &'a [Backup],
-    as_of: Option<Timestamp>,
-) -> Result<Vec<(&'a Backup, String, Timestamp)>, Error> {
-    let mut keys = Vec::new();
-    for backup in history(backups) {
-        let layout = backup.layout.as_of(as_of);
-        for object in list(storage, &layout.metadata_dir())
-            .await?
-            .into_iter()
-            .rev()
-        {
-            let time = layout.parse_metadata(&object.key);
-            keys.extend(time.map(|(_, time)| (backup, object.key, time)));
-        }
-    }
-    Ok(keys)
-}
-
 impl DeletedTopic {
-    /// Reads the backups of the metadata from the newest to the oldest.
-    pub async fn find(storage: &RemoteStorage, search: &Search<'_>) -> Result<DeletedTopic, Error> {
-        let backups = Backup::list(storage, Some(search.cluster_id)).await?;
-        let keys = metadata_keys(storage, &backups, search.as_of).await?;
-        let read = async |(backup, key, time): (_, String, _)| {
-            (backup, blobs::read_metadata(storage, &key).await, time)
-        };
-        let mut images = stream::iter(keys).map(read).buffered(CONCURRENT_READS);
-        let mut seen = BTreeSet::from_iter(search.current_id);
-        let mut empty = Vec::<DeletedTopic>::new();
-        let mut later_time = None;
-        let mut unreadable = None;
-        while let Some((backup, image, time)) = images.next().await {
-            let image = match image {
-                Err(error) if error.is_unreadable() => {
-                    unreadable = Some(error);
-                    continue;
-                }
-                image => image?,
-            };
-            let absent_at = later_time.replace(time);
-            let is_requested =
-                |it: &&Topic| search.id.is_none_or(|id| id == it.id) && seen.insert(it.id);
-            let Some(topic) = image
-                .topics
-                .named(search.name)
-                .map(|it| &**it)
-                .filter(is_requested)
-                .cloned()
-            else {
-                continue;
-            };
-            let mut found = DeletedTopic {
-                topic,
-                image,
-                backup: backup.clone(),
-                absent_at,
-                deletions: BTreeMap::new(),
-                skipped_ids: Vec::from_iter(empty.iter().map(|it| it.topic.id)),
-                as_of: search.as_of,
-                positions: StoredPositions::default(),
-                backups: backups.clone(),
-            };
-            found.read_ends(storage).await?;
-            if search.id.is_some()
-                || found
-                    .positions
-                    .latest
-                    .values()
-                    .any(|(_, it)| it.high_watermark > Offset::ZERO)
-            {
-                return Ok(found);
-            }
-            empty.push(found);
-        }
-        match (unreadable, empty.into_iter().next()) {
-            (Some(error), _) => Err(error),
-            (None, Some(found)) => Ok(found),
-            (None, None) => reject(format!(
-                "no backup of cluster {} has a deleted topic {}. Backups stay only for remote.storage.deletion.delay.ms",
-                search.cluster_id, search.name
-            )),
+    pub(super) fn new(
+        search: &Search<'_>,
+        id: Uuid,
+        image: Image,
+        backup: &Backup,
+        backups: &[Backup],
+    ) -> DeletedTopic {
+        DeletedTopic {
+            name: Str::copy(search.name),
+            id,
+            backup: backup.clone(),
+            absent_at: None,
+            deletions: BTreeMap::new(),
+            description: None,
+            existed_at: image.provenance.timestamp,
+            image,
+            later_image: None,
+            as_of: search.as_of,
+            positions: StoredPositions::default(),
+            backups: backups.to_vec(),
         }
     }
 
-    /// The time of the last backup of the metadata that has the topic.
+    /// The time of the last backup of the metadata before the deletion, or before the time to return to.
     pub fn seen_at(&self) -> Timestamp {
         self.image.provenance.timestamp
     }
 
-    pub fn is_tiered(&self) -> bool {
-        self.image.configs.is_tiered(&self.topic.name)
+    /// The first time at which the topic is known to be deleted.
+    pub fn deleted_at(&self) -> Option<Timestamp> {
+        let noted = self.deletions.values().map(|it| it.time);
+        noted.chain(self.absent_at).min()
     }
 
-    /// Reads the last known offsets of its partitions. The last leaders may still be writing their notes.
-    pub async fn read_ends(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
+    pub fn is_tiered(&self) -> bool {
+        self.image.configs.is_tiered(&self.name)
+    }
+
+    pub fn replication_factor(&self) -> i16 {
+        let topic = self.image.topics.get(self.id);
+        let partitions = topic.iter().flat_map(|it| it.partitions.values());
+        let backed_up = partitions.map(|it| replica_count(it)).max();
+        let noted = self.description.as_ref().map(|it| it.replicas);
+        noted.or(backed_up).unwrap_or(1)
+    }
+
+    /// Reads what the cluster has written since the last call. It may still be writing the notes and the next backup.
+    pub async fn refresh(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
+        self.read_later_image(storage).await?;
+        self.read_positions(storage).await?;
+        let new_notes = self.list_notes(storage).await?;
+        if self.as_of.is_none() {
+            self.read_descriptions(storage, &new_notes).await?;
+            self.apply_notes()?;
+        }
+        Ok(())
+    }
+
+    async fn read_later_image(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
+        let newest = list(storage, &self.backup.layout.metadata_dir())
+            .await?
+            .pop();
+        let Some(newest) = newest.filter(|_| self.as_of.is_none()) else {
+            return Ok(());
+        };
+        let image = match blobs::read_metadata(storage, &newest.key).await {
+            Err(error) if error.is_unreadable() => return Ok(()),
+            image => image?,
+        };
+        let time = image.provenance.timestamp;
+        if time > self.existed_at && image.topics.get(self.id).is_none() {
+            self.absent_at.get_or_insert(time);
+            self.later_image = Some(image);
+        }
+        Ok(())
+    }
+
+    async fn read_positions(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
         for until in [Some(self.seen_at()), self.as_of.or(self.absent_at)] {
             let layout = self.backup.layout.as_of(until);
             let read = StoredPositions::read(storage, &layout, RECENT_PARTS).await?;
@@ -171,7 +136,7 @@ impl DeletedTopic {
                     .latest
                     .get(&id)
                     .is_none_or(|(known, _)| *known < time);
-                if id.topic_id == self.topic.id && is_later {
+                if id.topic_id == self.id && is_later {
                     self.positions.latest.insert(id, (time, position));
                     self.positions
                         .complete_ends
@@ -179,38 +144,52 @@ impl DeletedTopic {
                 }
             }
         }
-        let mut notes =
-            Deletion::list(storage, &self.backup.cluster_id, Some(&self.topic.name)).await?;
-        notes.retain(|it| it.id.topic_id == self.topic.id && self.as_of.is_none());
-        notes.sort_by_key(|it| (it.high_watermark, it.time));
-        for note in notes {
-            let position = Position {
-                log_start: note.log_start,
-                high_watermark: note.high_watermark,
-            };
-            self.positions.latest.insert(note.id, (note.time, position));
-            self.deletions.insert(note.id.partition, note);
-        }
-
         Ok(())
     }
 
-    /// The number of offsets that the last leaders have announced and not uploaded yet.
-    pub async fn pending_uploads(&self, storage: &RemoteStorage) -> Result<i64, Error> {
-        let mut pending = 0;
-        for note in self
-            .deletions
-            .values()
-            .filter(|it| it.first_upload < it.high_watermark)
-        {
-            let listing = storage.list_segments(&note.topic, note.id).await?;
-            let end = listing
-                .segments
-                .iter()
-                .fold(note.first_upload, |end, it| end.max(it.end_offset + 1));
-            pending += (note.high_watermark - end).max(0);
+    /// Returns the notes that are new.
+    async fn list_notes(&mut self, storage: &RemoteStorage) -> Result<Vec<Deletion>, Error> {
+        let mut notes = Deletion::list(storage, &self.backup.cluster_id, Some(&self.name)).await?;
+        // A restore can bring a deleted topic back with its id. The notes of that deletion do not show its later end.
+        let generation = &self.backup.generation;
+        let since = generation.parent.as_ref().map(|_| generation.started);
+        notes.retain(|it| it.id.topic_id == self.id && Some(it.time) >= since);
+        notes.sort_by_key(|it| (it.log_end, it.time));
+        notes.retain(|it| self.deletions.insert(it.id.partition, it.clone()).is_none());
+        Ok(notes)
+    }
+
+    async fn read_descriptions(
+        &mut self,
+        storage: &RemoteStorage,
+        notes: &[Deletion],
+    ) -> Result<(), Error> {
+        let cluster_id = &self.backup.cluster_id;
+        let reads = stream::iter(notes).map(|it| it.read_description(storage, cluster_id));
+        let mut reads = reads.buffered(CONCURRENT_NOTES);
+        while let Some(read) = reads.try_next().await? {
+            let both = self.description.take().into_iter().chain(read);
+            self.description = both.max_by_key(|it| it.replicas);
         }
-        Ok(pending)
+        Ok(())
+    }
+
+    fn apply_notes(&mut self) -> Result<(), Error> {
+        for note in self.deletions.values() {
+            let position = Position {
+                log_start: note.log_start,
+                high_watermark: note.log_end,
+            };
+            self.positions.latest.insert(note.id, (note.time, position));
+        }
+        match &self.description {
+            Some(description) => description.apply(&mut self.image, &self.name, self.id),
+            None => {
+                let last = self.positions.latest.keys().map(|id| id.partition).max();
+                let count = last.map_or(0, |it| it.saturating_add(1));
+                define_topic(&mut self.image, &self.name, self.id, count)
+            }
+        }
     }
 
     /// Plans a copy in which the topic has `overrides` besides its own configs.
@@ -232,28 +211,45 @@ impl DeletedTopic {
         let cause = self.as_of.map_or(Cause::LostLog, |_| Cause::EarlierTime);
         plan.add_partitions(storage, &self.positions, cause, config, progress)
             .await?;
-        let records = overrides.iter().map(|(key, value)| {
-            config_record(ConfigResource::topic(&self.topic.name), key, Some(value))
-        });
-        for record in records {
-            plan.image.replay(&record).map_err(Error::local)?;
+        for (key, value) in overrides {
+            set_config(&mut plan.image, &self.name, key, Some(value))?;
         }
-        let unknown = self
-            .partition_ids()
-            .filter(|id| !self.positions.latest.contains_key(id))
-            .count();
-        plan.findings.warnings.extend(
-            (unknown > 0)
-                .then(|| format!("The backup lacks the offsets of {unknown} of the partitions.")),
-        );
+        if self.description.is_none() && self.as_of.is_none() {
+            let warning = "No leader has described the topic, so its configs and replicas are those of the last backup.";
+            plan.findings.warnings.push(warning.into());
+        }
+        if *self.name == *config.get(keys::SCHEMA_REGISTRY_TOPIC) {
+            // The registry skips ids at a closing marker. Even a complete log needs one, because it returns without the
+            // markers and leader epochs of earlier losses, and a topic in its place may have assigned ids too.
+            for log in plan.partitions.values_mut() {
+                log.continuation.next = log.continuation.next.max(log.end + 1);
+            }
+        }
         Ok(plan)
     }
 
     pub fn partition_ids(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.topic
-            .partitions
-            .keys()
-            .map(|index| TopicIdPartition::new(self.topic.id, *index))
+        let topic = self.image.topics.get(self.id);
+        let indexes = topic.into_iter().flat_map(|it| it.partitions.keys());
+        indexes.map(|index| TopicIdPartition::new(self.id, *index))
+    }
+
+    /// Whether a copy needs the topic of remote segments, and no backup has it yet. The first tiered topic creates it.
+    pub fn lacks_catalog(&self) -> bool {
+        let mut images = self.later_image.iter().chain([&self.image]);
+        self.is_tiered() && images.all(|it| it.topics.id(catalog::TOPIC).is_none())
+    }
+
+    fn add_catalog(&self, image: &mut Image) -> Result<(), Error> {
+        if image.topics.id(catalog::TOPIC).is_none()
+            && let Some(later) = &self.later_image
+            && let Some(id) = later.topics.id(catalog::TOPIC)
+            && let Some(description) =
+                TopicDescription::read(later, TopicIdPartition::new(id, 0), LogKind::Plain)
+        {
+            description.apply(image, catalog::TOPIC, id)?;
+        }
+        Ok(())
     }
 
     /// The metadata without other topics, credentials, quotas, and the configs of brokers, which name their files.
@@ -268,13 +264,13 @@ impl DeletedTopic {
             .image
             .topics
             .iter()
-            .filter(|it| it.id != self.topic.id && *it.name != *catalog::TOPIC)
+            .filter(|it| it.id != self.id && *it.name != *catalog::TOPIC)
         {
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
                 topic_id: topic.id,
             }));
         }
-        let own_suffix = format!(":{}", self.topic.id);
+        let own_suffix = format!(":{}", self.id);
         let kept = [
             keys::REMOTE_STORAGE_MARKER_ID.name(),
             keys::MIN_INSYNC_REPLICAS.name(),
@@ -294,15 +290,7 @@ impl DeletedTopic {
             .iter()
             .try_for_each(|it| image.replay(it))
             .map_err(Error::local)?;
+        self.add_catalog(&mut image)?;
         Ok(image)
     }
-}
-
-fn config_record(resource: ConfigResource, key: &str, value: Option<&str>) -> MetadataRecord {
-    MetadataRecord::Config(ConfigRecord {
-        resource_type: resource.kind,
-        resource_name: resource.name,
-        name: Str::copy(key),
-        value: value.map(Str::copy),
-    })
 }

@@ -5,6 +5,8 @@
 
 mod assignment;
 mod deleted_groups;
+mod deleted_records;
+mod deleted_search;
 mod deleted_topic;
 mod former_leaders;
 mod generations;
@@ -33,7 +35,8 @@ use milena_node_dirs::recovery::{Generation, Origin, RestoredQuorum, StoreAccess
 use milena_tiered::RemoteStorage;
 
 pub use deleted_groups::{GroupOffsets, ShareProgress};
-pub use deleted_topic::{DeletedTopic, Search};
+pub use deleted_search::Search;
+pub use deleted_topic::DeletedTopic;
 pub use generations::{Backup, choose};
 pub use liveness::require_stopped;
 pub use offsets::DroppedOffsets;

@@ -64,6 +64,11 @@ impl Progress {
         self.update(|it| it.bytes += bytes as u64);
     }
 
+    /// The size of the batches that the current step has read.
+    pub fn bytes(&self) -> u64 {
+        self.state.get().bytes
+    }
+
     fn update(&self, change: impl FnOnce(&mut StepProgress)) {
         let mut state = self.state.get();
         change(&mut state);

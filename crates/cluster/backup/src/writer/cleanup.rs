@@ -164,7 +164,7 @@ async fn delete<H: Host>(
     match outdated {
         Outdated::FinalUpload(deletion) => {
             deletion
-                .expire(storage, &writer.identity.cluster_id, image)
+                .expire(storage, &writer.identity.cluster_id, image, proof)
                 .await
         }
         Outdated::Log(id, end) => {

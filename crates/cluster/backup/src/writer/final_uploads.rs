@@ -1,147 +1,38 @@
-//! Uploads what a deleted tiered topic has only on its last leader's disk, so that `milena undo` can return it.
+//! Writes the notes of a deleted topic. If it is tiered or compacted, this also uploads what only its last leader's disk
+//! has, so that `milena undo` can return it.
 //!
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
-//! or the disk is full. The segments get no record in `__remote_log_metadata`; a [`Deletion`] stands for them.
+//! or the disk is full. The segments get no record in `__remote_log_metadata`; the note stands for them.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
-use milena_base::{Now, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid};
-use milena_disk::{Disk, read_all, replace, run_blocking};
-use milena_log::{Cleanup, ClosedSegment, Log, LogOptions, OpenHints, SegmentSummary, Tiering};
+use futures_util::future::{join_all, join4};
+use milena_base::{Offset, TopicIdPartition, Uuid};
+use milena_disk::run_blocking;
+use milena_log::{ClosedSegment, Log, SegmentSummary};
 use milena_tiered::plan::segment_epochs;
 use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState};
 use tracing::{info, warn};
 
-use super::{Host, TICK, Task, Writer};
+use super::{DeletedLog, Host, TICK, Task, Writer, final_piece};
 use crate::Error;
-use crate::deletions::Deletion;
+use crate::topic_description::LogKind;
 
-/// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point.
-const FILE: &str = "final-upload";
-const VERSION: &str = "1";
 const CONCURRENT_LOGS: usize = 4;
 const CONCURRENT_NOTES: usize = 16;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The directory of a deleted tiered partition that this broker has led.
-#[derive(Clone, Debug)]
-pub struct DeletedLog {
-    pub deletion: Deletion,
-    pub path: PathBuf,
-    /// The index in `log.dirs`.
-    pub dir: usize,
-    pub recovery_point: Offset,
-}
-
-impl DeletedLog {
-    /// Describes a leader's log just before it is closed. The caller sets the path once it has renamed the directory.
-    pub fn new(
-        log: &Log,
-        topic_id: Uuid,
-        high_watermark: Offset,
-        dir: usize,
-        now: Timestamp,
-    ) -> DeletedLog {
-        let reader = log.reader();
-        let uploaded = reader.highest_remote().map_or(Offset::ZERO, |it| it + 1);
-        let next = uploaded.max(reader.local_start());
-        let name = log.partition();
-        DeletedLog {
-            deletion: Deletion {
-                topic: name.topic.clone(),
-                id: TopicIdPartition::new(topic_id, name.partition),
-                log_start: log.log_start(),
-                first_upload: if next < high_watermark {
-                    reader.segment_base_of(next)
-                } else {
-                    high_watermark
-                },
-                high_watermark,
-                time: now,
-            },
-            path: log.dir().to_path_buf(),
-            dir,
-            recovery_point: log.recovery_point(),
-        }
-    }
-
-    /// Returns the log in a deleted directory, if an earlier process has not finished its upload.
-    pub fn find(disk: &dyn Disk, path: &Path, dir: usize) -> Option<DeletedLog> {
-        let bytes = read_all(disk, &path.join(FILE), 1024).ok()??;
-        let [VERSION, name, recovery_point] =
-            Vec::from_iter(str::from_utf8(&bytes).ok()?.lines())[..]
-        else {
-            return None;
-        };
-        Some(DeletedLog {
-            deletion: Deletion::parse(name)?,
-            path: path.to_owned(),
-            dir,
-            recovery_point: Offset(recovery_point.parse().ok()?),
-        })
-    }
-
-    fn name(&self) -> TopicPartition {
-        TopicPartition::new(self.deletion.topic.as_str(), self.deletion.id.partition)
-    }
-
-    fn save(&self, disk: &dyn Disk) {
-        let text = format!(
-            "{VERSION}\n{}\n{}\n",
-            self.deletion.name(),
-            self.recovery_point
-        );
-        if let Err(error) = run_blocking(|| replace(disk, &self.path.join(FILE), text.as_bytes())) {
-            warn!(
-                "A restart would end the final upload of {}: {error}",
-                self.name()
-            );
-        }
-    }
-
-    /// Opens the log with all its committed records in closed segments.
-    fn open(&self, disk: &Arc<dyn Disk>, now: Now) -> Result<Log, Error> {
-        if !matches!(disk.stat(&self.path), Ok(Some(_))) {
-            return Err(Error::local(
-                "its directory was removed, probably because the disk was full",
-            ));
-        }
-        let options = LogOptions {
-            cleanup: Cleanup {
-                delete: false,
-                compact: false,
-            },
-            tiering: Some(Tiering::default()),
-            ..LogOptions::default()
-        };
-        let hints = OpenHints {
-            clean: false,
-            recovery_point: self.recovery_point,
-            log_start: self.deletion.log_start,
-        };
-        let opened = Log::open(disk.clone(), &self.path, self.name(), options, hints, now);
-        let (mut log, _) = opened.map_err(Error::local)?;
-        log.truncate_to(self.deletion.high_watermark, now)
-            .map_err(Error::local)?;
-        log.cover_with_epochs();
-        drop(log.roll(now).map_err(Error::local)?);
-        Ok(log)
-    }
-}
-
 struct Upload {
     log: DeletedLog,
-    /// The base offset of the next segment.
+    /// The first offset that the bucket may lack.
     next: Offset,
 }
 
 type Outcome = Result<(), Error>;
 
-/// The logs of both queues for which the last attempt has failed. The success of another log does not end their outage.
+/// The logs of all queues for which the last attempt has failed. The success of another log does not end their outage.
 #[derive(Default)]
 struct FailingLogs(Mutex<BTreeSet<TopicIdPartition>>);
 
@@ -213,14 +104,17 @@ impl Queue {
 }
 
 /// Each stage has its own queue, so the notes never wait for uploads. `milena undo` waits only for what they announce.
+/// Compacted logs wait for a backup, so they do not share the queue of the tiered ones.
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let notes = Queue::default();
-    let uploads = Queue::default();
+    let tiered = Queue::default();
+    let compacted = Queue::default();
     let failing = FailingLogs::default();
-    join3(
+    join4(
         accept_logs(&writer, &notes),
-        announce_logs(&writer, &notes, &uploads, &failing),
-        upload_logs(&writer, &uploads, &failing),
+        announce_logs(&writer, &notes, [&tiered, &compacted], &failing),
+        upload_logs(&writer, &tiered, &failing),
+        upload_logs(&writer, &compacted, &failing),
     )
     .await;
 }
@@ -229,12 +123,10 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
 async fn accept_logs<H: Host>(writer: &Writer<H>, notes: &Queue) {
     loop {
         for log in writer.host.take_deleted_logs() {
-            let next = log.deletion.first_upload;
-            let upload = Upload { log, next };
-            if !upload.is_complete() {
-                upload.log.save(&*writer.identity.disk);
+            if log.is_retained() {
+                log.save(&*writer.identity.disk);
             }
-            notes.push(upload);
+            notes.push(Upload::new(log));
         }
         writer.storage.runtime().sleep(TICK).await;
     }
@@ -243,7 +135,7 @@ async fn accept_logs<H: Host>(writer: &Writer<H>, notes: &Queue) {
 async fn announce_logs<H: Host>(
     writer: &Writer<H>,
     notes: &Queue,
-    uploads: &Queue,
+    [tiered, compacted]: [&Queue; 2],
     failing: &FailingLogs,
 ) {
     loop {
@@ -252,10 +144,12 @@ async fn announce_logs<H: Host>(
         let results = join_all(attempts).await;
         let (ended, failure) = notes.requeue_failures(batch, results, failing);
         for (upload, result) in ended {
-            if result.is_ok() && !upload.is_complete() {
-                uploads.push(upload);
-            } else {
+            if result.is_err() || upload.is_complete() {
                 upload.finish(writer, result);
+            } else if upload.log.kind() == LogKind::Compacted {
+                compacted.push(upload);
+            } else {
+                tiered.push(upload);
             }
         }
         report(writer, failure, failing).await;
@@ -288,9 +182,21 @@ async fn report<H: Host>(writer: &Writer<H>, failure: Option<Error>, failing: &F
     }
 }
 
+fn first_offset(log: &DeletedLog) -> Offset {
+    match log.kind() {
+        LogKind::Compacted => log.deletion.log_start,
+        LogKind::Tiered | LogKind::Plain => log.deletion.first_upload,
+    }
+}
+
 impl Upload {
+    fn new(log: DeletedLog) -> Upload {
+        let next = first_offset(&log);
+        Upload { log, next }
+    }
+
     fn is_complete(&self) -> bool {
-        self.next >= self.log.deletion.high_watermark
+        self.next >= self.log.deletion.log_end
     }
 
     fn check_delay<H: Host>(&self, writer: &Writer<H>) -> Result<(), Error> {
@@ -314,16 +220,42 @@ impl Upload {
     async fn write_note<H: Host>(&self, writer: &Writer<H>) -> Outcome {
         self.check_delay(writer)?;
         let cluster_id = &writer.identity.cluster_id;
-        self.log.deletion.write(&writer.storage, cluster_id).await
+        let description = self.log.description.as_ref();
+        let note = &self.log.deletion;
+        note.write(&writer.storage, cluster_id, description).await
     }
 
     async fn attempt<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
         self.check_delay(writer)?;
+        match self.log.kind() {
+            LogKind::Compacted => self.complete_backup(writer).await,
+            LogKind::Tiered | LogKind::Plain => self.upload_segments(writer).await,
+        }
+    }
+
+    fn open<H: Host>(&self, writer: &Writer<H>) -> Result<Log, Error> {
+        let now = writer.storage.runtime().now();
+        run_blocking(|| self.log.open(&writer.identity.disk, now))
+    }
+
+    async fn complete_backup<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
+        let layout = loop {
+            if let Some(layout) = writer.last_claim.after(self.log.closed_at) {
+                break layout;
+            }
+            writer.storage.runtime().sleep(TICK).await;
+            self.check_delay(writer)?;
+        };
+        let log = self.open(writer)?;
+        let reader = log.reader();
+        final_piece::write(&writer.storage, &layout, &self.log, &reader).await?;
+        self.next = reader.log_end();
+        Ok(())
+    }
+
+    async fn upload_segments<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
         let storage = &writer.storage;
-        let mut log = run_blocking(|| {
-            self.log
-                .open(&writer.identity.disk, storage.runtime().now())
-        })?;
+        let mut log = self.open(writer)?;
         for summary in log.reader().segment_summaries().map_err(Error::local)? {
             let Some(end) = summary.next_base.filter(|end| *end > self.next) else {
                 continue;
@@ -369,23 +301,26 @@ impl Upload {
     }
 
     fn finish<H: Host>(self, writer: &Writer<H>, result: Outcome) {
+        if !self.log.is_retained() {
+            return;
+        }
         let name = self.log.name();
-        let deletion = &self.log.deletion;
-        let last = deletion.high_watermark - 1;
+        let last = self.log.deletion.log_end - 1;
         if self.next <= last {
             let reason = result
                 .err()
                 .map_or("the log has lost them".into(), |it| it.to_string());
             warn!(
-                "The offsets {} to {last} of the deleted {name} are not uploaded, and cannot be returned: {reason}.",
+                "The offsets {} to {last} of the deleted {name} are not uploaded, and only those in a backup can be returned: {reason}.",
                 self.next
             );
-        } else if deletion.first_upload <= last {
+        } else if first_offset(&self.log) <= last {
             info!(
                 "Uploaded the deleted {name} up to offset {last}, so that milena undo can return it."
             );
-            // If the file stays, a restart before the removal of the directory only repeats the upload.
-            drop(writer.identity.disk.remove_file(&self.log.path.join(FILE)));
+        }
+        if self.is_complete() {
+            self.log.mark_uploaded(&*writer.identity.disk);
         }
         writer.host.release(&self.log);
     }
@@ -398,24 +333,8 @@ mod tests {
     use super::*;
 
     fn upload(partition: i32) -> Upload {
-        let deletion = Deletion {
-            topic: "orders".into(),
-            id: TopicIdPartition::new(Uuid::ZERO, partition),
-            log_start: Offset::ZERO,
-            first_upload: Offset::ZERO,
-            high_watermark: Offset(10),
-            time: Timestamp(0),
-        };
-        let log = DeletedLog {
-            deletion,
-            path: PathBuf::new(),
-            dir: 0,
-            recovery_point: Offset::ZERO,
-        };
-        Upload {
-            log,
-            next: Offset::ZERO,
-        }
+        let file = format!("1\norders/{}.{partition}.0.0.10.0\n0\n", Uuid::ONE);
+        Upload::new(DeletedLog::parse(file.as_bytes(), "".as_ref(), 0).unwrap())
     }
 
     #[test]

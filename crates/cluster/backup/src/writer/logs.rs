@@ -299,12 +299,12 @@ fn older_chains(
     outdated
 }
 
-fn epoch_before(reader: &LogReader, offset: Offset) -> Epoch {
+pub(super) fn epoch_before(reader: &LogReader, offset: Offset) -> Epoch {
     reader.epoch_for(offset - 1).unwrap_or(Epoch(0))
 }
 
 /// False if an unclean election has replaced the piece's records.
-fn is_prefix_of(piece: &Piece, reader: &LogReader) -> bool {
+pub(super) fn is_prefix_of(piece: &Piece, reader: &LogReader) -> bool {
     (reader.log_start()..=reader.log_end()).contains(&(piece.to))
         && epoch_before(reader, piece.to) == piece.last_epoch
 }
@@ -371,7 +371,7 @@ fn can_extend(
         && growth <= first.stored_bytes.max(CHAIN_GROWTH_MIN)
 }
 
-async fn copy(
+pub(super) async fn copy(
     reader: &LogReader,
     mut from: Offset,
     to: Offset,

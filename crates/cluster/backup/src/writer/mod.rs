@@ -4,9 +4,12 @@
 //! A broker writes nothing to a generation that another history has written to. It requests a new generation instead,
 //! so both histories stay restorable.
 
+mod after_deletions;
 mod age;
 mod claims;
 mod cleanup;
+mod deleted_log;
+mod final_piece;
 mod final_uploads;
 mod heartbeats;
 mod latest;
@@ -32,7 +35,8 @@ use milena_tiered::{RemoteStorage, catalog};
 pub use claims::CHECKPOINT;
 pub(crate) use claims::SoleWriter;
 use cleanup::Cleanup;
-pub use final_uploads::DeletedLog;
+pub use deleted_log::DeletedLog;
+use final_piece::LastClaim;
 use round::Round;
 use verification::Damaged;
 
@@ -68,6 +72,9 @@ pub trait Host: Send + Sync {
 
     /// Receives the current state, or `None` while backups are disabled.
     fn publish(&self, status: Option<Status>);
+
+    /// The number of topics that were deleted during a deletion delay since this broker has started.
+    fn deleted_topic_count(&self) -> u64;
 
     /// The logs of deleted topics that were added since the last call.
     fn take_deleted_logs(&self) -> Vec<DeletedLog>;
@@ -137,6 +144,7 @@ struct Writer<H> {
     host: H,
     storage: Arc<RemoteStorage>,
     identity: Identity,
+    last_claim: LastClaim,
     cleanup: Cleanup,
     damaged: Damaged,
 }
@@ -193,6 +201,7 @@ pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Ide
         host,
         storage,
         identity,
+        last_claim: LastClaim::default(),
         cleanup: Cleanup::default(),
         damaged: Damaged::default(),
     });

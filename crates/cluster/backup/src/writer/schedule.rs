@@ -10,6 +10,7 @@ use milena_tiered::catalog;
 use milena_tiered::storage::Identity;
 use tracing::{error, info, warn};
 
+use super::after_deletions::RecentDeletions;
 use super::age::{Age, MonoMs, mono_ms};
 use super::claims::Claims;
 use super::latest::Latest;
@@ -43,6 +44,7 @@ struct GenerationState {
     proposal: Option<Proposal>,
     progress: Progress,
     leadership: Leadership,
+    deletions: RecentDeletions,
     last_backup: Option<Instant>,
     /// Whether the next backup does not wait for a long interval.
     is_urgent: bool,
@@ -192,6 +194,7 @@ impl<H: Host> Schedule<H> {
         if self.is_backup_due(image, settings, now) {
             result = self.back_up(image, &generation, settings, rank).await;
             self.state.last_backup = Some(now);
+            self.state.deletions.on_backup(now);
             self.state.is_urgent = result.is_err();
         } else if !is_check_due {
             return Ok(());
@@ -215,7 +218,12 @@ impl<H: Host> Schedule<H> {
         state.is_urgent |= state
             .leadership
             .has_grown(image.provenance.offset, partitions);
-        let wait_max = if state.is_urgent || !self.writer.damaged.lock().is_empty() {
+        let deleted_topics = self.writer.host.deleted_topic_count();
+        let observed_at = self.writer.storage.runtime().now().mono;
+        state.deletions.observe(deleted_topics, observed_at);
+        let wait_max = if state.deletions.is_backup_due(now) {
+            Duration::ZERO
+        } else if state.is_urgent || !self.writer.damaged.lock().is_empty() {
             RETRY_INTERVAL
         } else {
             Duration::MAX
@@ -323,6 +331,7 @@ impl<H: Host> Schedule<H> {
             self.split(generation, rank);
             return Ok(());
         };
+        writer.last_claim.set(layout, self.now().mono);
         let round = Round {
             writer: &writer,
             host: &writer.host,

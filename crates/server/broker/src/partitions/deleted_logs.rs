@@ -1,5 +1,6 @@
-//! Keeps the directories of a deleted tiered topic until the backup writer has uploaded the rest of their records.
+//! Keeps the directories of a deleted topic until the backup writer has uploaded the rest of their records.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use milena_backup::writer::DeletedLog;
@@ -26,11 +27,24 @@ impl Partitions {
         due_at: Instant,
         now: Instant,
     ) -> Instant {
+        let period = self.undo_period().filter(|_| log.is_retained());
         self.deleted_logs
             .lock()
             .expect("no panic while held")
             .push(log);
-        due_at.max(now + self.undo_period().unwrap_or_default())
+        due_at.max(now + period.unwrap_or_default())
+    }
+
+    /// Lets the backup writer notice deletions, also of topics without a replica on this broker.
+    pub(crate) fn add_deleted_topics(&self, count: usize) {
+        if count > 0 && self.undo_period().is_some() {
+            self.deleted_topic_count
+                .fetch_add(count as u64, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn deleted_topic_count(&self) -> u64 {
+        self.deleted_topic_count.load(Ordering::Relaxed)
     }
 
     pub(crate) fn take_deleted_logs(&self) -> Vec<DeletedLog> {

@@ -53,6 +53,7 @@ pub struct Partitions {
     pub(crate) throttles: Throttles,
     /// The logs of deleted topics that the backup writer has not taken yet.
     deleted_logs: Mutex<Vec<DeletedLog>>,
+    deleted_topic_count: AtomicU64,
     /// Whether any log directory is slow.
     has_slow_dir: AtomicBool,
     /// For each log directory, the reads for clients that may block a network thread.
@@ -80,6 +81,7 @@ impl Partitions {
             unopened: UnopenedLogs::default(),
             throttles: Throttles::new(&view.settings),
             deleted_logs: Mutex::default(),
+            deleted_topic_count: AtomicU64::new(0),
             has_slow_dir: AtomicBool::new(false),
             successors: Mutex::default(),
             metadata_stalls_at: AtomicU64::new(milena_base::Instant::NEVER.0),

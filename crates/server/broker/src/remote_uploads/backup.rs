@@ -117,6 +117,10 @@ impl Host for BackupHost {
         reporter.report(activity, result, self.storage.runtime().now().mono);
     }
 
+    fn deleted_topic_count(&self) -> u64 {
+        self.broker.partitions.deleted_topic_count()
+    }
+
     fn take_deleted_logs(&self) -> Vec<DeletedLog> {
         self.broker.partitions.take_deleted_logs()
     }

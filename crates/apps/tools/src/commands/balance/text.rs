@@ -10,20 +10,10 @@ use milena_base::{BrokerId, TopicPartition};
 
 use crate::shared::pretty::table;
 
+use crate::shared::amounts::bytes;
+
 const BAR_WIDTH: usize = 20;
 const NAMES_MAX: usize = 5;
-
-fn bytes(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    match (bytes.max(1).ilog2() / 10).min(5) {
-        0 => format!("{bytes} B"),
-        power => format!(
-            "{:.1} {}",
-            bytes as f64 / 1024_f64.powi(power as i32),
-            UNITS[power as usize - 1]
-        ),
-    }
-}
 
 fn duration(duration: Duration) -> String {
     match duration.as_secs_f64().round() as u64 {

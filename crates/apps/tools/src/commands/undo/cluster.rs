@@ -1,22 +1,23 @@
-//! What the running cluster has under the topic's name, and which configs it would give the returned topic.
+//! What the running cluster has under the topic's name.
 
 use std::collections::BTreeMap;
 
 use milena_backup::copy_id;
-use milena_backup::restore::Plan;
-use milena_backup::topic_configs::own_configs;
 use milena_base::list_offsets::LATEST;
 use milena_base::{MirrorState, Uuid};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::consumer::list_offsets;
-use milena_client::{Client, Error, Target, topics};
+use milena_client::{Client, Error, Target};
 use milena_config::MirrorMark;
 use milena_protocol::Str;
+use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+use milena_protocol::metadata_response::MetadataResponseTopic;
 
 use super::client;
 use super::flags::Command;
 
-const TIMEOUT_MS: i32 = 10_000;
+/// The source of a topic's own config.
+pub(super) const SET_ON_TOPIC: i8 = 1;
 
 /// The topic that has the name now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub(super) enum Existing {
     None,
     /// It never had a record, like one that a client has created again.
     Empty,
-    /// An earlier command has begun to return the topic with this id.
+    /// An earlier command has begun to copy the topic with this id.
     Unfinished(Uuid),
     /// An earlier command has returned the topic with this id.
     Returned(Uuid),
@@ -34,6 +35,11 @@ pub(super) struct Cluster {
     pub id: String,
     pub existing: Existing,
     pub topic_id: Option<Uuid>,
+    /// The replication factor of the existing topic.
+    pub replicas: i16,
+    /// Its high watermarks, by partition.
+    pub end_offsets: BTreeMap<i32, i64>,
+    configs: Vec<DescribeConfigsResourceResult>,
 }
 
 impl Cluster {
@@ -41,125 +47,88 @@ impl Cluster {
     pub async fn read(command: &Command) -> Result<Cluster, String> {
         let name = &command.topic;
         let mut client = client(&command.client);
-        let failed = |error: Error| format!("Cannot read the cluster: {error}");
-        let metadata = client.metadata("listTopics", None).await.map_err(failed)?;
-        let id = metadata
-            .cluster_id
-            .as_deref()
-            .unwrap_or_default()
-            .to_owned();
-        let Some(topic) = metadata
-            .topics
-            .iter()
-            .find(|it| it.name.as_ref() == Some(name))
-        else {
-            return Ok(Cluster {
-                id,
-                existing: Existing::None,
-                topic_id: None,
-            });
-        };
-        let described = configs::describe(&mut client, Target::Any, TOPIC, name, Detail::Value)
-            .await
-            .map_err(failed)?;
-        let own = described.iter();
-        let mark =
-            MirrorMark::read(|key| own.clone().find(|it| *it.name == *key)?.value.as_deref());
-        // A mark without a topic id is that of an empty topic that was about to be removed.
-        let returning = mark
+        // The topic can appear or vanish between two requests.
+        let describe = async |client: &mut Client| Cluster::describe(client, name).await;
+        let described = client.retry("describeTopics", describe).await;
+        let mut cluster = described.map_err(|error| format!("Cannot read the cluster: {error}"))?;
+        let mark = MirrorMark::read(|key| cluster.config(key));
+        let source = mark
             .source
-            .as_ref()
-            .filter(|it| it.cluster_id == copy_id(&id) && !it.topic_id.is_zero());
+            .filter(|it| it.cluster_id == copy_id(&cluster.id));
         let is_same = |source_id: &Uuid| command.topic_id.is_none_or(|id| id == *source_id);
-        let existing = match (returning.map(|it| it.topic_id).filter(is_same), mark.state) {
+        cluster.existing = match (source.map(|it| it.topic_id).filter(is_same), mark.state) {
+            _ if cluster.topic_id.is_none() => Existing::None,
             (Some(source_id), MirrorState::Promoted) => Existing::Returned(source_id),
-            (Some(source_id), _) => Existing::Unfinished(source_id),
-            (None, _) => {
-                let indexes = topic.partitions.iter().map(|it| it.partition_index);
-                if has_records(&mut client, name, indexes)
-                    .await
-                    .map_err(failed)?
-                {
-                    return Err(format!(
-                        "Nothing was changed, because a topic {name} exists and has records. Save them, and delete it first."
-                    ));
-                }
-                if mark.state >= MirrorState::Started {
-                    return Err(format!(
-                        "Nothing was changed, because {name} exists and is a mirror. Delete it first."
-                    ));
-                }
-                Existing::Empty
+            (Some(source_id), MirrorState::Started) => Existing::Unfinished(source_id),
+            _ if cluster.end_offsets.values().any(|end| *end > 0) => {
+                return Err(format!(
+                    "Nothing was changed, because a topic {name} exists and has records. Stop its producers, save the \
+                     records, and delete it first."
+                ));
             }
+            (_, MirrorState::Started | MirrorState::Promoted) => {
+                return Err(format!(
+                    "Nothing was changed, because {name} exists and is a mirror. Delete it first."
+                ));
+            }
+            _ => Existing::Empty,
         };
-        Ok(Cluster {
-            id,
-            existing,
-            topic_id: Some(topic.topic_id),
-        })
+        Ok(cluster)
     }
 
-    /// All configs that the returned topic would have. Fails if the cluster would not accept the topic.
-    pub async fn future_configs(
-        &self,
-        client: &mut Client,
-        command: &Command,
-        plan: &Plan,
-        replicas: i16,
-    ) -> Result<BTreeMap<String, String>, String> {
-        let name = &command.topic;
-        let mut own = own_configs(&plan.image, name);
-        own.retain(|key, _| !MirrorMark::has_key(key));
-        let pairs = Vec::from_iter(
-            own.iter()
-                .map(|(key, value)| (key.as_str(), value.as_str())),
-        );
-        // An existing name fails the validation. A longer one still matches prefixed ACLs.
-        let unused = match self.existing {
-            Existing::None => name.to_string(),
-            _ => format!("{name:.200}-milena-undo"),
-        };
-        let partitions = plan
-            .image
+    async fn describe(client: &mut Client, name: &Str) -> Result<Cluster, Error> {
+        let metadata = client.metadata_once(None, false).await?;
+        let topic = metadata
             .topics
-            .named(name)
-            .map_or(1, |it| it.partitions.len());
-        let mut topic = [topics::new_topic(
-            &unused,
-            partitions as i32,
-            replicas,
-            &pairs,
-        )];
-        // It returns as a mirror, to which the name pattern and the bounds of the topic policy do not apply.
-        topic[0].is_mirror = true;
-        let validate = async |client: &mut Client| {
-            let results = topics::create_once(client, &topic, TIMEOUT_MS, true).await?;
-            let result = results.into_iter().next().unwrap_or_default();
-            Error::check(result.error_code, result.error_message.as_deref())?;
-            Ok(result.configs.unwrap_or_default())
-        };
-        let validated = client.retry("createTopics", validate).await.map_err(|error| {
-            format!("Nothing was changed, because the cluster would not accept {name}: {error} See --replication-factor and --config.")
-        })?;
-        let values = validated
             .iter()
-            .filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
-        Ok(values.chain(own).collect())
+            .find(|it| it.name.as_ref() == Some(name));
+        let mut cluster = Cluster {
+            id: metadata
+                .cluster_id
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned(),
+            existing: Existing::None,
+            topic_id: topic.map(|it| it.topic_id),
+            replicas: topic.map_or(0, replication_factor),
+            end_offsets: BTreeMap::new(),
+            configs: Vec::new(),
+        };
+        let Some(topic) = topic else {
+            return Ok(cluster);
+        };
+        cluster.configs =
+            configs::describe(client, Target::Any, TOPIC, name, Detail::Value).await?;
+        cluster.end_offsets = end_offsets(client, name, topic.partitions.len()).await?;
+        Ok(cluster)
+    }
+
+    /// A config of the existing topic, from any source.
+    pub fn config(&self, key: &str) -> Option<&str> {
+        self.configs
+            .iter()
+            .find(|it| *it.name == *key)?
+            .value
+            .as_deref()
     }
 }
 
-async fn has_records(
+/// A partition has more replicas during its reassignment.
+pub(super) fn replication_factor(topic: &MetadataResponseTopic) -> i16 {
+    let counts = topic.partitions.iter().map(|it| it.replica_nodes.len());
+    counts.min().unwrap_or(0) as i16
+}
+
+/// The high watermarks by partition, from the leaders in the client's last metadata. This does not retry.
+pub(super) async fn end_offsets(
     client: &mut Client,
     name: &Str,
-    indexes: impl Iterator<Item = i32>,
-) -> Result<bool, Error> {
-    let partitions = BTreeMap::from_iter(indexes.map(|index| ((name.clone(), index), LATEST)));
-    let list = async |client: &mut Client| {
-        client
-            .metadata_once(Some(std::slice::from_ref(name)), false)
-            .await?;
-        list_offsets(client, &partitions, false).await
-    };
-    let end_offsets = client.retry("listOffsets", list).await?;
-    Ok(end_offsets.values().any(|(end, _)| *end > 0))
+    partitions: usize,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let lookups = (0..partitions as i32).map(|index| ((name.clone(), index), LATEST));
+    let found = list_offsets(client, &lookups.collect(), false).await?;
+    Ok(found
+        .into_iter()
+        .map(|((_, index), (end, _))| (index, end))
+        .collect())
 }

@@ -57,11 +57,16 @@ pub const SPEC: Spec = Spec {
         value(
             "topic-id",
             "id",
-            "Chooses among several deleted topics with this name. By default, the last one that had records.",
+            "Chooses among several deleted topics with this name. Without it, they are listed.",
         ),
         switch(
             "accept-loss",
-            "Return the rest if objects are missing or damaged.",
+            "Return the rest if records or the last offsets of groups are lost, or if the end is not known.",
+        ),
+        value(
+            "throttle",
+            "bytes per second",
+            "Limit the rate of the copy.",
         ),
         value(
             "work-dir",
@@ -75,12 +80,16 @@ pub(super) struct Command {
     pub topic: Str,
     pub topic_id: Option<Uuid>,
     pub client: ClientConfig,
+    /// The flags with which another tool reaches the cluster.
+    pub connection_flags: String,
     pub node: NodeConfig,
     /// The broker's file, whose references to secrets are not resolved.
     pub properties: Properties,
     pub overrides: BTreeMap<String, String>,
     pub replication_factor: Option<i16>,
     pub groups: Option<Pattern>,
+    groups_text: Option<String>,
+    pub throttle: Option<u64>,
     pub as_of: Option<Timestamp>,
     pub work_dir: PathBuf,
     pub accepts_loss: bool,
@@ -111,6 +120,10 @@ impl Command {
         if replication_factor.is_some_and(|it| it < 1) {
             return Err("--replication-factor must be at least 1.".to_owned().into());
         }
+        let throttle = options.number::<i64>("throttle")?;
+        if throttle.is_some_and(|it| it < 1) {
+            return Err("--throttle must be at least 1.".to_owned().into());
+        }
         let parse_id = |text: &str| {
             text.parse()
                 .map_err(|_| format!("--topic-id {text} is not a topic id."))
@@ -120,6 +133,7 @@ impl Command {
             topic_id: options.value("topic-id")?.map(parse_id).transpose()?,
             client: ClientConfig::new(&connect::properties_from_flags(&options)?)
                 .map_err(|it| it.to_string())?,
+            connection_flags: connection_flags(&options)?,
             node: node.with_system_properties(settings::system_properties()),
             properties: settings::read(path)?,
             overrides: overrides(&options)?,
@@ -128,6 +142,8 @@ impl Command {
                 .value("groups")?
                 .map(Pattern::of_groups)
                 .transpose()?,
+            groups_text: options.value("groups")?.map(String::from),
+            throttle: throttle.map(|it| it as u64),
             as_of,
             work_dir: options
                 .value("work-dir")?
@@ -137,6 +153,37 @@ impl Command {
             is_confirmed: options.has("yes"),
         })
     }
+
+    pub fn returns_groups(&self) -> bool {
+        self.groups_text.as_deref() != Some("")
+    }
+
+    /// The flags that change what is returned, in a fixed form.
+    pub fn result_flags(&self) -> String {
+        let mut flags = Vec::new();
+        flags.extend(self.as_of.map(|it| flag("as-of", &output::timestamp(it.0))));
+        for (key, value) in &self.overrides {
+            flags.push(flag("config", &format!("{key}={value}")));
+        }
+        flags.extend(self.groups_text.as_ref().map(|it| flag("groups", it)));
+        flags.extend(
+            self.replication_factor
+                .map(|it| flag("replication-factor", &it.to_string())),
+        );
+        flags.join(" ")
+    }
+}
+
+fn flag(name: &str, value: &str) -> String {
+    format!("--{name} {}", output::shell_word(value))
+}
+
+fn connection_flags(options: &Options) -> Result<String, Stop> {
+    let mut flags = Vec::new();
+    for name in ["bootstrap-server", "command-config"] {
+        flags.extend(options.value(name)?.map(|it| flag(name, it)));
+    }
+    Ok(flags.join(" "))
 }
 
 fn overrides(options: &Options) -> Result<BTreeMap<String, String>, String> {

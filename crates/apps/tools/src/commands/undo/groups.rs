@@ -18,6 +18,7 @@ pub(super) fn select(offsets: &mut GroupOffsets, pattern: Option<&Pattern>) {
     let is_selected =
         |group: &str| group != MIRROR_GROUP && pattern.is_none_or(|it| it.matches(group));
     offsets.consumers.retain(|group, _| is_selected(group));
+    offsets.undecided.retain(|group| is_selected(group));
     offsets.shares.retain(|group, _| is_selected(group));
 }
 

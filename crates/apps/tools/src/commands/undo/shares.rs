@@ -64,7 +64,7 @@ async fn read_from(copy: &mut Client, key: &TopicPartition, offset: i64) -> Resu
     if copy.leader(topic, *index).is_err() {
         copy.metadata_once(Some(topics), false).await?;
     }
-    let data = match fetch(copy, key, offset).await {
+    let data = match fetch(copy, key, offset, FETCH_WAIT_MS).await {
         Ok(data) => data,
         Err(error) => {
             // The leader may have changed, or the offset may lie below the log start offset.
@@ -97,10 +97,11 @@ async fn read_from(copy: &mut Client, key: &TopicPartition, offset: i64) -> Resu
     Ok(Found::NothingBelow(fetched.next_offset))
 }
 
-async fn fetch(
+pub(super) async fn fetch(
     copy: &mut Client,
     (topic, index): &TopicPartition,
     offset: i64,
+    max_wait_ms: i32,
 ) -> Result<PartitionData, Error> {
     let partition = FetchPartition {
         partition: *index,
@@ -110,7 +111,7 @@ async fn fetch(
     };
     let request = FetchRequest {
         replica_id: -1,
-        max_wait_ms: FETCH_WAIT_MS,
+        max_wait_ms,
         min_bytes: 1,
         isolation_level: READ_COMMITTED,
         session_epoch: -1,

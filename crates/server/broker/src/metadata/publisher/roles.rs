@@ -2,9 +2,13 @@
 //! respond (`partitions/dir_calls.rs`).
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use milena_backup::writer::DeletedLog;
-use milena_base::{Epoch, Instant, Now, Plant, TopicIdPartition, TopicPartition, Uuid, planted};
+use milena_base::{
+    Epoch, Instant, Now, Offset, Plant, TopicIdPartition, TopicPartition, Uuid, planted,
+};
+use milena_log::Log;
 use milena_log::names::DirectoryKind;
 use milena_metadata::{Image, Partition as Assigned};
 use milena_replica::fetcher::FetchPosition;
@@ -157,6 +161,7 @@ impl Publisher {
             DirectoryKind::Deleted
         };
         if let Some(dir) = dir.or(unfinished_dir) {
+            let is_last_leader = kind == DirectoryKind::Deleted && self.is_last_leader(id);
             let removal = Removal {
                 id,
                 name: name.clone(),
@@ -164,7 +169,7 @@ impl Publisher {
                 kind,
                 unique_id: Uuid::random(&mut self.prng),
                 default_due_at: self.default_removal_time(now),
-                is_last_leader: kind == DirectoryKind::Deleted && self.is_last_leader(id),
+                last_image: is_last_leader.then(|| self.broker.view.image()),
             };
             let remove = move |broker: &Broker, out: &mut Outbox| removal.run(broker, now, out);
             match self.call(DirCaller::Metadata, &[dir], out, remove) {
@@ -211,28 +216,23 @@ struct Removal {
     unique_id: Uuid,
     /// When to delete the files if the log could not be opened. On a full disk, that is the way to free space.
     default_due_at: Instant,
-    is_last_leader: bool,
+    /// The metadata before the deletion of the topic, if this broker was the last leader.
+    last_image: Option<Arc<Image>>,
 }
 
 impl Removal {
-    /// Describes the log if this broker was the last leader of a tiered partition that `milena undo` may return.
-    fn final_upload(&self, broker: &Broker, hosted: &Hosted, now: Now) -> Option<DeletedLog> {
-        let partition = &hosted.partition;
-        broker
-            .partitions
-            .undo_period()
-            .filter(|_| self.is_last_leader)?;
-        partition.with_log(|log| {
-            log.options().tiering.filter(|it| !it.is_copy_disabled)?;
-            let end = partition.high_watermark();
-            Some(DeletedLog::new(
-                log,
-                self.id.topic_id,
-                end,
-                hosted.dir(),
-                now.wall,
-            ))
-        })?
+    /// Describes the log if this broker was the last leader of a partition that `milena undo` may return.
+    fn final_upload(
+        &self,
+        broker: &Broker,
+        hosted: &Hosted,
+        log: &Log,
+        now: Now,
+    ) -> Option<DeletedLog> {
+        broker.partitions.undo_period()?;
+        let image = self.last_image.as_ref()?;
+        let cleaned_to = hosted.cleaned_to().unwrap_or(Offset::ZERO);
+        DeletedLog::new(log, image, self.id, cleaned_to, hosted.dir(), now)
     }
 
     /// Returns the new path if the directory was set aside.
@@ -240,13 +240,12 @@ impl Removal {
         let partitions = &broker.partitions;
         let hosted = partitions.remove_hosted(self.id);
         let io_guard = partitions.dirs.get(self.dir).health.begin_io();
-        let deleted_log = hosted
-            .as_ref()
-            .and_then(|it| self.final_upload(broker, it, now));
+        let mut deleted_log = None;
         let (dir, due_at) = if let Some(hosted) = &hosted {
             let log = hosted.partition.take_log();
             let delay = log.as_ref().map(|log| log.options().file_delete_delay);
             if let Some(log) = log {
+                deleted_log = self.final_upload(broker, hosted, &log, now);
                 log.discard();
             }
             if hosted.future_replica().is_some() {
@@ -270,11 +269,8 @@ impl Removal {
         match retired {
             Ok(path) if self.kind == DirectoryKind::Stray => stray = Some(path),
             Ok(path) => {
-                let kept = deleted_log.map(|log| DeletedLog {
-                    path: path.clone(),
-                    ..log
-                });
-                let due_at = kept.map_or(due_at, |log| {
+                let due_at = deleted_log.map_or(due_at, |mut log| {
+                    log.path = path.clone();
                     partitions.keep_deleted_log(log, due_at, now.mono)
                 });
                 out.post(HousekeepingTask::RemoveDir { dir, path, due_at });

@@ -12,6 +12,8 @@ impl Publisher {
         if self.broker.remote.storage.is_none() {
             return;
         }
+        let deleted_topics = delta.deleted_topics().count();
+        self.broker.partitions.add_deleted_topics(deleted_topics);
         let topics = &delta.image().topics;
         let changes = delta.changes();
         let reassigned = delta.partitions();

@@ -1,0 +1,68 @@
+//! Completes the backup of a compacted log whose topic was deleted.
+
+use std::sync::Mutex;
+
+use milena_base::{Epoch, Instant, Timestamp};
+use milena_log::LogReader;
+use milena_tiered::RemoteStorage;
+
+use super::DeletedLog;
+use super::logs::{copy, epoch_before, is_prefix_of};
+use crate::layout::{Layout, Piece, current_chain};
+use crate::{Error, blobs};
+
+/// The generation that this broker's last backup has claimed, and when it did.
+#[derive(Default)]
+pub(super) struct LastClaim(Mutex<Option<(Layout, Instant)>>);
+
+impl LastClaim {
+    pub fn set(&self, layout: &Layout, now: Instant) {
+        *self.0.lock().expect("no panic while held") = Some((layout.clone(), now));
+    }
+
+    /// A claim after a deletion shows that no other history writes to the generation, and that no earlier backup is
+    /// still copying the log.
+    pub fn after(&self, time: Instant) -> Option<Layout> {
+        let (layout, claimed_at) = self.0.lock().expect("no panic while held").clone()?;
+        (claimed_at > time).then_some(layout)
+    }
+}
+
+/// Adds the end of a log to its chain. If the chain cannot be extended, this copies the whole log.
+pub(super) async fn write(
+    storage: &RemoteStorage,
+    layout: &Layout,
+    log: &DeletedLog,
+    reader: &LogReader,
+) -> Result<(), Error> {
+    let id = log.deletion.id;
+    let pieces = layout.pieces_of(storage, id).await?;
+    let last = current_chain(&pieces).pop();
+    let last = last.filter(|it| is_prefix_of(it, reader));
+    let to = reader.log_end();
+    if last.map_or(reader.log_start(), |it| it.to) >= to {
+        return Ok(());
+    }
+    let later_times = pieces.iter().map(|it| it.time.0.saturating_add(1));
+    let time = Timestamp(later_times.fold(storage.runtime().now().wall.0, i64::max));
+    let last_epoch = epoch_before(reader, to);
+    let (chain, from) = match last.filter(|it| log.has_tombstones_after(it)) {
+        Some(last) => (last.chain, last.to),
+        None => {
+            let epochs = pieces.iter().map(|it| it.chain.0);
+            let epoch = epochs.fold(last_epoch, Epoch::max);
+            ((epoch, time), reader.log_start())
+        }
+    };
+    let piece = Piece {
+        chain,
+        from,
+        to,
+        last_epoch,
+        time,
+        stored_bytes: 0,
+    };
+    let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
+    let written = copy(reader, from, to, &mut blob).await;
+    blobs::close(blob, written).await.map(drop)
+}
