@@ -41,7 +41,7 @@ class Unavailable(Exception):
 
 
 def settings(cluster: Cluster) -> dict[str, Any]:
-    return {"bootstrap.servers": cluster.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500, "enable.sparse.connections": False, "error_cb": lambda _: None}
+    return {"bootstrap.servers": cluster.bootstrap, "allow.auto.create.topics": False, "log_level": 0, "reconnect.backoff.max.ms": 500, "enable.sparse.connections": False, "error_cb": lambda _: None}
 
 
 def results(futures: Mapping[Any, Future[Any]]) -> dict[Any, Any]:

@@ -52,6 +52,10 @@ def create_topic(site: Site, name: str, partitions: int, replicas: int, configs:
 
 def delete_topic(site: Site, name: str) -> None:
     site.tool("kafka-topics", "--delete", "--topic", name)
+    forget_topic(site, name)
+
+
+def forget_topic(site: Site, name: str) -> None:
     site.model.topics.pop(name, None)
     site.model.offsets = {key: offset for key, offset in site.model.offsets.items() if key[1] != name}
     site.model.shares = {key: offset for key, offset in site.model.shares.items() if key[1] != name}

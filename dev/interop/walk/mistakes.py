@@ -100,7 +100,7 @@ def accept_returned(site: Site, name: str, expected: State) -> None:
 
 
 def returnable(site: Site, name: str) -> State:
-    """What `milena undo` promises for a topic whose backup is current, if it is deleted now."""
+    """What `milena undo` promises for a topic, if it is deleted now."""
     starts = {position: site.model.accepted[position] for position in of_topic(site.model.shares, name)}
     state = deepcopy(State({name: site.model.topics[name]}, of_topic(site.model.offsets, name), shares=starts))
     topic = state.topics[name]
@@ -119,9 +119,22 @@ def require_no_credentials(work_dir: Path) -> None:
             raise Failure(f"a killed command has left credentials in {file}")
 
 
+def undo_command(site: Site, name: str) -> list[str]:
+    cluster = site.cluster
+    return ["undo", *cluster.connect, "-c", str(cluster.nodes[1].properties), "--topic", name, "--work-dir", str(cluster.folder), "--yes"]
+
+
+def accept_undone(site: Site, name: str, expected: State) -> None:
+    """`milena undo` also returns the replication factor."""
+    accept_returned(site, name, expected)
+    replicas = [[len(log.replicas) for log in it.topics[name].logs] for it in (expected, site.model)]
+    for problem in check_equal(f"the replicas of the returned {name}", *replicas):
+        raise Failure(problem)
+
+
 @step(3)
 def undo(world: World, random: Random) -> str:
-    """Deletes a topic, and returns it with `milena undo`. A tiered one has records that are not uploaded yet."""
+    """Deletes a topic, and returns it with `milena undo`. A tiered or compacted one has records that are not uploaded yet."""
     site, cluster = world.site, world.site.cluster
     require(world.delays_deletions)
     name, topic = daily.pick(site, random, lambda it: any(log.end for log in it.logs))
@@ -129,7 +142,7 @@ def undo(world: World, random: Random) -> str:
     if of_topic(site.model.shares, name):
         daily.share_topic(site, name)
     site.settle()
-    if topic.is_tiered:
+    if keeps_records := topic.is_tiered or topic.is_compacted:
         daily.record(site, daily.write(world, random, name, None))
     site.check()
     expected = returnable(site, name)
@@ -137,7 +150,12 @@ def undo(world: World, random: Random) -> str:
     site.check()
     if is_recreated := random.random() < 0.3:
         daily.create_topic(site, name, 1, 1, {})
-    command = ["undo", *cluster.connect, "-c", str(cluster.nodes[1].properties), "--topic", name, "--work-dir", str(cluster.folder), "--yes"]
+    command = [*undo_command(site, name), f"--topic-id={topic.id}"]
+    if not keeps_records:
+        # The bucket can still have the copy of a topic that was compacted.
+        if not topic.was_compacted and any(log.kept() for log in topic.logs) and "pass --accept-loss" not in world.shell.attempt(*command)[1]:
+            raise Failure(f"milena undo does not refuse {name}, whose records are lost")
+        command.append("--accept-loss")
     if is_interrupted := random.random() < 0.4:
         interrupted = spawn(cluster.folder / "interrupted.log", MILENA, *command)
         time.sleep(random.uniform(0.5, 5))
@@ -145,8 +163,5 @@ def undo(world: World, random: Random) -> str:
         require_no_credentials(cluster.folder)
     world.shell.run(*command)
     site.model.topics.pop(name, None)
-    accept_returned(site, name, expected)
-    replicas = [[len(log.replicas) for log in it.logs] for it in (topic, site.model.topics[name])]
-    for problem in check_equal(f"the replicas of the returned {name}", *replicas):
-        raise Failure(problem)
+    accept_undone(site, name, expected)
     return f"{name}{', recreated' if is_recreated else ''}{', interrupted' if is_interrupted else ''}"

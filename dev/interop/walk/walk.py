@@ -25,6 +25,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 import daily
 import disasters
+import live_undo  # noqa: F401 (it registers its step)
 import mistakes  # noqa: F401 (it registers its steps)
 from clients import Unavailable
 from confluent_kafka import KafkaException
