@@ -22,6 +22,8 @@ use crate::topic_description::TopicDescription;
 
 /// Every broker begins a backup no sooner than this after a deletion, so that it has the commits that were in flight.
 pub(crate) const BACKUP_DELAY: Duration = Duration::from_secs(2);
+/// The logs of the coordinators keep all records for a backup that is this late.
+pub const BACKUP_GRACE_MS: i64 = 600_000;
 
 /// A partition at the deletion of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -285,6 +285,7 @@ fn store_acknowledgements(wire: &mut Wire, topic: &str, offsets: &[i64]) {
 fn a_share_group_returns_after_markers_and_aborted_records_but_before_an_unfinished_record() {
     let bucket = tempfile::tempdir().unwrap();
     let node_dir = with_backups(NodeDir::new().with(DELAY, "86400000"), bucket.path());
+    let node_dir = node_dir.with("share.coordinator.state.topic.prune.interval.ms", "50");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("jobs", 1, &[("remote.storage.enable", "true")]);
@@ -303,8 +304,10 @@ fn a_share_group_returns_after_markers_and_aborted_records_but_before_an_unfinis
         );
         (status == 0).then_some(())
     });
-    store_acknowledgements(&mut wire, "jobs", &[0, 4, 8]);
     wait_for_backup(bucket.path());
+    let interval = "remote.storage.backup.interval.ms";
+    assert_eq!(wire.alter_config(4, "", interval, Some("3600000")).0, 0);
+    store_acknowledgements(&mut wire, "jobs", &[0, 4, 8]);
     run(&node, "kafka-topics", "--delete --topic jobs");
 
     let (succeeded, printed) = undo(&node_dir, &node, "--topic jobs --yes");

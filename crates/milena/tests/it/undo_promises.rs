@@ -105,7 +105,13 @@ impl Site {
 
 #[test]
 fn everything_since_the_last_backup_returns() {
-    let mut site = Site::start(NodeDir::new());
+    let eager_cleaner = NodeDir::new()
+        .with("log.roll.ms", "1")
+        .with("log.initial.task.delay.ms", "0")
+        .with("log.cleaner.backoff.ms", "50")
+        .with("log.cleaner.min.cleanable.ratio", "0");
+    let mut site = Site::start(eager_cleaner);
+    site.fill("other", &[], 0);
     site.fill("table", &COMPACTED, 10);
     site.end_regular_backups();
     write(&mut site.wire, "table", 10..15);
@@ -122,6 +128,8 @@ fn everything_since_the_last_backup_returns() {
     );
     site.delete("young");
     site.delete("table");
+    // This closes the segment with the tombstone.
+    commit(&mut site.wire, "readers", "other", 0);
 
     site.assert_returns("--topic table", "is returned.");
     site.assert_has("table", 15);

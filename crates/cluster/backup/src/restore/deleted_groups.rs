@@ -18,7 +18,7 @@ use milena_tiered::RemoteStorage;
 use super::pieces::{CONCURRENT_LOGS, PieceReader};
 use super::records::bounded_records;
 use super::{DeletedTopic, Plan};
-use crate::deletions::BACKUP_DELAY;
+use crate::deletions::{BACKUP_DELAY, BACKUP_GRACE_MS};
 use crate::end_offsets::RECENT_PARTS;
 use crate::layout::{Piece, chain_with_gaps};
 use crate::positions::StoredPositions;
@@ -46,8 +46,8 @@ pub struct GroupOffsets {
     pub shares: BTreeMap<String, BTreeMap<i32, ShareProgress>>,
     /// The groups with offsets in a transaction whose outcome no backup has yet.
     pub undecided: BTreeSet<String>,
-    /// Whether a missing or damaged object may have had later offsets.
-    pub is_damaged: bool,
+    /// Whether later offsets may have been in a missing or damaged object, or were compacted before their backup.
+    pub is_incomplete: bool,
 }
 
 /// How far a share group has processed one partition.
@@ -71,7 +71,9 @@ struct Replay<'a> {
     finished: BTreeMap<Key, BTreeSet<(i64, i64)>>,
     /// The offset after the last batch.
     next: Offset,
-    is_damaged: bool,
+    /// The time of the deletion, until a later piece is read.
+    deleted_at: Option<Timestamp>,
+    is_incomplete: bool,
 }
 
 impl DeletedTopic {
@@ -145,7 +147,8 @@ impl DeletedTopic {
             ended: BTreeSet::new(),
             finished: BTreeMap::new(),
             next: Offset::ZERO,
-            is_damaged: false,
+            deleted_at: self.deleted_at(),
+            is_incomplete: false,
         };
         let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
         let began_by = |time: Timestamp| chains.iter().rposition(|(_, began)| *began <= time);
@@ -160,7 +163,7 @@ impl DeletedTopic {
             let own = Vec::from_iter(pieces.iter().copied().filter(|it| it.chain == *chain));
             let reader = PieceReader::new(storage, &self.backup.layout, id, chain_with_gaps(&own));
             match replay.apply_chain(name, reader).await {
-                Err(error) if error.is_damage() => replay.is_damaged = true,
+                Err(error) if error.is_damage() => replay.is_incomplete = true,
                 applied => applied?,
             }
         }
@@ -177,7 +180,7 @@ impl DeletedTopic {
 
 impl Replay<'_> {
     fn add_to(mut self, found: &mut GroupOffsets, name: &str, plan: &Plan) {
-        found.is_damaged |= self.is_damaged;
+        found.is_incomplete |= self.is_incomplete;
         if self.deleted.as_of.is_none() {
             let pending = self.pending.into_values().flatten();
             found.undecided.extend(pending.map(|((group, _), _)| group));
@@ -214,10 +217,15 @@ impl Replay<'_> {
             if !piece.is_first() && previous_end != Some(piece.from) {
                 return Err(Error::corrupt(name, "an object of its backup is missing"));
             }
+            let deleted_at = self.deleted_at.take_if(|it| *it < piece.time);
+            let is_late = deleted_at.is_some_and(|it| piece.time.0 - it.0 > BACKUP_GRACE_MS);
             let mut input = input?;
             while let Some(batch) = input.batch().await? {
                 // A later chain repeats the records of the earlier one.
                 if batch.header().next_offset() > self.next {
+                    let offsets = batch.header().next_offset() - self.next;
+                    let has_gap = i64::from(batch.header().count()) < offsets;
+                    self.is_incomplete |= is_late && has_gap;
                     self.next = batch.header().next_offset();
                     let batch = Batch::parse(batch.to_bytes())
                         .map_err(|reason| Error::corrupt(name, reason))?;

@@ -188,9 +188,9 @@ fn lost_progress(offsets: &GroupOffsets, outstanding: Outstanding) -> Vec<String
             "Not all coordinators were backed up after the deletion, so groups may lack their last offsets. {later}"
         ));
     }
-    if offsets.is_damaged {
+    if offsets.is_incomplete {
         losses.push(
-            "The backup of a coordinator is damaged, so groups may lack their last offsets.".into(),
+            "The backup of a coordinator has gaps, so groups may lack their last offsets.".into(),
         );
     }
     losses.extend(offsets.undecided.iter().map(|group| {
