@@ -16,10 +16,15 @@ from random import Random
 
 from launcher import Partition
 from network_faults import delay, isolate, loss, oneway, reset, split
+from options import Options
 from testbed import SCRATCH, Machine, Testbed
 
 Fault = Callable[[Testbed, Machine, Random], Iterator[str]]
 DURATIONS_S = [0, 0.5, 2, 3, 4, 5, 6, 8, 10, 12, 15, 20, 35]
+# These leave requests without a response, so timeouts expire.
+SILENT_FAULTS = ("pause", "isolate", "split", "oneway", "freeze")
+# TCP backs off, so an abandoned request can arrive long after an outage. The clients must still be working then.
+AFTER_OUTAGE_S = 45
 MOVES, PARTITIONS_MAX = 5, 6
 _file_numbers = itertools.count()
 _reassigning = threading.Lock()
@@ -206,8 +211,8 @@ _ALL: list[Fault] = [
 FAULTS = {fault.__name__: fault for fault in _ALL}
 
 
-def _inject(testbed: Testbed, name: str, random: Random, healed: threading.Event) -> None:
-    seconds = random.choice(DURATIONS_S)
+def _inject(testbed: Testbed, name: str, random: Random, healed: threading.Event, seconds_min: int) -> None:
+    seconds = max(random.choice(DURATIONS_S), seconds_min)
     machine = testbed.latest_leader() if random.random() < 0.25 else random.choice(testbed.machines)
     began = time.time()
     try:
@@ -219,16 +224,28 @@ def _inject(testbed: Testbed, name: str, random: Random, healed: threading.Event
         testbed.log("harness", error=f"{name}: {traceback.format_exc()[-500:]}")
 
 
+def _plan(options: Options, random: Random) -> Iterator[tuple[str, int]]:
+    """The name of each fault, and its minimum duration. The outage is first, so that no other fault prevents it."""
+    if options.outage_s:
+        silent = [name for name in options.faults if name in SILENT_FAULTS]
+        yield random.choice(silent or options.faults), options.outage_s
+    while True:
+        yield random.choice(options.faults), 0
+
+
 def inject_and_heal(testbed: Testbed) -> None:
     """Injects overlapping faults for the length of the run, and then heals all."""
     options = testbed.options
     random = Random(options.seed)
     healed = threading.Event()
     threads = []
-    end = time.monotonic() + options.seconds
+    plan = _plan(options, random)
+    seconds = max(options.seconds, options.outage_s + AFTER_OUTAGE_S) if options.outage_s else options.seconds
+    end = time.monotonic() + seconds
     try:
         while (remaining := end - time.monotonic()) > 0:
-            arguments = (testbed, random.choice(options.faults), Random(random.random()), healed)
+            name, seconds_min = next(plan)
+            arguments = (testbed, name, Random(random.random()), healed, seconds_min)
             thread = threading.Thread(target=_inject, args=arguments)
             thread.start()
             threads.append(thread)

@@ -2,9 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
+from ctypes import c_int32
 from typing import NamedTuple
 
 from history import ALLOWED, Anomalies, Event, History
+from options import OFFSETS_PARTITIONS
 from record_checks import group_of
 
 DELIVERY_LIMIT = 10
@@ -30,6 +32,14 @@ def _first_polls(history: History) -> Iterator[OffsetRead]:
                 yield OffsetRead(event, began, group_of(who), partition, offset)
 
 
+def _offsets_partition(group: str) -> str:
+    """Kafka chooses it by the absolute value of Java's hash code."""
+    code = 0
+    for character in group:
+        code = c_int32(31 * code + ord(character)).value
+    return f"__consumer_offsets-{abs(code) % OFFSETS_PARTITIONS}"
+
+
 def committed_offsets(history: History) -> Anomalies:
     """No read may be below a commit that was acknowledged before it began. A retried request may still arrive late."""
     commits = defaultdict(list)
@@ -49,7 +59,8 @@ def committed_offsets(history: History) -> Anomalies:
             sources = (commit for commit, offset in known if offset == read.offset)
             is_late = any(commit["type"] != "ok" or commit["time"] - commit["began"] > timeout_s for commit in sources)
             details = f"{read.event['who']} at {read.event['time']}: {read.group} {read.partition} is {read.offset}"
-            yield f"late-commit{ALLOWED}" if is_late else "offset-went-back", f"{details} after {floor}"
+            kind = history.loss("offset-went-back", _offsets_partition(read.group))
+            yield f"late-commit{ALLOWED}" if is_late else kind, f"{details} after {floor}"
 
 
 def redeliveries(history: History) -> Anomalies:
@@ -78,7 +89,7 @@ def missing_deliveries(history: History) -> Anomalies:
         if history.sends[value]["type"] != "ok":
             continue
         if value not in last:
-            yield "never-delivered", str(history.sends[value])
+            yield history.loss("never-delivered", history.sends[value]["partition"]), str(history.sends[value])
         elif last[value]["choice"] == "release" and last[value]["count"] < DELIVERY_LIMIT:
             yield "released-but-never-returned", str(last[value])
 

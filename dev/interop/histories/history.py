@@ -11,12 +11,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from options import Options
+from unclean import unclean_partitions
 
 Event = dict[str, Any]
 # The kind of each anomaly, and its details.
 Anomalies = Iterator[tuple[str, str]]
 # Marks a kind that the client or the protocol causes, on Apache Kafka too.
 ALLOWED = " (allowed)"
+AFTER_UNCLEAN_ELECTION = f" after an unclean election{ALLOWED}"
 
 
 def topic_of(partition: str) -> str:
@@ -48,6 +50,7 @@ class History:
             if read.poll["who"] == "final":
                 self.final[read.partition][read.offset] = read.value
         self.survivors = {value for log in self.final.values() for value in log.values()}
+        self.unclean = unclean_partitions(folder, options.kafka)
         self.is_complete = bool(self.of("complete")) and all(event["who"] != "final" for event in self.of("stuck"))
 
     @staticmethod
@@ -60,6 +63,10 @@ class History:
 
     def of(self, *ops: str) -> list[Event]:
         return [event for event in self.events if event["op"] in ops]
+
+    def loss(self, kind: str, *partitions: str) -> str:
+        """Allows a kind that lost records explain, if Apache Kafka has elected unclean leaders in all these partitions."""
+        return kind + AFTER_UNCLEAN_ELECTION if partitions and self.unclean.issuperset(partitions) else kind
 
     def outcome(self, send: Event) -> str:
         """In a transaction, a send has the outcome of the transaction, which fails unless its commit began."""

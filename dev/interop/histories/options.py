@@ -9,6 +9,9 @@ from random import Random
 
 # One node has no replica that could repair damage, and no peer.
 SINGLE_NODE_FAULTS = ["kill", "term", "pause", "isolate", "loss", "reset", "delay", "freeze", "fill", "clock", "grow"]
+# These exceed the timeouts of requests (30 s), of shutdowns and peers (60 s), and of deliveries and the bucket (120 s).
+OUTAGES_S = [0, 40, 70, 130]
+OFFSETS_PARTITIONS = 3
 
 
 @dataclass
@@ -17,10 +20,14 @@ class Options:
     # The length of the phase with faults, and the average time between two faults.
     seconds: int = 90
     gap_s: int = 5
+    # Unless it is 0, the first fault lasts this long, and the phase is extended to outlast it.
+    outage_s: int = 0
     faults: list[str] = field(default_factory=list)
     nodes: int = 3
     voters: int = 3
     disks: int = 1
+    # The threads of each coordinator.
+    shards: int = 1
     # The ids of the nodes that run Apache Kafka.
     kafka: list[int] = field(default_factory=list)
     # TLS for the clients, for replication and for the quorum.
@@ -116,4 +123,6 @@ def choose(seed: int, faults: Collection[str]) -> Options:
         options.kafka = sorted(random.sample(range(1, nodes + 1), random.choice([1, 2])))
     elif kind < 0.25:
         options.nodes = 1
+    options.shards = random.choice([1, 2, 3])
+    options.outage_s = random.choice(OUTAGES_S)
     return options

@@ -17,6 +17,8 @@ LIBRDKAFKA_ERRORS = (
     "INVALID_PRODUCER_ID_MAPPING|_BAD_MSG|_LOG_TRUNCATION|_AUTO_OFFSET_RESET|_INCONSISTENT|_FATAL|_UNDERFLOW"
 )
 UNEXPECTED_ERRORS = re.compile(f"{JAVA_ERRORS}|{LIBRDKAFKA_ERRORS}")
+TRUNCATION_ERRORS = ("OutOfOrderSequence", "OUT_OF_ORDER_SEQUENCE_NUMBER", "LogTruncation", "OffsetOutOfRange")
+PARTITION = re.compile(r"\b[a-z]+-\d+\b")
 
 
 def liveness(history: History) -> Anomalies:
@@ -69,6 +71,9 @@ def client_errors(history: History) -> Anomalies:
             yield f"share-coordinator-error-of-kafka{ALLOWED}", str(event)
         elif _has_timed_out(history, event):
             yield f"client-error {match[0]} after a timeout{ALLOWED}", str(event)
+        elif match[0] in TRUNCATION_ERRORS:
+            partitions = PARTITION.findall(event.get("partition", event["error"]))
+            yield history.loss(f"client-error {match[0]}", *partitions), str(event)
         else:
             yield f"client-error {match[0]}", str(event)
 

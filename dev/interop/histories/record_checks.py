@@ -21,7 +21,7 @@ def inconsistent_offsets(history: History) -> Anomalies:
         values[partition, offset].append(value)
     for place, found in values.items():
         if len(found) > 1:
-            yield "inconsistent-offset", f"{place} has {found}"
+            yield history.loss("inconsistent-offset", place[0]), f"{place} has {found}"
 
 
 def _follows_expired_batch(send: Event, expired: list[Event]) -> bool:
@@ -53,7 +53,7 @@ def send_order(history: History) -> Anomalies:
         if send.get("offset", -1) >= 0:
             key = send["who"], send["partition"]
             if send["offset"] <= last.get(key, -1):
-                yield "nonmonotonic-send", str(send)
+                yield history.loss("nonmonotonic-send", send["partition"]), str(send)
             last[key] = send["offset"]
 
 
@@ -65,9 +65,9 @@ def lost_writes(history: History) -> Anomalies:
         if topic_of(send["partition"]) == "compact" or value in history.survivors:
             continue
         if history.outcome(send) == "ok":
-            yield "lost-write", str(send)
+            yield history.loss("lost-write", send["partition"]), str(send)
         elif value in polled:
-            yield "read-then-lost", str(send)
+            yield history.loss("read-then-lost", send["partition"]), str(send)
 
 
 def isolation(history: History) -> Anomalies:
@@ -84,13 +84,18 @@ def isolation(history: History) -> Anomalies:
 
 
 def atomicity(history: History) -> Anomalies:
-    visibilities = defaultdict(set)
+    visible = set()
+    missing_from = defaultdict(set)
     for value, send in history.sends.items():
-        if send["txn"] and topic_of(send["partition"]) != "compact":
-            visibilities[send["txn"]].add(value in history.survivors)
-    for number, found in visibilities.items():
-        if len(found) > 1 and history.is_complete:
-            yield "torn-transaction", str(history.transactions.get(number))
+        if not send["txn"] or topic_of(send["partition"]) == "compact":
+            continue
+        if value in history.survivors:
+            visible.add(send["txn"])
+        else:
+            missing_from[send["txn"]].add(send["partition"])
+    for number, partitions in missing_from.items():
+        if number in visible and history.is_complete:
+            yield history.loss("torn-transaction", *partitions), str(history.transactions.get(number))
     for transaction in history.transactions.values():
         if transaction["type"] == "ok" and transaction["plan"] == "zombie":
             yield "zombie-commit", str(transaction)
@@ -120,9 +125,18 @@ def exactly_once(history: History) -> Anomalies:
         for offset, value in log.items()
         if offset < committed.get(partition, 0)
     )
+    targets = {
+        int(send["key"]): send["partition"]
+        for send in history.sends.values()
+        if topic_of(send["partition"]) == "copies" and history.outcome(send) == "ok"
+    }
     for value in history.final_values("plain"):
         if len(copies[value]) != consumed[value]:
-            yield "not-exactly-once", f"{history.sends[value]} was copied by {copies[value]}; the group is at {committed}"
+            kind = "not-exactly-once"
+            if not copies[value]:
+                # Either the copy was lost, or the value reuses an offset that the copier had passed.
+                kind = history.loss(kind, targets.get(value, history.sends[value]["partition"]))
+            yield kind, f"{history.sends[value]} was copied by {copies[value]}; the group is at {committed}"
 
 
 def poll_order(history: History) -> Anomalies:
@@ -139,9 +153,9 @@ def poll_order(history: History) -> Anomalies:
             log = logs.get(partition, [])
             details = f"{who} got {partition}@{offset} at position {position}, time {event['time']}"
             if offset < position:
-                yield "nonmonotonic-poll", details
+                yield history.loss("nonmonotonic-poll", partition), details
             elif bisect_left(log, position) < bisect_left(log, offset):
-                yield "poll-skip", details
+                yield history.loss("poll-skip", partition), details
             positions[who, partition] = offset + 1
 
 
@@ -153,7 +167,7 @@ def unseen(history: History) -> Anomalies:
         polled = {read.value for read in history.reads if group_of(read.poll["who"]) == group}
         for value in history.final_values(topic) - polled:
             if history.outcome(history.sends[value]) == "ok":
-                yield "unseen", f"by {group}: {history.sends[value]}"
+                yield history.loss("unseen", history.sends[value]["partition"]), f"by {group}: {history.sends[value]}"
 
 
 def group_of(who: str) -> str:
@@ -181,7 +195,8 @@ def compaction(history: History) -> Anomalies:
     for key, send in newest.items():
         is_deleted = key not in found and (send["tombstone"] or key in maybe_deleted)
         if found.get(key, -1) < send["offset"] and not is_deleted:
-            yield "compaction-lost-newest", f"{send}, but the last offset of its key is {found.get(key)}"
+            kind = history.loss("compaction-lost-newest", send["partition"])
+            yield kind, f"{send}, but the last offset of its key is {found.get(key)}"
 
 
 CHECKS = (

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from launcher import replication_settings, run
-from options import Options
+from options import OFFSETS_PARTITIONS, Options
 
 BROKER_PORT, CONTROLLER_PORT, TLS_PORT = 9092, 9093, 9094
 TOPICS = ("plain", "txn", "copies", "queue", "compact")
@@ -12,7 +12,7 @@ TOPICS = ("plain", "txn", "copies", "queue", "compact")
 COMMON: dict[str, object] = {
     "auto.create.topics.enable": "false",
     "num.partitions": 3,
-    "offsets.topic.num.partitions": 3,
+    "offsets.topic.num.partitions": OFFSETS_PARTITIONS,
     "transaction.state.log.num.partitions": 3,
     "share.coordinator.state.topic.num.partitions": 3,
     "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
@@ -45,7 +45,8 @@ COMMON: dict[str, object] = {
 
 def node_settings(options: Options) -> dict[str, object]:
     replication = {"default.replication.factor": options.replicas, "min.insync.replicas": min(options.replicas, 2)}
-    return {**COMMON, **replication_settings(options.replicas), **replication}
+    threads = {f"{kind}.coordinator.threads": options.shards for kind in ("group", "transaction", "share")}
+    return {**COMMON, **replication_settings(options.replicas), **replication, **threads}
 
 
 def tiered_settings(options: Options, bucket: Path) -> dict[str, object]:

@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 import report
-from history import ALLOWED, History
+from history import AFTER_UNCLEAN_ELECTION, ALLOWED, History
 from options import Options
 from replica_checks import BATCH_HEADER
 
@@ -90,6 +90,42 @@ class ChecksTest(unittest.TestCase):
     def test_a_lost_write(self):
         del self.final["plain-0"][2]
         self.expect("lost-write")
+
+    def elect_unclean(self, topic, index, is_active=True):
+        self.options.kafka = [1]
+        decision = f"Setting new leader for topicId a-Q, partition {index} to 2 using an unclean election. Previous\n"
+        change = f"UNCLEAN partition change for {topic}-{index} with topic ID a-Q: isr: [] -> [2]\n"
+        (self.folder / "1.log").write_text(decision + change if is_active else change)
+
+    def test_only_kafkas_unclean_election_in_its_partition_excuses_a_loss(self):
+        del self.final["plain-0"][2]
+        for election in [("plain", 1, True), ("txn", 0, True), ("plain", 0, False)]:
+            self.elect_unclean(*election)
+            self.expect("lost-write")
+        self.elect_unclean("plain", 0)
+        self.expect(f"lost-write{AFTER_UNCLEAN_ELECTION}")
+        self.options.kafka = [2]
+        self.expect("lost-write")
+
+    def test_an_unclean_election_excuses_a_torn_transaction_but_no_duplicate(self):
+        self.elect_unclean("txn", 0)
+        self.final["txn-0"] = {0: 4, 2: 4}
+        self.expect(f"lost-write{AFTER_UNCLEAN_ELECTION}", f"torn-transaction{AFTER_UNCLEAN_ELECTION}", "duplicate")
+
+    def test_an_unclean_election_excuses_only_the_offsets_of_its_groups(self):
+        self.commit(2)
+        self.add("g-0", "committed", group="g", offsets={"plain-0": 1}, began=len(self.events) + 1)
+        self.elect_unclean("__consumer_offsets", 0)
+        self.expect("offset-went-back")
+        self.elect_unclean("__consumer_offsets", 1)
+        self.expect(f"offset-went-back{AFTER_UNCLEAN_ELECTION}")
+
+    def test_an_unclean_election_excuses_only_errors_that_name_its_partition(self):
+        self.elect_unclean("plain", 0)
+        self.add("a-0", "error", error="LogTruncationException: divergent offsets {plain-0=3}")
+        self.expect(f"client-error LogTruncation{AFTER_UNCLEAN_ELECTION}")
+        self.events[-1]["error"] = "LogTruncationException"
+        self.expect("client-error LogTruncation")
 
     def test_a_duplicate(self):
         self.final["plain-0"][3] = 3
