@@ -15,6 +15,7 @@ mod dashboards;
 mod differential;
 mod dirs;
 mod doctor;
+mod elections;
 mod embedded;
 mod examples;
 mod first_run;
@@ -472,6 +473,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "differential-cluster",
         "the same random requests to three nodes of each, while leaders, replicas and coordinators move",
         differential::run_cluster,
+    ),
+    (
+        "elections",
+        "idempotent librdkafka, Java and franz-go producers through 500 elections and 200 clean restarts",
+        elections::run,
     ),
     (
         "kubelet",
