@@ -256,12 +256,12 @@ impl<'a> MetadataView<'a> {
             (Err(code), _) => code,
             (_, None) => ErrorCode::UnknownTopicId,
             _ if by_id => ErrorCode::UnknownTopicId,
-            (_, Some(name)) if !topics::is_legal(name) => ErrorCode::InvalidTopicException,
             (_, Some(name))
                 if self.auto_create && authorize_creation(self.caller, name).is_err() =>
             {
                 ErrorCode::TopicAuthorizationFailed
             }
+            (_, Some(name)) if !topics::is_legal(name) => ErrorCode::InvalidTopicException,
             _ => ErrorCode::UnknownTopicOrPartition,
         };
         let operations = match (code, &topic.name) {

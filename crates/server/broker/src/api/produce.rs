@@ -21,7 +21,7 @@ use milena_metadata::Image;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
-use milena_records::{BatchHeader, CheckOptions, ValidBatch, check_single, single_batch};
+use milena_records::{Batch, BatchHeader, CheckOptions, ValidBatch, check_single, single_batch};
 use milena_replica::{AppendFailure, Appended, TransactionCheck, Verification, VerificationGuard};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource, leader_hints};
@@ -98,6 +98,13 @@ fn has_transactional_batch(request: &ProduceRequest) -> bool {
         }
         _ => false,
     })
+}
+
+fn only_batch(records: Option<Records>, options: &CheckOptions) -> Result<Batch, PartitionError> {
+    match records {
+        Some(Records::Bytes(bytes)) if !bytes.is_empty() => Ok(single_batch(bytes, options)?),
+        _ => Err(ErrorCode::InvalidRecord.into()),
+    }
 }
 
 fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorCode> {
@@ -437,6 +444,7 @@ impl<'a> ProduceHandler<'a> {
         let id = TopicIdPartition::new(topic_id, data.index);
         let hosted = match self.broker.partitions.find(id) {
             Ok(hosted) => hosted,
+            Err(ErrorCode::NotLeaderOrFollower) => return self.misrouted_error(data.records).into(),
             Err(code) => return PartitionError::from(code).into(),
         };
         let _scope = hosted.partition.scope();
@@ -459,18 +467,24 @@ impl<'a> ProduceHandler<'a> {
         }
     }
 
+    /// As on a follower, records that no leader would accept are reported as such, because a retry cannot succeed.
+    fn misrouted_error(&self, records: Option<Records>) -> PartitionError {
+        let options = CheckOptions {
+            produce_version: self.caller.version(),
+            ..CheckOptions::default()
+        };
+        let invalid = only_batch(records, &options).err();
+        invalid.unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into())
+    }
+
     /// Fails at once only if the records are not one batch, or if this broker is not the leader.
     fn check_records(
         &self,
         hosted: &Hosted,
         records: Option<Records>,
     ) -> Result<CheckedBatch, PartitionError> {
-        let bytes = match records {
-            Some(Records::Bytes(bytes)) if !bytes.is_empty() => bytes,
-            _ => return Err(ErrorCode::InvalidRecord.into()),
-        };
         let options = self.check_options(hosted);
-        let batch = single_batch(bytes, &options)?;
+        let batch = only_batch(records, &options)?;
         self.broker.partitions.check_leader(hosted)?;
         let header = *batch.header();
         let bytes = batch.bytes().len();
