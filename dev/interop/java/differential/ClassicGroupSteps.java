@@ -55,6 +55,10 @@ final class ClassicGroupSteps extends GroupSteps {
             session.ask(HEARTBEAT, "groupId", member.group, "memberId", "unknown");
             Utils.sleep(1);
         }
+        readHeldResponses();
+    }
+
+    private void readHeldResponses() {
         for (Member other : session.members.values())
             if (other.waiting != null && other.waiting.ready()) other.waiting.await(Exchange.TIMEOUT_MS);
     }
@@ -121,7 +125,8 @@ final class ClassicGroupSteps extends GroupSteps {
     void sync(Member member) {
         if (!odd() && member.isWaiting()) return;
         List<String> peers = member.peers.stream()
-                .sorted(Comparator.comparing(id -> session.view.text("", TextNode.valueOf(id))))
+                .sorted(Comparator.comparing((String id) -> session.view.text("", TextNode.valueOf(id)))
+                        .thenComparing(this::owner))
                 .toList();
         sendHeld(
                 member,
@@ -151,6 +156,15 @@ final class ClassicGroupSteps extends GroupSteps {
                                         List.of(new TopicPartition(prefix + "a", peers.indexOf(id)))))))));
     }
 
+    /** Orders the ids that have no alias yet. An id that its member has abandoned has no owner. */
+    private String owner(String id) {
+        return session.members.values().stream()
+                .filter(member -> member.id.equals(id))
+                .map(member -> member.name)
+                .findFirst()
+                .orElse("");
+    }
+
     void rebalance() {
         for (int turn = 0; turn < 8; turn++) {
             Member member = member(prefix + "g", "c", turn % 4);
@@ -158,6 +172,7 @@ final class ClassicGroupSteps extends GroupSteps {
             if (turn < 4) join(member, List.of("range"));
             else sync(member);
             session.pause();
+            readHeldResponses();
         }
     }
 

@@ -7,8 +7,11 @@ import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_CONFIGS;
 import static org.apache.kafka.common.protocol.ApiKeys.INCREMENTAL_ALTER_CONFIGS;
 import static org.apache.kafka.common.protocol.ApiKeys.LIST_CONFIG_RESOURCES;
 
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import org.apache.kafka.common.Uuid;
 
 /** Changes and describes configurations. */
 final class ConfigSteps extends Steps {
@@ -50,6 +53,8 @@ final class ConfigSteps extends Steps {
                         "match|client_id=x.*|x=y|client_id=(",
                         "no.such.key|1"
                     });
+
+    private final Set<Uuid> probedTopics = new HashSet<>();
 
     ConfigSteps(Session session) {
         super(session);
@@ -93,6 +98,14 @@ final class ConfigSteps extends Steps {
 
     void describeConfigs() {
         callAny(DESCRIBE_CONFIGS, "resources", resources(), "includeSynonyms", percent(50));
+    }
+
+    /** After a restart, Apache Kafka can apply a deleted topic's configs. This shows the cause before any effect. */
+    void probeRecreatedTopics() {
+        for (String name : session.allTopics()) {
+            if (session.topicIds.getOrDefault(name, List.of()).size() < 2 || !probedTopics.add(currentId(name))) continue;
+            call(DESCRIBE_CONFIGS, 4, "resources", List.of(of("resourceType", TOPIC, "resourceName", name, "configurationKeys", null)));
+        }
     }
 
     void listConfigResources() {

@@ -10,12 +10,10 @@ record Confirmation(Cluster kafka, Cluster milena, String signature) {
     /** Drops steps while the difference remains. Returns it if three slower replays show it too, or else null. */
     Difference confirm(List<Step> all, int lastStep) {
         List<Step> steps = List.of(all.get(0), all.get(lastStep));
-        if (replay(steps, 1) == null) {
-            steps = all.subList(0, lastStep + 1);
-            if (replay(steps, 2) == null) return null;
-        }
+        if (replay(steps, 1) == null) steps = all.subList(0, lastStep + 1);
+        if (replay(steps, 3) == null) return null;
         steps = shorten(steps);
-        return replay(steps, 3) == null || replay(steps, 4) == null ? null : replay(steps, 6);
+        return replay(steps, 4) == null ? null : replay(steps, 6);
     }
 
     private List<Step> shorten(List<Step> steps) {

@@ -40,9 +40,9 @@ final class Exchange {
     JsonNode shownRequest, shownResponse;
     String sender;
     boolean odd;
+    boolean followsRestart;
     /** Whether both brokers held the request beyond its step. */
     boolean wasHeld;
-    int line = -1;
 
     Exchange(Socket socket, String clientId, ApiKeys api, int version, Map<String, Object> fields) {
         this.socket = socket;
@@ -100,11 +100,15 @@ final class Exchange {
     }
 
     /** Uses a copy of the aliases, because only responses may add to them. */
-    String describe(Session session) {
+    void showRequest(Session session) {
         var view = new View(session.prefix);
         view.aliases.putAll(session.view.aliases);
         view.counts.putAll(session.view.counts);
         shownRequest = view.of("", request);
-        return sender + (odd ? " (odd): " : ": ") + api.name + " v" + version + " " + brief(shownRequest, 700);
+    }
+
+    String describe() {
+        return "  " + sender + (odd ? " (odd): " : ": ") + api.name + " v" + version + " " + brief(shownRequest, 700)
+                + (shownResponse == null ? "" : "\n      -> " + brief(shownResponse, 300));
     }
 }

@@ -6,6 +6,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
 import static org.apache.kafka.common.protocol.ApiKeys.STREAMS_GROUP_HEARTBEAT;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.HashSet;
 import java.util.List;
 import java.util.function.Function;
 import java.util.stream.Stream;
@@ -37,6 +38,33 @@ final class GroupConditions {
                 .isPresent();
     }
 
+    /** This is the first join to show a leader since the group was a consumer group. Only a leader's join rebalances. */
+    static boolean hasOtherLeaderAfterDowngrade(Finding finding) {
+        boolean isLeaderUnknown = false;
+        for (Exchange earlier : finding.history()) {
+            if (earlier == finding.exchange() || !earlier.shownRequest.path("groupId").equals(finding.group())) continue;
+            isLeaderUnknown |= earlier.api == CONSUMER_GROUP_HEARTBEAT && ok(earlier.response);
+            if (!earlier.response.path("leader").asText().isEmpty()) isLeaderUnknown = false;
+        }
+        return isLeaderUnknown
+                && !finding.kafka().path("leader").equals(finding.milena().path("leader"))
+                && Stream.of(finding.kafka(), finding.milena())
+                        .filter(Values::ok)
+                        .noneMatch(join -> join.get("leader").asText().isEmpty());
+    }
+
+    /** A restart resets both epochs, while Milena's member still has one more. A broker omits the member's own epoch. */
+    static boolean reusesEndpointEpoch(Finding finding) {
+        String field = "endpointInformationEpoch";
+        int held = finding.request().get(field).asInt() + (finding.mismatch().milena().isNull() ? 1 : 0);
+        return finding.inGroup(STREAMS_GROUP_HEARTBEAT)
+                        .filter(heartbeat -> heartbeat.followsRestart && ok(heartbeat.response))
+                        .count() == 1
+                && creatorHadEndpoint(finding)
+                && finding.kafka().get(field).asInt() == held
+                && finding.milena().get(field).asInt() == held;
+    }
+
     /** If the request is a join, the instance ids with which its member has joined before. */
     static Stream<JsonNode> earlierInstanceIds(Finding finding) {
         JsonNode join = finding.request();
@@ -51,15 +79,19 @@ final class GroupConditions {
                 .map(earlier -> earlier.request.path("instanceId"));
     }
 
-    /** The join changed no subscription, and it was the first heartbeat after a leave or a new regular expression. */
+    /** The join had no topics or resolved expression, and was the first heartbeat after a leave or a new regular expression. */
     static boolean followsJoinWithoutTopics(Finding finding) {
         boolean isPending = false;
+        var regexMembers = new HashSet<JsonNode>();
         for (Exchange earlier : finding.inGroup(CONSUMER_GROUP_HEARTBEAT).toList()) {
             if (!ok(earlier.response)) continue;
             JsonNode request = earlier.request;
             int epoch = request.get("memberEpoch").asInt();
             boolean hasRegex = !request.path("subscribedTopicRegex").asText("").isEmpty();
-            if (isPending && epoch == 0 && !hasRegex && request.path("subscribedTopicNames").isEmpty()) return true;
+            boolean isResolved = !regexMembers.isEmpty();
+            if (isPending && epoch == 0 && (!hasRegex || !isResolved) && request.path("subscribedTopicNames").isEmpty()) return true;
+            if (epoch < 0 || request.hasNonNull("subscribedTopicRegex")) regexMembers.remove(request.get("memberId"));
+            if (epoch >= 0 && hasRegex) regexMembers.add(request.get("memberId"));
             isPending = epoch < 0 || hasRegex;
         }
         return false;

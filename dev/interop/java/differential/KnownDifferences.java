@@ -11,6 +11,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.protocol.ApiKeys;
 
 /** The differences that do not count. Each names the first cell of its row in KAFKA.md, which a test checks. */
 final class KnownDifferences {
@@ -19,6 +20,8 @@ final class KnownDifferences {
 
     /** The status codes MISSING_SOURCE_TOPICS and INCORRECTLY_PARTITIONED_TOPICS. */
     private static final List<String> UNUSABLE_TOPICS = List.of("1", "2");
+
+    private static final int TOPIC_CONFIG_SOURCE = 1;
 
     private static final List<Rule> RULES = List.of(
             harmless(
@@ -46,6 +49,24 @@ final class KnownDifferences {
                     "(Join|Sync)Group /errorCode: NO_RESPONSE, Milena (REBALANCE_IN_PROGRESS|UNKNOWN_MEMBER_ID)",
                     finding -> finding.exchange().wasHeld),
             diverging("The leader of a classic group leaves", "JoinGroup /leader", GroupConditions::hasNewLeader),
+            diverging(
+                    "A consumer group with several classic members becomes a classic group",
+                    "JoinGroup /(leader|generationId|errorCode: (NO_RESPONSE, Milena NONE|NONE, Milena NO_RESPONSE))",
+                    GroupConditions::hasOtherLeaderAfterDowngrade),
+            harmless(
+                    "The first member of a streams group has an endpoint",
+                    "StreamsGroupHeartbeat /partitionsByUserEndpoint: null only in (Kafka|Milena)",
+                    GroupConditions::reusesEndpointEpoch),
+            diverging(
+                    "A share consumer acknowledges offset -1",
+                    "Share(Acknowledge /responses/partitions/e|Fetch /responses/acknowledgeE)rrorCode:"
+                            + " (NONE|INVALID_RECORD_STATE), Milena INVALID_REQUEST|ShareFetch /responses: Milena has more",
+                    finding -> finding.request().findPath("firstOffset").asLong() == -1
+                            && finding.mismatch().milena().toString().contains("INVALID_REQUEST")),
+            diverging(
+                    "A broker restarts after a topic was deleted, and the topic is recreated",
+                    "DescribeConfigs /results/configs/(value|configSource)",
+                    KnownDifferences::hasConfigOfDeletedTopic),
             harmless(
                     "The first assignment in a new share group",
                     "ShareGroupHeartbeat /heartbeatIntervalMs",
@@ -143,7 +164,7 @@ final class KnownDifferences {
                     ShareConditions::lowersLag),
             diverging(
                     "A share group's first records are deleted or reach the delivery limit",
-                    "ShareFetch /responses: Milena has more",
+                    "ShareFetch /responses(/acquiredRecords)?: Milena has more",
                     ShareConditions::isFirstFetchAfterDeletion),
             diverging(
                     "A share group's first records are deleted or reach the delivery limit",
@@ -289,6 +310,26 @@ final class KnownDifferences {
                 .filter(rule -> rule.signature.matcher(signature).matches() && rule.condition.test(finding))
                 .findFirst()
                 .orElse(null);
+    }
+
+    /** Only Apache Kafka has the key on the topic, and it was set before the topic's deletion. */
+    private static boolean hasConfigOfDeletedTopic(Finding finding) {
+        JsonNode topic = finding.mismatch().parent().parent().kafka().get("resourceName");
+        JsonNode key = finding.theirEntry().get("name");
+        boolean wasSet = false, wasDeleted = false;
+        for (Exchange earlier : finding.history()) {
+            if (earlier.followsRestart) break;
+            String request = earlier.shownRequest.toString();
+            wasSet |= request.contains(topic.toString()) && request.contains("\"name\":" + key);
+            wasDeleted |= wasSet
+                    && earlier.api == ApiKeys.DELETE_TOPICS
+                    && stream(earlier.shownResponse.path("responses"))
+                            .anyMatch(result -> Values.ok(result) && result.path("name").equals(topic));
+        }
+        return finding.exchange().followsRestart
+                && wasDeleted
+                && finding.theirEntry().get("configSource").asInt() == TOPIC_CONFIG_SOURCE
+                && finding.ourEntry().get("configSource").asInt() != TOPIC_CONFIG_SOURCE;
     }
 
     private static List<String> errorCodes(JsonNode response) {

@@ -8,11 +8,11 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.TreeMap;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentSkipListMap;
 
 /**
  * Sends the same random requests to Apache Kafka and to Milena, and compares the responses. See README.md.
@@ -23,16 +23,18 @@ import java.util.TreeMap;
  */
 public final class Main {
     private static final String CONFIRMED = "CONFIRMED", UNSTABLE = "unstable", RESTART = "restart";
-    /** How often a difference that was not confirmed is tried again. */
-    private static final int ATTEMPTS_MAX = 3;
 
     private final Cluster kafka, milena;
-    private final Map<String, String> verdicts = new TreeMap<>();
-    private final Map<String, Integer> counts = new HashMap<>();
+    private final Map<String, String> verdicts = new ConcurrentSkipListMap<>();
+    private final Map<String, Integer> counts = new ConcurrentHashMap<>();
     private final Tally tally = new Tally();
     private final BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
 
-    private record Sequence(String origin, boolean isOdd, List<Step> steps) {}
+    private record Sequence(String origin, String lane, boolean isOdd, List<Step> steps) {
+        int stepsBeforeRestart() {
+            return Math.min(Profile.STEPS / 2, steps.size() - 1);
+        }
+    }
 
     private Main(Cluster kafka, Cluster milena) {
         this.kafka = kafka;
@@ -43,19 +45,25 @@ public final class Main {
         var main = new Main(Cluster.parse("Apache Kafka", args[0]), Cluster.parse("Milena", args[1]));
         var names = new ArrayList<>(List.of(args).subList(4, args.length));
         boolean restarts = names.remove(RESTART);
-        List<Profile> profiles = main.profiles(names);
+        boolean hasScenes = names.remove("scenes");
+        List<Profile> profiles = hasScenes && names.isEmpty() ? List.of() : main.profiles(names);
         var sequences = new ArrayList<Sequence>();
-        for (long seed = Long.parseLong(args[2]); seed <= Long.parseLong(args[3]); seed++) {
+        long first = Long.parseLong(args[2]);
+        long last = Long.parseLong(args[3]);
+        for (long seed = first; seed <= last; seed++) {
+            if (hasScenes) sequences.addAll(main.scenes(seed));
             for (Profile profile : profiles) {
                 // The ACLs of a guest would also apply to the other sequences that are open during a restart.
                 if (restarts && profile.name().equals("guest")) continue;
+                // A single seed and the scenes are played in a fixed order, so that they can be repeated exactly.
+                String lane = first == last || hasScenes ? "" : profile.lane(sequences.size());
                 sequences.add(new Sequence(
-                        "seed " + seed + " of " + profile.name(), profile.isOdd(seed), profile.steps(seed)));
+                        "seed " + seed + " of " + profile.name(), lane, profile.isOdd(seed), profile.steps(seed)));
             }
         }
         main.warmUp();
         if (restarts) main.compareAcrossRestart(sequences);
-        else sequences.forEach(main::compare);
+        else Lanes.forEach(sequences, Sequence::lane, main::compare);
         System.exit(main.printSummary() ? 0 : 1);
     }
 
@@ -66,6 +74,11 @@ public final class Main {
         return all.stream()
                 .filter(profile -> names.isEmpty() || names.contains(profile.name()))
                 .toList();
+    }
+
+    private List<Sequence> scenes(long seed) {
+        List<String> scenes = kafka.nodes().size() == 1 ? SceneSteps.ONE_NODE : SceneSteps.THREE_NODES;
+        return map(scenes, scene -> new Sequence("seed " + seed + " of " + scene, "", false, SceneSteps.steps(scene, seed)));
     }
 
     private void warmUp() {
@@ -81,7 +94,7 @@ public final class Main {
             run = play(sequence, 4);
             confirmDifferences(sequence, run);
         }
-        tally.add(run);
+        tally.add(run, sequence.steps.size());
     }
 
     private Run play(Sequence sequence, int slowness) {
@@ -99,8 +112,8 @@ public final class Main {
         for (Difference difference : run.differences.values()) {
             String signature = difference.signature();
             if (sequence.isOdd && !verdicts.containsKey(signature)) signature += " [odd]";
-            int count = counts.merge(signature, 1, Integer::sum);
-            if (count <= ATTEMPTS_MAX && !CONFIRMED.equals(verdicts.get(signature))) {
+            counts.merge(signature, 1, Integer::sum);
+            if (!CONFIRMED.equals(verdicts.get(signature))) {
                 var confirmation = new Confirmation(kafka, milena, difference.signature());
                 record(signature, confirmation.confirm(sequence.steps, difference.step()), sequence);
             }
@@ -112,9 +125,10 @@ public final class Main {
     /** A restart is slow, so all sequences share one. Those that differ are replayed once, more slowly and unshortened. */
     private void compareAcrossRestart(List<Sequence> sequences) {
         Map<Sequence, Run> runs = playAcrossRestart(sequences, 1);
-        runs.values().forEach(tally::add);
+        runs.forEach((sequence, run) -> tally.add(run, sequence.steps.size()));
         runs.values().removeIf(run -> run.differences.isEmpty());
         if (runs.isEmpty()) return;
+        runs.forEach((sequence, run) -> System.out.printf("Replaying %s: %s%n", sequence.origin, run.differences.keySet()));
         playAcrossRestart(List.copyOf(runs.keySet()), 4).forEach((sequence, replay) -> {
             for (String signature : runs.get(sequence).differences.keySet()) {
                 counts.merge(signature, 1, Integer::sum);
@@ -127,24 +141,26 @@ public final class Main {
     private Map<Sequence, Run> playAcrossRestart(List<Sequence> sequences, int slowness) {
         var runs = new LinkedHashMap<Sequence, Run>();
         sequences.forEach(sequence -> runs.put(sequence, new Run(kafka, milena, slowness)));
-        int half = Profile.STEPS / 2;
-        runs.forEach((sequence, run) -> {
-            run.play(sequence.steps.subList(0, half));
+        Lanes.forEach(sequences, Sequence::lane, sequence -> {
+            Run run = runs.get(sequence);
+            run.play(sequence.steps.subList(0, sequence.stepsBeforeRestart()));
             run.disconnect();
         });
         System.out.println(RESTART);
         if (unchecked(input::readLine) == null) throw new IllegalStateException("the brokers were not restarted");
         warmUp();
-        runs.forEach((sequence, run) -> {
+        Lanes.forEach(sequences, Sequence::lane, sequence -> {
+            Run run = runs.get(sequence);
             run.play(List.of(new Step("reconnect", 0)));
-            run.play(sequence.steps.subList(half, sequence.steps.size()));
+            run.play(sequence.steps.subList(sequence.stepsBeforeRestart(), sequence.steps.size()));
         });
         runs.values().forEach(Run::close);
         return runs;
     }
 
     private void record(String signature, Difference confirmed, Sequence sequence) {
-        verdicts.put(signature, confirmed == null ? UNSTABLE : CONFIRMED);
+        if (confirmed != null) verdicts.put(signature, CONFIRMED);
+        else verdicts.putIfAbsent(signature, UNSTABLE);
         if (confirmed != null) confirmed.print(sequence.origin);
         else System.out.printf("Not confirmed: %s (%s)%n", signature, sequence.origin);
     }

@@ -15,13 +15,12 @@ import java.lang.reflect.Type;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.Collection;
-import java.util.HashMap;
 import java.util.HexFormat;
-import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.apache.kafka.common.Uuid;
@@ -35,8 +34,8 @@ import org.apache.kafka.common.utils.Utils;
 /** Converts between plain values and Kafka's message classes. Kafka's JSON converters leave out the records. */
 final class Messages {
     static final String FRAGMENT = "a fragment of a batch";
-    static final Map<Class<?>, List<Field>> FIELDS = new HashMap<>();
-    static final Map<Schema, Set<String>> NAMES = new IdentityHashMap<>();
+    static final Map<Class<?>, List<Field>> FIELDS = new ConcurrentHashMap<>();
+    static final Map<Schema, Set<String>> NAMES = new ConcurrentHashMap<>();
 
     private Messages() {}
 

@@ -13,14 +13,16 @@ import java.util.Map;
  */
 final class Player {
     final Session session;
+    private final ConfigSteps configs;
     private final Map<String, Runnable> methods = new HashMap<>();
 
     Player(Session session) {
         this.session = session;
+        configs = new ConfigSteps(session);
         for (Steps steps : List.of(
                 new StartupSteps(session),
                 new TopicSteps(session),
-                new ConfigSteps(session),
+                configs,
                 new ProduceSteps(session),
                 new ReadSteps(session),
                 new CompactionSteps(session),
@@ -32,6 +34,7 @@ final class Player {
                 new ShareSteps(session),
                 new OffsetSteps(session),
                 new SecuritySteps(session),
+                new SceneSteps(session),
                 new FinalSteps(session))) {
             for (Method method : steps.getClass().getDeclaredMethods()) {
                 if (method.getParameterCount() == 0 && method.getReturnType() == void.class)
@@ -43,6 +46,7 @@ final class Player {
     List<Exchange> play(Step step) {
         session.begin(step);
         methods.get(step.method()).run();
+        if (session.hasRestarted) configs.probeRecreatedTopics();
         if (session.slowness > 1) session.pause();
         return session.exchanges;
     }

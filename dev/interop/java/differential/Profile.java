@@ -8,6 +8,7 @@ import java.util.SplittableRandom;
 /** A mix of steps. {@code weights} lists their methods, each with an optional factor. */
 record Profile(String name, String setup, String weights) {
     static final int STEPS = 120;
+    private static final int LANES = 8;
 
     private static final String TOPICS = " createTopics deleteTopics recreateTopic createPartitions";
     private static final String CLASSIC = " join*14 sync*8 rebalance*6 heartbeat*8 leave*4 describeGroups*5";
@@ -93,6 +94,12 @@ record Profile(String name, String setup, String weights) {
     /** Every third seed adds odd values. With three nodes, some of them would make the responses depend on timing. */
     boolean isOdd(long seed) {
         return seed % 3 == 0 && ONE_NODE.contains(this);
+    }
+
+    /** Sequences share a lane if they change the same state of the cluster: its ACLs or its coordinators. */
+    String lane(int sequence) {
+        if (THREE_NODES.contains(this)) return "coordinators";
+        return name.equals("guest") || name.equals("security") ? "ACLs" : "lane " + sequence % LANES;
     }
 
     List<Step> steps(long seed) {

@@ -7,6 +7,8 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import java.util.regex.Pattern;
 
 /** Plays steps on both clusters, under new names. It ignores further steps once their states have probably diverged. */
@@ -14,7 +16,7 @@ final class Run implements AutoCloseable {
     private static final Pattern READS =
             Pattern.compile("Describe|List|Metadata|Find|OffsetFetch|OffsetForLeader|^Fetch");
     private static final Pattern STATE = Pattern.compile("transactionStates|activeProducers|highWatermark|Epoch$");
-    private static int runs;
+    private static final AtomicInteger RUNS = new AtomicInteger();
 
     /** The differences that are not known, by signature. */
     final Map<String, Difference> differences = new LinkedHashMap<>();
@@ -22,7 +24,8 @@ final class Run implements AutoCloseable {
     final List<String> known = new ArrayList<>();
 
     final List<Exchange> compared = new ArrayList<>();
-    private final List<String> transcript = new ArrayList<>();
+    /** Formatting costs more than a request, so it waits until a difference is found. */
+    private final List<Supplier<String>> transcript = new ArrayList<>();
     private final List<Pair> open = new ArrayList<>();
     private final Player kafka, milena;
     private int played;
@@ -32,7 +35,7 @@ final class Run implements AutoCloseable {
     private record Pair(Exchange kafka, Exchange milena) {}
 
     Run(Cluster kafka, Cluster milena, int slowness) {
-        String prefix = "r%04d%06d-".formatted(ProcessHandle.current().pid() % 10_000, runs++);
+        String prefix = "r%04d%06d-".formatted(ProcessHandle.current().pid() % 10_000, RUNS.getAndIncrement());
         this.kafka = new Player(new Session(kafka, prefix, slowness));
         this.milena = new Player(new Session(milena, prefix, slowness));
     }
@@ -56,16 +59,16 @@ final class Run implements AutoCloseable {
         open.clear();
         kafka.session.disconnect();
         milena.session.disconnect();
-        transcript.add("  both brokers restart");
+        transcript.add(() -> "  both brokers restart");
     }
 
     /** JoinGroup and SyncGroup may wait for later steps. Once one broker has responded, the other must too. */
     private void collect() {
         for (Pair pair : List.copyOf(open)) {
             if (diverged) return;
-            if (pair.kafka.line < 0) {
-                pair.kafka.line = transcript.size();
-                transcript.add("  " + pair.kafka.describe(kafka.session));
+            if (pair.kafka.shownRequest == null) {
+                pair.kafka.showRequest(kafka.session);
+                transcript.add(pair.kafka::describe);
             }
             if (!pair.kafka.ready() && !pair.milena.ready()) {
                 pair.kafka.wasHeld = true;
@@ -82,7 +85,6 @@ final class Run implements AutoCloseable {
     private void compare(Exchange exchange, JsonNode theirs, JsonNode ours) {
         exchange.shownResponse = theirs;
         compared.add(exchange);
-        transcript.set(exchange.line, transcript.get(exchange.line) + "\n      -> " + brief(theirs, 300));
         var mismatches = new ArrayList<Mismatch>();
         Mismatch.find("", theirs, ours, null, mismatches);
         if (mismatches.isEmpty()) equal++;
@@ -98,12 +100,14 @@ final class Run implements AutoCloseable {
             isReported |= rule == null;
             diverged = (rule == null || rule.changesState())
                     && (reads ? STATE.matcher(mismatch.path()).find() : mismatch.changesState());
+            // Different configs can change any later response.
+            diverged |= rule != null && rule.changesState() && mismatch.path().contains("/configs/");
             if (diverged) return;
         }
     }
 
     private void report(Finding finding) {
-        var lines = new ArrayList<>(transcript);
+        var lines = new ArrayList<>(Values.map(transcript, Supplier::get));
         lines.add("  Kafka:  " + brief(finding.mismatch().kafka(), 300) + " in " + brief(finding.kafka(), 900));
         lines.add("  Milena: " + brief(finding.mismatch().milena(), 300) + " in " + brief(finding.milena(), 900));
         differences.putIfAbsent(finding.signature(), new Difference(finding.signature(), played, lines));

@@ -29,6 +29,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.SplittableRandom;
 import java.util.TreeMap;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
@@ -41,7 +42,7 @@ final class Session implements AutoCloseable {
     private static final Set<ApiKeys> TO_LEADERS =
             Set.of(PRODUCE, FETCH, LIST_OFFSETS, DELETE_RECORDS, OFFSET_FOR_LEADER_EPOCH, DESCRIBE_PRODUCERS);
     private static final long SETTLE_TIMEOUT_MS = 60_000;
-    private static long barriers = 1_000_000;
+    private static final AtomicLong BARRIERS = new AtomicLong(1_000_000);
 
     final Cluster cluster;
     /** Begins the name of every topic, group and user, so that sequences can share a cluster. */
@@ -63,6 +64,7 @@ final class Session implements AutoCloseable {
     final Map<String, Member> members = new TreeMap<>();
     private final Map<String, Socket> sockets = new HashMap<>();
     boolean usedAcls;
+    boolean hasRestarted;
     /** Whether the next responses depend on the order of random ids. */
     boolean isUnpredictable;
 
@@ -110,6 +112,7 @@ final class Session implements AutoCloseable {
         var exchange = new Exchange(
                 socket(node, mayBeHeld ? "held" + sockets.size() : actor, step.guest()), actor, api, version, fields);
         exchange.odd = odd;
+        exchange.followsRestart = hasRestarted;
         exchange.sender = actor + (step.guest() ? " as guest" : "") + (isReplicated() ? " to node " + node : "");
         exchanges.add(exchange);
         return exchange;
@@ -149,9 +152,9 @@ final class Session implements AutoCloseable {
 
     /** A broker shows a metadata change before it has acted on it. When it shows the second change after that, it has. */
     void settleMetadata() {
-        String user = "barrier" + prefix.substring(1, 5);
+        String user = "barrier" + prefix.substring(1, 5) + "-" + Thread.currentThread().getId();
         for (int i = 0; i < 2; i++) {
-            long value = ++barriers;
+            long value = BARRIERS.incrementAndGet();
             ask(
                     ALTER_CLIENT_QUOTAS,
                     "entries",

@@ -65,14 +65,26 @@ final class ShareConditions {
                 && finding.ours() < finding.theirs();
     }
 
+    /** Apache Kafka notices a deletion when it reads a deleted record: at once, or after that record's release. */
     static boolean isFirstFetchAfterDeletion(Finding finding) {
+        long logStart = finding.logStart(requestedPartition(finding));
         boolean isPending = false;
         for (Exchange earlier : finding.history()) {
             isPending |= PartitionEntry.of(earlier.shownResponse, requestedPartition(finding))
                     .anyMatch(result -> result.path("lowWatermark").asLong() > 0);
+            isPending |= logStart > 0 && mayReleaseBelow(earlier, logStart);
             if (!ShareSteps.acquiredRanges(earlier.response).isEmpty()) isPending = false;
         }
-        return isPending && finding.kafka().get("responses").isEmpty() && ok(finding.milena());
+        return isPending && ShareSteps.acquiredRanges(finding.kafka()).isEmpty() && ok(finding.milena());
+    }
+
+    /** A session releases its records when it ends, and the next one opens with epoch 0. */
+    private static boolean mayReleaseBelow(Exchange exchange, long offset) {
+        return exchange.request.path("shareSessionEpoch").asInt(1) <= 0
+                || stream(exchange.request.findPath("acknowledgementBatches"))
+                        .filter(range -> range.get("firstOffset").asLong() < offset)
+                        .flatMap(range -> stream(range.get("acknowledgeTypes")))
+                        .anyMatch(type -> type.asInt() == SceneSteps.RELEASE);
     }
 
     /**

@@ -150,7 +150,7 @@ final class ShareSteps extends GroupSteps {
                 "groupId",
                 usually(member.group, "", null),
                 "memberId",
-                usually(new Uuid(1, index).toString(), "", null),
+                usually(new Uuid(prefix.hashCode(), index).toString(), "", null),
                 "shareSessionEpoch",
                 epoch,
                 "maxWaitMs",

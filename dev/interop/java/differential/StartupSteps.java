@@ -61,6 +61,7 @@ final class StartupSteps extends Steps {
 
     /** Reads the new leader epochs. */
     void reconnect() {
+        session.hasRestarted = true;
         session.settleMetadata();
     }
 }

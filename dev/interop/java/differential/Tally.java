@@ -12,10 +12,11 @@ final class Tally {
 
     private final Set<String> apis = new TreeSet<>(), versions = new TreeSet<>(), errors = new TreeSet<>();
     private final Map<String, Integer> known = new TreeMap<>();
-    private int sequences, complete, accepted, equal;
+    private int sequences, steps, complete, accepted, equal;
     int requests;
 
-    void add(Run run) {
+    synchronized void add(Run run, int plannedSteps) {
+        steps += Math.min(plannedSteps, Profile.STEPS);
         sequences++;
         if (!run.diverged) complete++;
         equal += run.equal;
@@ -31,7 +32,7 @@ final class Tally {
 
     /** A known or unconfirmed difference can end a sequence, so Milena could otherwise pass by ending them all at once. */
     boolean hasComparedEnough() {
-        return requests > 0 && (sequences < SEQUENCES_JUDGED || requests >= sequences * Profile.STEPS / 2);
+        return requests > 0 && (sequences < SEQUENCES_JUDGED || requests >= steps / 2);
     }
 
     void print() {

@@ -56,6 +56,9 @@ final class View {
             "firstOffset",
             "subtopologyId",
             "nodeId");
+    private static final Comparator<Map.Entry<String, JsonNode>> BY_KEY =
+            Map.Entry.<String, JsonNode>comparingByKey().thenComparing(entry -> entry.getValue().toString());
+
     final Map<String, String> aliases = new HashMap<>();
     final Map<String, Integer> counts = new HashMap<>();
     final String prefix;
@@ -104,7 +107,7 @@ final class View {
             items = items.filter(item -> !LISTINGS.contains(field) || !isForeign(item))
                     .map(item -> of(field, item));
             if (!ORDERED.contains(field))
-                items = items.sorted(Comparator.comparing(View::key).thenComparing(JsonNode::toString));
+                items = items.map(item -> Map.entry(key(item), item)).sorted(BY_KEY).map(Map.Entry::getValue);
             return JSON.createArrayNode().addAll(items.toList());
         }
         String text = text(field, node);
@@ -112,7 +115,7 @@ final class View {
     }
 
     String text(String field, JsonNode node) {
-        long number = node.asLong();
+        long number = node.longValue();
         if (field.equals("topicId"))
             return node.asText().equals(Uuid.ZERO_UUID.toString())
                     ? ""

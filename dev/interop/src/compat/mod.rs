@@ -102,8 +102,8 @@ const DIFFERENCES: &str = "\
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
-| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag, and checks acknowledgements against it, until a later acknowledgement, and its first fetch after a deletion can be empty | advances the start offset at once |
-| The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch |
+| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag, and checks acknowledgements against it, until a later acknowledgement, and its first fetch after a deletion, or after the release of a deleted record, can be empty | advances the start offset at once |
+| The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch. Both count from 0 again after a restart, and omit the endpoints if that repeats a member's epoch |
 | The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
 | StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
 | A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
@@ -118,8 +118,11 @@ const DIFFERENCES: &str = "\
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
 | A fetch without partitions requests a session | opens one | opens none |
 | The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
+| A consumer group with several classic members becomes a classic group | chooses the leader by the hash of its random id | may choose another member |
+| A share consumer acknowledges offset -1 | ignores it, or returns another error | returns INVALID_REQUEST |
+| A broker restarts after a topic was deleted, and the topic is recreated | can give it the configs of the deleted topic | gives it only its own |
 | A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
-| A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume | gives it none |
+| A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume, also while its regular expression is unresolved | gives it none |
 | A commit reaches a coordinator that does not yet know that it was replaced | can return INVALID_TXN_STATE or PRODUCER_FENCED, which end the producer | returns a retriable error |
 | A transaction's first batch follows the duplicate of a batch of an earlier transaction | returns OUT_OF_ORDER_SEQUENCE_NUMBER | accepts it if it continues the log's sequence |
 | A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version | can accept a sequence number above 0, which fails the retry of its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER |

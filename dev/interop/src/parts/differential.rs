@@ -14,6 +14,8 @@ use super::server::{self, End, Server, Vendor};
 const SETTINGS: &str = include_str!("../../java/differential/broker.properties");
 /// As a profile, this asks for a restart within each sequence. As a line of output, it asks for the restart itself.
 const RESTART: &str = "restart";
+/// The profile of short, fixed sequences for rare situations.
+const SCENES: &str = "scenes";
 /// Selects the seeds and profiles of `differential --long`, for example `7 9 transactions restart`.
 const SELECTION_VARIABLE: &str = "MILENA_DIFFERENTIAL";
 /// The profiles that need three nodes.
@@ -22,13 +24,13 @@ const CLUSTER_PROFILES: [&str; 2] = ["leaders", "coordinators"];
 pub fn run() -> Result<(), String> {
     let mut clusters = Clusters::start(1)?;
     clusters.compare(6..=6, &[])?;
-    let stateful = [RESTART, "transactions", "consumer", "share-records"];
+    let stateful = [RESTART, SCENES, "transactions", "consumer", "share-records"];
     clusters.compare(1..=1, &stateful)?;
     clusters.stop()
 }
 
 pub fn run_cluster() -> Result<(), String> {
-    compare_once(3, 1..=3, &[])
+    compare_once(3, 1..=3, &[&[SCENES][..], &CLUSTER_PROFILES].concat())
 }
 
 pub fn run_long() -> Result<(), String> {

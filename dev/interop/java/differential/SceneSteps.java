@@ -1,0 +1,207 @@
+package differential;
+
+import static differential.Values.PAST_MS;
+import static differential.Values.one;
+import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_DESCRIBE;
+import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_HEARTBEAT;
+import static org.apache.kafka.common.protocol.ApiKeys.CREATE_ACLS;
+import static org.apache.kafka.common.protocol.ApiKeys.CREATE_TOPICS;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
+import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.METADATA;
+import static org.apache.kafka.common.protocol.ApiKeys.SHARE_ACKNOWLEDGE;
+import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
+import static org.apache.kafka.common.protocol.ApiKeys.STREAMS_GROUP_HEARTBEAT;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.compress.Compression;
+import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.record.internal.MemoryRecords;
+import org.apache.kafka.common.record.internal.SimpleRecord;
+
+/** Short, fixed sequences for situations that random ones reach about once in 100,000 requests. */
+final class SceneSteps extends GroupSteps {
+    /** The steps of each scene. With the profile "restart", the brokers restart before the last one. */
+    static final List<String> ONE_NODE = List.of(
+            "allowDescribing createIllegalTopicAsGuest",
+            "fetchWithoutGroup acknowledgeWithoutGroup fetchAndAcknowledgeWithoutGroup finalGroups",
+            "describeOffsetsWithoutGroup",
+            "changeOffsetsWithoutGroup",
+            "openQueue acquireRecord acknowledgeNegativeOffset finalGroups",
+            "openQueue acquireRecord fetchAndAcknowledgeNegativeOffset finalGroups",
+            "openQueue acquireRecord deleteAcquiredRecord releaseDeletedRecord finalGroups",
+            "openQueue acquireRecord deleteAcquiredRecord acquireRecord",
+            "leaveAndJoinWithRegex finalGroups",
+            "joinClassicMembers rebalance rebalance upgradeAndDowngrade rebalance",
+            "joinWithEndpoint changeEndpoint",
+            "joinWithEndpoint changeEndpoint changeEndpoint",
+            "deleteConfiguredTopics twoTopics finalMetadata",
+            "deleteConfiguredTopics twoTopics");
+
+    static final List<String> THREE_NODES = List.of("produceZstdWithoutReplica");
+
+    static final int ACCEPT = 1, RELEASE = 2;
+    private int endpoints;
+
+    SceneSteps(Session session) {
+        super(session);
+    }
+
+    static List<Step> steps(String scene, long seed) {
+        return Stream.of(("twoTopics " + scene).split(" "))
+                .map(method -> new Step(method, seed, 0, method.endsWith("AsGuest")))
+                .toList();
+    }
+
+    void allowDescribing() {
+        session.usedAcls = true;
+        change(CREATE_ACLS, 3, "creations", one(
+                "resourceType", TOPIC, "resourceName", prefix, "resourcePatternType", 4,
+                "principal", "User:guest", "host", "*", "operation", 8, "permissionType", 3));
+    }
+
+    void createIllegalTopicAsGuest() {
+        for (boolean creates : List.of(false, true))
+            call(METADATA, 12, "allowAutoTopicCreation", creates, "topics", one("name", prefix + "no good"));
+    }
+
+    void produceZstdWithoutReplica() {
+        var target = new TopicPartition(prefix + "c.d", 0);
+        change(CREATE_TOPICS, 4, "topics", one(
+                "name", target.topic(), "numPartitions", -1, "replicationFactor", -1,
+                "assignments", List.of(partition(0, "brokerIds", List.of(2)))));
+        // A request for a partition without metadata goes to node 1.
+        session.partitions.remove(target);
+        var records = MemoryRecords.withRecords(Compression.zstd().build(), new SimpleRecord(PAST_MS, new byte[1]));
+        for (int version : List.of(4, 7)) new ProduceSteps(session).append(version, null, target, records);
+    }
+
+    private void share(ApiKeys api, String group, int epoch, Object acknowledgements) {
+        Object partitions = List.of(partition(0, "acknowledgementBatches", acknowledgements));
+        call(api, 1, "groupId", group, "memberId", new Uuid(1, prefix.hashCode()).toString(), "shareSessionEpoch", epoch,
+                "maxWaitMs", 300 * session.slowness, "minBytes", 1, "maxBytes", 1 << 20, "maxRecords", 500, "batchSize", 500,
+                "topics", List.of(topic("", currentId(prefix + "a"), partitions)));
+    }
+
+    private static Object acknowledgement(long offset, int type) {
+        return one("firstOffset", offset, "lastOffset", offset, "acknowledgeTypes", List.of(type));
+    }
+
+    private long appendRecord() {
+        return new ProduceSteps(session).appendRecord(new TopicPartition(prefix + "a", 0), PAST_MS, (byte) 1);
+    }
+
+    void fetchWithoutGroup() {
+        session.odd = true;
+        share(SHARE_FETCH, "", 0, List.of());
+    }
+
+    void acknowledgeWithoutGroup() {
+        session.odd = true;
+        share(SHARE_ACKNOWLEDGE, "", 1, acknowledgement(0, ACCEPT));
+    }
+
+    void fetchAndAcknowledgeWithoutGroup() {
+        session.odd = true;
+        share(SHARE_FETCH, "", 2, acknowledgement(0, ACCEPT));
+    }
+
+    void describeOffsetsWithoutGroup() {
+        session.odd = true;
+        for (String name : names("none", "a"))
+            call(DESCRIBE_SHARE_GROUP_OFFSETS, 1, "groups", one("groupId", "", "topics", List.of(topic(name, null, List.of(0)))));
+        call(DESCRIBE_SHARE_GROUP_OFFSETS, 1, "groups", one("groupId", "", "topics", null));
+    }
+
+    void changeOffsetsWithoutGroup() {
+        session.odd = true;
+        for (ApiKeys api : List.of(ApiKeys.ALTER_SHARE_GROUP_OFFSETS, ApiKeys.DELETE_SHARE_GROUP_OFFSETS)) {
+            for (String name : names("a", "none"))
+                call(api, 0, "groupId", "", "topics", List.of(topic(name, null, List.of(partition(0)))));
+            call(api, 0, "groupId", "");
+        }
+    }
+
+    void acquireRecord() {
+        appendRecord();
+        share(SHARE_FETCH, prefix + "g", 0, List.of());
+    }
+
+    void acknowledgeNegativeOffset() {
+        share(SHARE_ACKNOWLEDGE, prefix + "g", 1, acknowledgement(-1, ACCEPT));
+    }
+
+    void fetchAndAcknowledgeNegativeOffset() {
+        share(SHARE_FETCH, prefix + "g", 1, acknowledgement(-1, ACCEPT));
+    }
+
+    void deleteAcquiredRecord() {
+        Object partitions = List.of(partition(0, "offset", appendRecord()));
+        call(DELETE_RECORDS, 2, "timeoutMs", 30_000, "topics", List.of(topic(prefix + "a", null, partitions)));
+        share(SHARE_FETCH, prefix + "g", 1, List.of());
+    }
+
+    void releaseDeletedRecord() {
+        share(SHARE_ACKNOWLEDGE, prefix + "g", 2, acknowledgement(0, RELEASE));
+        appendRecord();
+        share(SHARE_FETCH, prefix + "g", 3, List.of());
+    }
+
+    private void heartbeat(String member, int epoch, List<String> topics, String regex) {
+        call(CONSUMER_GROUP_HEARTBEAT, 1, "groupId", prefix + "g", "memberId", member, "memberEpoch", epoch,
+                "rebalanceTimeoutMs", LONG_TIMEOUT_MS, "subscribedTopicNames", topics, "subscribedTopicRegex", regex,
+                "topicPartitions", List.of());
+    }
+
+    void leaveAndJoinWithRegex() {
+        heartbeat("~m0", 0, names("a"), null);
+        heartbeat("~m1", 0, names("a"), null);
+        heartbeat("~m1", -1, null, null);
+        heartbeat("~m2", 0, List.of(), prefix + "b");
+        session.until("the regular expression", () -> session.ask(CONSUMER_GROUP_DESCRIBE, "groupIds", names("g"))
+                .findPath("groupState").asText().equals("Assigning"));
+        call(CONSUMER_GROUP_DESCRIBE, 1, "groupIds", names("g"));
+    }
+
+    void joinClassicMembers() {
+        for (int index : List.of(0, 2)) new ClassicGroupSteps(session).join(member(prefix + "g", "c", index), List.of("range"));
+    }
+
+    void upgradeAndDowngrade() {
+        heartbeat("~m0", 0, names("a"), null);
+        heartbeat("~m0", -1, null, null);
+    }
+
+    void joinWithEndpoint() {
+        streamsHeartbeat(Values.of(
+                "topology", Values.of("subtopologies", one("subtopologyId", "0", "sourceTopics", names("a"))),
+                "activeTasks", List.of(), "standbyTasks", List.of(), "warmupTasks", List.of(), "endpointInformationEpoch", -1));
+    }
+
+    void changeEndpoint() {
+        streamsHeartbeat(Map.of());
+    }
+
+    private void streamsHeartbeat(Map<String, Object> joinFields) {
+        Member member = member(prefix + "g", "t", 0);
+        Map<String, Object> fields = Values.of(
+                "groupId", member.group, "memberId", member.name, "memberEpoch", member.epoch, "processId", "p",
+                "rebalanceTimeoutMs", LONG_TIMEOUT_MS, "userEndpoint", Values.of("host", "host" + endpoints++, "port", 1),
+                "endpointInformationEpoch", member.endpointEpoch);
+        fields.putAll(joinFields);
+        JsonNode response = call(STREAMS_GROUP_HEARTBEAT, 0, Values.pairs(fields));
+        member.epoch = response.path("memberEpoch").asInt();
+        member.endpointEpoch = response.path("endpointInformationEpoch").asInt();
+    }
+
+    void deleteConfiguredTopics() {
+        set(TOPIC, prefix + "a", "max.message.bytes=300");
+        change(DELETE_TOPICS, 5, "topicNames", names("a", "b"), "timeoutMs", 30_000);
+    }
+}
