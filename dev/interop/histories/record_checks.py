@@ -135,7 +135,8 @@ def exactly_once(history: History) -> Anomalies:
             kind = "not-exactly-once"
             if not copies[value]:
                 # Either the copy was lost, or the value reuses an offset that the copier had passed.
-                kind = history.loss(kind, targets.get(value, history.sends[value]["partition"]))
+                source: str = history.sends[value]["partition"]
+                kind = history.loss(kind, targets.get(value, source))
             yield kind, f"{history.sends[value]} was copied by {copies[value]}; the group is at {committed}"
 
 

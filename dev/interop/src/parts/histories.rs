@@ -15,8 +15,7 @@ const SHORT: &str = "1 seconds=15 gap_s=3 pace=3 nodes=3 voters=3 disks=1 kafka=
     faults=kill,term,pause,isolate,reset transaction_version=2 request_timeout_ms=10000 transaction_timeout_ms=60000 \
     shards=2 outage_s=0 recovery_s=300 recovery_timeout_s=240";
 /// Readers that see uncommitted records must fail the check.
-const CONTROL: &str =
-    "1 seconds=20 outage_s=0 nodes=1 kafka= faults=pause isolation=read_uncommitted --expect aborted-read";
+const CONTROL: &str = "1 seconds=20 outage_s=0 nodes=1 kafka= faults=pause isolation=read_uncommitted --expect aborted-read";
 
 pub fn run() -> Result<(), String> {
     run_script(SHORT)

@@ -444,7 +444,9 @@ impl<'a> ProduceHandler<'a> {
         let id = TopicIdPartition::new(topic_id, data.index);
         let hosted = match self.broker.partitions.find(id) {
             Ok(hosted) => hosted,
-            Err(ErrorCode::NotLeaderOrFollower) => return self.misrouted_error(data.records).into(),
+            Err(ErrorCode::NotLeaderOrFollower) => {
+                return self.misrouted_error(data.records).into();
+            }
             Err(code) => return PartitionError::from(code).into(),
         };
         let _scope = hosted.partition.scope();
