@@ -62,6 +62,8 @@ pub(crate) struct SchemaCopier<'a> {
     read: BTreeMap<VersionKey, Value>,
     /// The config that each subject has received in the target.
     configs: BTreeMap<String, Config>,
+    /// The subjects that were seen with a config in the source. Only their configs are deleted in the target.
+    configured: BTreeSet<String>,
     /// The topics whose default subjects were looked up, and those of these subjects that had a config.
     topics: BTreeSet<Str>,
     topic_subjects: BTreeSet<String>,
@@ -76,6 +78,7 @@ impl<'a> SchemaCopier<'a> {
             removed: BTreeMap::new(),
             read: BTreeMap::new(),
             configs: BTreeMap::new(),
+            configured: BTreeSet::new(),
             topics: BTreeSet::new(),
             topic_subjects: BTreeSet::new(),
         }
@@ -189,7 +192,7 @@ impl<'a> SchemaCopier<'a> {
             self.copied.extend(redirected);
         }
         let mut warnings = Vec::from_iter(self.find_unlisted(topics).await);
-        let config_errors = self.copy_configs(is_full).await;
+        let config_errors = self.copy_configs(is_full, &mut warnings).await;
         let imported = imported?;
         if is_full || !changed.is_empty() {
             warnings.extend(self.follow_deletions().await?);

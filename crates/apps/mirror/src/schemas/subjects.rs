@@ -69,7 +69,11 @@ impl SchemaCopier<'_> {
 
     /// Copies the configs that are not copied yet, and in a full round those that have changed. Returns the failures,
     /// which keep no record back, and are retried in the next round.
-    pub(super) async fn copy_configs(&mut self, is_full: bool) -> Vec<String> {
+    pub(super) async fn copy_configs(
+        &mut self,
+        is_full: bool,
+        warnings: &mut Vec<String>,
+    ) -> Vec<String> {
         let listed = self.copied.keys().map(|(subject, _)| subject);
         let mut subjects = BTreeSet::from_iter(listed.chain(&self.topic_subjects).cloned());
         self.configs.retain(|subject, _| subjects.contains(subject));
@@ -81,7 +85,7 @@ impl SchemaCopier<'_> {
         let mut errors = Vec::new();
         for (subject, config) in found {
             if self.configs.remove(&subject).as_ref() != Some(&config)
-                && let Err(error) = self.target.replace_config(&subject, &config).await
+                && let Err(error) = self.copy_config(&subject, &config, warnings).await
             {
                 errors.push(format!(
                     "cannot copy the config of subject {subject}: {error}"
@@ -91,5 +95,26 @@ impl SchemaCopier<'_> {
             self.configs.insert(subject, config);
         }
         errors
+    }
+
+    /// A config that the source was never seen to have may be the operator's, so it is kept.
+    async fn copy_config(
+        &mut self,
+        subject: &str,
+        config: &Config,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), Error> {
+        if !config.is_empty() {
+            self.target.replace_config(subject, config).await?;
+            self.configured.insert(subject.into());
+        } else if self.configured.contains(subject) {
+            self.target.replace_config(subject, config).await?;
+            self.configured.remove(subject);
+        } else if !self.target.config(subject).await?.is_empty() {
+            warnings.push(format!(
+                "Subject {subject} has a config only in the target. Delete it there if it is outdated"
+            ));
+        }
+        Ok(())
     }
 }

@@ -125,3 +125,16 @@ fn aliases_are_copied_with_the_versions_that_they_hide() {
         assert_eq!(version["id"], id, "{subject}");
     }
 }
+
+#[test]
+fn a_config_that_only_the_target_has_is_kept() {
+    let (pair, [from, to], flags) = with_registries();
+    register(from, "s", "", "a");
+    set_config(to, "/s", json!({"compatibility": "FULL"}));
+    let output = pair.run(&format!("--promote {flags}"), 0);
+    assert_eq!(
+        call(to, "GET /config/s", "", "")["compatibilityLevel"],
+        "FULL"
+    );
+    assert_contains(&output, "Subject s has a config only in the target");
+}
