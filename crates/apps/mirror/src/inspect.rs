@@ -32,10 +32,14 @@ pub fn verify(config: &Config) -> Compiled<'_, Result<Report, Error>> {
 
 async fn compare(config: &Config) -> Result<Report, Error> {
     let shared = Shared::new(config, Purpose::Inspect, Mode::Verify);
-    let catalog = Session::new(&shared).discover().await?;
+    let mut session = Session::new(&shared);
+    let catalog = session.discover().await?;
     // Promoted standbys can be compared like any other topic.
     shared.set_errors("modes", None);
-    Ok(inspect(&shared, &catalog).await)
+    let mut report = inspect(&shared, &catalog).await;
+    session.count_compacted(&catalog, &mut report).await?;
+    check_completeness(&catalog, &mut report);
+    Ok(report)
 }
 
 async fn full_status(config: &Config) -> Result<Report, Error> {
@@ -157,7 +161,6 @@ async fn inspect(shared: &Shared<'_>, catalog: &Catalog) -> Report {
             report.blocked_topics.insert(name.clone(), reason);
         }
     }
-    check_completeness(catalog, &mut report);
     if report.partitions.is_empty() && report.blocked_topics.is_empty() {
         report
             .errors

@@ -12,15 +12,19 @@ use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::{DescribeLogDirsRequest, TopicPartition};
 use tokio::time::sleep;
 
-use crate::configs::{self, CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TopicConfigs};
+use crate::catalog::Catalog;
+use crate::configs::{
+    self, CLEANUP_POLICY, COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS, TopicConfigs,
+};
 use crate::groups::Group;
 use crate::replicator::{Progress, State, StopReason};
 use crate::session::Session;
-use crate::source_records::first_committed;
+use crate::source_records::{first_committed, first_current};
 use crate::{Error, Report};
 
-const KEYS: [&str; 4] = [
+const KEYS: [&str; 5] = [
     CLEANUP_POLICY,
+    COMPACTION_LAG_MS,
     RETENTION_BYTES,
     RETENTION_MS,
     RETENTION_ON_FULL,
@@ -38,6 +42,15 @@ fn limit(configs: &TopicConfigs, key: &str) -> Option<i64> {
         .parse()
         .ok()
         .filter(|limit| deletes && *limit >= 0)
+}
+
+/// `min.compaction.lag.ms`, if the topic has both policies. Compaction alone does not move the log start offset, but a
+/// segment expires earlier once compaction has removed its newest records.
+fn compaction_lag_ms(configs: &TopicConfigs) -> Option<i64> {
+    let policies = &configs.get(CLEANUP_POLICY)?.text;
+    let has_both =
+        configs::has_policy(policies, "compact") && configs::has_policy(policies, "delete");
+    has_both.then(|| limit(configs, COMPACTION_LAG_MS).unwrap_or(0))
 }
 
 fn deletes_if_full(configs: &TopicConfigs) -> bool {
@@ -66,6 +79,8 @@ enum Cause {
     /// They have no committed record that the source's retention keeps.
     Ordinary,
     ShorterRetention,
+    /// Only `retention.bytes` can explain it, and the target does not report the size of the log.
+    UnknownSize,
     Loss(StopReason),
 }
 
@@ -75,6 +90,10 @@ impl Cause {
             Cause::Ordinary => None,
             Cause::ShorterRetention => Some(format!(
                 "{topic}: the target has deleted records that the source still has, because its retention is shorter"
+            )),
+            Cause::UnknownSize => Some(format!(
+                "{topic}: the target has deleted records that the source still has. It is unknown whether retention.bytes \
+                 explains that, because DescribeLogDirs has failed in the target"
             )),
             Cause::Loss(reason) => Some(format!("{topic}-{index}: {reason}")),
         }
@@ -123,26 +142,56 @@ impl Session<'_> {
         }
     }
 
-    /// Describes a group that has yet to read records which the target has deleted.
-    pub(crate) async fn find_lost_position(
+    /// Counts the records that a verification has found only in the source as compacted, if compaction explains all that
+    /// have not expired.
+    pub(crate) async fn count_compacted(
         &mut self,
-        groups: &[Group],
+        catalog: &Catalog,
+        report: &mut Report,
+    ) -> Result<(), Error> {
+        for partition in &mut report.partitions {
+            let listed = catalog
+                .topics
+                .get(&partition.topic)
+                .and_then(|(it, _)| it.source.as_ref());
+            let key = (partition.topic.clone(), partition.partition);
+            if let Some(totals) = partition.verified.as_mut().filter(|it| it.deleted > 0)
+                && let Some((start, end)) = partition.source_start.zip(partition.target_start)
+                && let Some(Ok(configs)) = listed.map(|it| &it.configs)
+                && compaction_lag_ms(configs).is_some()
+                && self
+                    .first_kept(&key, &(start..end), configs)
+                    .await?
+                    .is_none()
+            {
+                totals.compacted += std::mem::take(&mut totals.deleted);
+            }
+        }
+        Ok(())
+    }
+
+    /// Raises the groups' offsets to the target's log start offsets if that skips no record. Their consumers would
+    /// otherwise apply `auto.offset.reset`. Describes a group that has yet to read records which the target has deleted.
+    pub(crate) async fn raise_deleted_positions(
+        &mut self,
+        groups: &mut [Group],
     ) -> Result<Option<String>, Error> {
         for (key, missing) in self.shared.driver.read(|it| missing_offsets(it.progress())) {
-            let commits = groups
-                .iter()
-                .filter_map(|it| Some((it.commits.get(&key)?.offset, &it.id)));
             let start = missing.end;
-            if let Some((offset, group)) = commits.min().filter(|(offset, _)| *offset < start)
-                && first_committed(&mut self.source, &key, offset..start, None)
-                    .await?
-                    .is_some()
-            {
-                let (topic, index) = key;
-                return Ok(Some(format!(
-                    "group {group} has not read the records of {topic}-{index} below offset {start}, which only the \
-                     source still has. Let it read them there, or exclude it with --groups"
-                )));
+            for Group { id, commits, .. } in &mut *groups {
+                let Some(commit) = commits.get_mut(&key).filter(|it| it.offset < start) else {
+                    continue;
+                };
+                let unread =
+                    first_committed(&mut self.source, &key, commit.offset..start, None).await?;
+                if unread.is_some() {
+                    let (topic, index) = &key;
+                    return Ok(Some(format!(
+                        "group {id} has not read the records of {topic}-{index} below offset {start}, which only the \
+                         source still has. Let it read them there, or exclude it with --groups"
+                    )));
+                }
+                commit.offset = start;
             }
         }
         Ok(None)
@@ -191,9 +240,13 @@ impl Session<'_> {
         source: &TopicConfigs,
         target: &TopicConfigs,
     ) -> Result<Cause, Error> {
-        if !self.may_be_full(key, target).await
+        let is_full = self.is_full(key, target).await;
+        if is_full != Some(true)
             && let Some(first) = self.first_kept(key, missing, target).await?
         {
+            if is_full.is_none() {
+                return Ok(Cause::UnknownSize);
+            }
             let target_start = missing.end;
             return Ok(Cause::Loss(StopReason::MissingInTarget {
                 first,
@@ -206,31 +259,48 @@ impl Session<'_> {
         Ok(Cause::Ordinary)
     }
 
-    /// The source's first committed record among these offsets that has not expired according to `configs`.
+    /// The source's first committed record among these offsets that a topic with these configs must still have.
     async fn first_kept(
         &mut self,
         key: &TopicPartition,
         offsets: &Range<i64>,
         configs: &TopicConfigs,
     ) -> Result<Option<i64>, Error> {
-        let since = limit(configs, RETENTION_MS)
-            .map(|ms| now_millis().saturating_sub(ms) + CLOCK_SKEW_MS_MAX);
-        first_committed(&mut self.source, key, offsets.clone(), since).await
+        let since = limit(configs, RETENTION_MS).map(oldest_timestamp);
+        let source = &mut self.source;
+        let first = first_committed(source, key, offsets.clone(), since).await?;
+        let Some((start, lag_ms)) = first.zip(compaction_lag_ms(configs)) else {
+            return Ok(first);
+        };
+        if lag_ms > 0 {
+            let since = since.max(Some(oldest_timestamp(lag_ms)));
+            if let Some(recent) = first_committed(source, key, offsets.clone(), since).await? {
+                return Ok(Some(recent));
+            }
+        }
+        let copied = self.shared.driver.read(|replicator| {
+            let progress = replicator.progress_of(key)?;
+            progress.target_end.min(progress.source_end)
+        });
+        first_current(source, key, start..offsets.end, since, copied.unwrap_or(0)).await
     }
 
-    /// Whether the target may have deleted records for their size. If it does not report that size, it may have.
-    async fn may_be_full(&mut self, key: &TopicPartition, configs: &TopicConfigs) -> bool {
+    /// Whether the target may have deleted records for their size, or `None` if it does not report that size.
+    async fn is_full(&mut self, key: &TopicPartition, configs: &TopicConfigs) -> Option<bool> {
         if deletes_if_full(configs) {
-            return true;
+            return Some(true);
         }
         let Some(bytes) = limit(configs, RETENTION_BYTES) else {
-            return false;
+            return Some(false);
         };
         // Retention keeps at least that much, but compaction may have removed some of it since.
-        log_size(&mut self.target, key)
-            .await
-            .is_none_or(|size| size >= bytes / 2)
+        Some(log_size(&mut self.target, key).await? >= bytes / 2)
     }
+}
+
+/// The lowest timestamp that is younger than `age_ms` on the clocks of all brokers.
+fn oldest_timestamp(age_ms: i64) -> i64 {
+    now_millis().saturating_sub(age_ms) + CLOCK_SKEW_MS_MAX
 }
 
 async fn log_size(target: &mut Client, (topic, index): &TopicPartition) -> Option<i64> {

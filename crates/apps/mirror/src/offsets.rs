@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::list_offsets::LATEST;
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Timestamp, Uuid};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error as ClientError, now_millis};
@@ -18,6 +18,7 @@ use crate::groups::{self, Commit, Commits, Group, Listing};
 use crate::leaders::{self, Unreachable};
 use crate::replicator::{Cut, PartitionOffsets, Side, State, TargetOffset, next_offset};
 use crate::shared::Shared;
+use crate::source_records::look_up;
 use crate::{Error, Report, gaps, ledger};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -624,8 +625,26 @@ impl<'a> OffsetCopier<'a> {
                 None => {}
             }
         }
+        self.keep_log_starts(&mut commits, &current).await?;
         self.write_commits(id, &commits, &current, replaces).await?;
         Ok(ahead)
+    }
+
+    /// A promotion raises offsets to the target's log start offset, and a running mirror must not move them back.
+    async fn keep_log_starts(
+        &mut self,
+        commits: &mut Commits,
+        current: &Commits,
+    ) -> Result<(), Error> {
+        for (key, commit) in commits {
+            if let Some(current) = current.get(key).filter(|it| it.offset > commit.offset) {
+                let start = look_up(&mut self.target, key, EARLIEST).await;
+                if start.map_err(Error::in_target)? == Some(current.offset) {
+                    commit.offset = current.offset;
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn write_commits(

@@ -322,9 +322,9 @@ impl Session<'_> {
         for _ in 0..3 {
             self.copy_to(end_offsets).await?;
             let checks = self.shared.driver.read(|replicator| replicator.restarts());
-            let listing = copier.list(true).await;
+            let mut listing = copier.list(true).await;
             let mut errors = listing.errors;
-            errors.extend(self.find_lost_position(&listing.groups).await?);
+            errors.extend(self.raise_deleted_positions(&mut listing.groups).await?);
             errors.extend(
                 copier
                     .commit_final(&listing.groups, end_offsets, Replaces::Outdated)

@@ -2,6 +2,7 @@
 //! transaction markers and aborted records, which the target never had.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::{ControlFlow, Range};
 
 use milena_base::list_offsets::EARLIEST;
@@ -11,7 +12,7 @@ use milena_client::{Client, Error as ClientError, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records, TopicPartition};
-use milena_records::{AbortedFilter, BatchError, Limits, batches};
+use milena_records::{AbortedFilter, BatchError, Limits, Record, batches};
 
 use crate::Error;
 
@@ -19,6 +20,8 @@ use crate::Error;
 const FETCH_WAIT_MS: i32 = 5_000;
 const FETCH_BYTES_MAX: i32 = 1 << 20;
 const READ_COMMITTED: i8 = 1;
+/// After a real loss, the search for newer records would otherwise read the whole log.
+const SEARCH_BYTES_MAX: u64 = 32 << 20;
 
 /// Breaks with the offset of a record, or continues with the next offset to read.
 type Step = ControlFlow<i64, i64>;
@@ -31,14 +34,58 @@ pub(crate) async fn first_committed(
     since: Option<i64>,
 ) -> Result<Option<i64>, Error> {
     let timestamp = since.map_or(EARLIEST, |since| since.max(0));
-    let start = async |source: &mut Client| look_up(source, key, timestamp).await;
-    let start = source
-        .retry("listOffsets", start)
+    let start = look_up(source, key, timestamp)
         .await
         .map_err(Error::in_source)?;
-    let mut next = start.map_or(offsets.end, |start| start.max(offsets.start));
+    let start = start.map_or(offsets.end, |start| start.max(offsets.start));
+    find(source, key, start..offsets.end, |record| {
+        Some(record.timestamp.0) >= since
+    })
+    .await
+}
+
+/// Like [`first_committed`], but without the records that compaction can remove from a log that ends at `end`: tombstones,
+/// and those for which a newer record with the same key is found.
+pub(crate) async fn first_current(
+    source: &mut Client,
+    key: &TopicPartition,
+    offsets: Range<i64>,
+    since: Option<i64>,
+    end: i64,
+) -> Result<Option<i64>, Error> {
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let mut current = BTreeMap::new();
+    let mut bytes_read = 0;
+    let is_last = |record: &Record| {
+        let hash = hasher.hash_one(&record.key);
+        let is_in_range = offsets.contains(&record.offset.0);
+        if is_in_range && record.value.is_some() && Some(record.timestamp.0) >= since {
+            current.insert(hash, record.offset.0);
+        } else {
+            current.remove(&hash);
+        }
+        bytes_read += u64::from(record.size);
+        if current.is_empty() {
+            !is_in_range
+        } else {
+            bytes_read > SEARCH_BYTES_MAX
+        }
+    };
+    find(source, key, offsets.start..end.max(offsets.end), is_last).await?;
+    Ok(current.into_values().min())
+}
+
+/// The offset of the first committed record that matches.
+async fn find(
+    source: &mut Client,
+    key: &TopicPartition,
+    offsets: Range<i64>,
+    mut matches: impl FnMut(&Record) -> bool,
+) -> Result<Option<i64>, Error> {
+    let mut next = offsets.start;
     while next < offsets.end {
-        let step = async |source: &mut Client| search(source, key, next..offsets.end, since).await;
+        let step =
+            async |source: &mut Client| search(source, key, next..offsets.end, &mut matches).await;
         match source
             .retry("fetch", step)
             .await
@@ -51,15 +98,19 @@ pub(crate) async fn first_committed(
     Ok(None)
 }
 
-async fn look_up(
-    source: &mut Client,
+/// The result of ListOffsets for one partition, if it has a match.
+pub(crate) async fn look_up(
+    client: &mut Client,
     key: &TopicPartition,
     timestamp: i64,
 ) -> Result<Option<i64>, ClientError> {
-    source
-        .metadata_once(Some(std::slice::from_ref(&key.0)), false)
-        .await?;
-    let found = list_offsets(source, &BTreeMap::from([(key.clone(), timestamp)]), false).await?;
+    let attempt = async |client: &mut Client| {
+        client
+            .metadata_once(Some(std::slice::from_ref(&key.0)), false)
+            .await?;
+        list_offsets(client, &BTreeMap::from([(key.clone(), timestamp)]), false).await
+    };
+    let found = client.retry("listOffsets", attempt).await?;
     Ok(found
         .get(key)
         .map(|(offset, _)| *offset)
@@ -71,7 +122,7 @@ async fn search(
     source: &mut Client,
     key: &TopicPartition,
     offsets: Range<i64>,
-    since: Option<i64>,
+    matches: impl FnMut(&Record) -> bool,
 ) -> Result<Step, ClientError> {
     let (topic, index) = key;
     let start = offsets.start;
@@ -81,7 +132,7 @@ async fn search(
         Step::Continue(look_up(source, key, EARLIEST).await?.unwrap_or(start))
     } else {
         ClientError::check(data.error_code, None)?;
-        scan(&data, offsets, since).map_err(|error| {
+        scan(&data, offsets, matches).map_err(|error| {
             ClientError::Config(format!("{topic}-{index} has an invalid batch: {error}"))
         })?
     };
@@ -93,7 +144,11 @@ async fn search(
     }
 }
 
-fn scan(data: &PartitionData, offsets: Range<i64>, since: Option<i64>) -> Result<Step, BatchError> {
+fn scan(
+    data: &PartitionData,
+    offsets: Range<i64>,
+    mut matches: impl FnMut(&Record) -> bool,
+) -> Result<Step, BatchError> {
     let mut next = offsets.start;
     let Some(Records::Bytes(bytes)) = &data.records else {
         return Ok(Step::Continue(next));
@@ -112,7 +167,7 @@ fn scan(data: &PartitionData, offsets: Range<i64>, since: Option<i64>) -> Result
             if record.offset.0 >= offsets.end {
                 return Ok(Step::Continue(offsets.end));
             }
-            if record.offset.0 >= offsets.start && Some(record.timestamp.0) >= since {
+            if record.offset.0 >= offsets.start && matches(&record) {
                 return Ok(Step::Break(record.offset.0));
             }
         }
