@@ -43,7 +43,9 @@ pub(super) async fn write(
     if last.map_or(reader.log_start(), |it| it.to) >= to {
         return Ok(());
     }
-    let later_times = pieces.iter().map(|it| it.time.0.saturating_add(1));
+    let later_times = pieces
+        .iter()
+        .map(|it| it.time.max(it.key_time).0.saturating_add(1));
     let time = Timestamp(later_times.fold(storage.runtime().now().wall.0, i64::max));
     let last_epoch = epoch_before(reader, to);
     let (chain, from) = match last.filter(|it| log.has_tombstones_after(it)) {
@@ -60,6 +62,7 @@ pub(super) async fn write(
         to,
         last_epoch,
         time,
+        key_time: time,
         stored_bytes: 0,
     };
     let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
