@@ -85,6 +85,15 @@ impl ToController {
         }
     }
 
+    /// A forwarded request is not repeated merely because it is slow. The first attempt may have succeeded, and the
+    /// client would then receive an error such as TOPIC_ALREADY_EXISTS.
+    fn attempt_timeout(&self, call: &ControllerCall) -> Duration {
+        match channel_for(call.request.api()) {
+            PeerChannel::Forwarding => self.total_timeout(call),
+            _ => self.broker.view.settings.request_timeout,
+        }
+    }
+
     /// Sends the requests that are due, in arrival order.
     fn send_due(&mut self, now: Now, out: &mut Outbox) {
         let Some(active) = self.active.clone() else {
@@ -119,8 +128,7 @@ impl ToController {
             port: active.port,
             node: Some(active.node),
         };
-        let attempt_timeout = self.broker.view.settings.request_timeout;
-        let deadline = call.deadline.min(now.mono + attempt_timeout);
+        let deadline = call.deadline.min(now.mono + self.attempt_timeout(&call));
         let peer_call = match &call.client {
             Some(client) => {
                 let Ok(envelope) = wrap_in_envelope(&call, &client.caller) else {

@@ -11,13 +11,13 @@ use milena_disk::SimDisk;
 use milena_protocol::*;
 
 use crate::keys::{
-    CONTROLLER_LISTENER, LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call,
-    follow_other_voter, register_other_broker, sent_calls,
+    BROKER_LISTENER, CONTROLLER_LISTENER, LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on,
+    decode_call, follow_other_voter, register_other_broker, sent_calls,
 };
 use crate::test_node::TestNode;
 
 #[test]
-fn an_attempt_to_reach_the_controller_has_the_request_timeout() {
+fn an_attempt_to_reach_the_controller_has_the_request_timeout_unless_it_is_forwarded() {
     let keys = "controller.quorum.voters=1@n1:9093,2@n2:9093,3@n3:9093\nrequest.timeout.ms=1234";
     let disk = Arc::new(SimDisk::new(1));
     let mut node = TestNode::start_without_waiting(disk, Path::new("/data"), keys);
@@ -25,6 +25,12 @@ fn an_attempt_to_reach_the_controller_has_the_request_timeout() {
     node.advance_ms(100);
     let (_, timeout_ms, _) = sent_calls(&node, ApiKey::BrokerRegistration)[0];
     assert_eq!(timeout_ms, 1234);
+
+    node.listener = BROKER_LISTENER;
+    let connection = node.connect();
+    node.send(connection, 7, &CreateTopicsRequest::default());
+    let (_, timeout_ms, _) = sent_calls(&node, ApiKey::Envelope)[0];
+    assert_eq!(timeout_ms, 30_000);
 }
 
 #[test]
