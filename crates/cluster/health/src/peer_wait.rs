@@ -49,6 +49,16 @@ impl PeerWait {
         matches!(self, PeerWait::Waiting { deadline, .. } if now < *deadline)
     }
 
+    /// Ends the wait if its time is up, and returns the peers that were missing at the last review.
+    pub fn expire(&mut self, now: Instant) -> Option<Vec<i32>> {
+        let missing = match self {
+            PeerWait::Waiting { deadline, missing } if now >= *deadline => std::mem::take(missing),
+            _ => return None,
+        };
+        *self = PeerWait::Over;
+        Some(missing)
+    }
+
     /// `peers` have not reached this node yet. A wait that is over never resumes.
     pub fn review(&mut self, peers: &[i32], now: Instant) -> Option<WaitChange> {
         if matches!(self, PeerWait::NotStarted) {

@@ -182,6 +182,7 @@ impl HealthMonitor {
     /// Takes the samples that are due, and returns whether the controller should receive a heartbeat early.
     pub fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
         self.probe_voters(now, out);
+        self.broker.view.expire_broker_wait(now);
         if now < self.next_check {
             return false;
         }

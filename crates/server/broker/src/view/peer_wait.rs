@@ -65,6 +65,13 @@ impl View {
         self.log_wait("broker", change, &missing);
     }
 
+    /// The limit also applies while no controller responds.
+    pub(crate) fn expire_broker_wait(&self, now: Instant) {
+        if let Some(missing) = self.status.update(|it| it.broker_wait.expire(now)) {
+            self.log_wait("broker", Some(WaitChange::Expired), &missing);
+        }
+    }
+
     /// Fails with the reason while this node's controller waits for its peers.
     pub fn review_controller_wait(&self, now: Instant) -> Result<(), String> {
         let has_time_left = || self.status.read(|it| it.controller_wait.has_time_left(now));

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::BrokerId;
+use milena_broker::mailbox::Action;
 use milena_broker::peers::PeerChannel;
 use milena_broker::requests::Reply;
 use milena_disk::SimDisk;
+use milena_health::PeerWait;
 use milena_protocol::*;
 
 use crate::keys::{
@@ -31,6 +33,21 @@ fn an_attempt_to_reach_the_controller_has_the_request_timeout_unless_it_is_forwa
     node.send(connection, 7, &CreateTopicsRequest::default());
     let (_, timeout_ms, _) = sent_calls(&node, ApiKey::Envelope)[0];
     assert_eq!(timeout_ms, 30_000);
+}
+
+#[test]
+fn the_wait_for_peers_expires_without_a_controller() {
+    let mut node = TestNode::start(LONG_SESSION_CONFIG);
+    node.holds = |action| matches!(action, Action::ToController(_));
+    let wait = PeerWait::starting_at(node.now.mono);
+    let status = &node.parts.broker.view.status;
+    status.update(|it| it.broker_wait = wait);
+    let connection = node.connect();
+    for (ms, awaits_peers) in [(59_000, true), (4000, false)] {
+        node.advance_ms(ms);
+        let response = node.request(connection, 4, &DescribeLogDirsRequest::default());
+        assert_eq!(response.awaits_peers, awaits_peers);
+    }
 }
 
 #[test]
