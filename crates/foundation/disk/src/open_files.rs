@@ -132,6 +132,8 @@ struct Slot {
     written: AtomicU64,
     /// Held during a sync. The kernel reports a failed write to only one of two concurrent syncs of a descriptor.
     sync_lock: Mutex<()>,
+    /// Held while the file is opened, which may wait for the device. Threads that must not wait take only `state`.
+    open_lock: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -161,6 +163,19 @@ impl State {
 impl Slot {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_opening(&self) -> MutexGuard<'_, ()> {
+        self.open_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn use_if_open(&self) -> io::Result<Option<Arc<dyn File>>> {
+        let mut state = self.state();
+        state.check()?;
+        state.used = true;
+        Ok(state.open.as_ref().map(|open| Arc::clone(&open.file)))
     }
 
     fn written(&self) -> u64 {
@@ -234,20 +249,18 @@ impl CachedFile {
         open: impl FnOnce() -> io::Result<Arc<dyn File>>,
     ) -> io::Result<Arc<dyn File>> {
         let slot = self.slot();
-        let mut state = slot.state();
-        if state.open.is_none() {
-            drop(state);
-            // An eviction may sync another file.
-            crate::blocking::check_may_block()?;
-            files.evict_if_full();
-            state = slot.state();
+        if let Some(file) = slot.use_if_open()? {
+            return Ok(file);
         }
-        state.check()?;
-        state.used = true;
-        if let Some(open) = &state.open {
-            return Ok(Arc::clone(&open.file));
+        // An eviction may sync another file.
+        crate::blocking::check_may_block()?;
+        files.evict_if_full();
+        let _opening = slot.lock_opening();
+        if let Some(file) = slot.use_if_open()? {
+            return Ok(file);
         }
         let file = open()?;
+        let mut state = slot.state();
         state.open = Some(OpenFile::new(Arc::clone(&file), files));
         if !std::mem::replace(&mut state.is_registered, true) {
             files.register(slot);
@@ -262,6 +275,7 @@ impl CachedFile {
         open: impl FnOnce() -> io::Result<Arc<dyn File>>,
     ) -> io::Result<()> {
         let file = self.get(files, open)?;
+        let _opening = self.slot().lock_opening();
         let mut state = self.slot().state();
         state.pinned = true;
         if state.open.is_none() {
@@ -318,6 +332,7 @@ impl CachedFile {
 
     pub fn close(&self) {
         if let Some(slot) = self.slot.get() {
+            let _opening = slot.lock_opening();
             let mut state = slot.state();
             if !state.pinned {
                 state.open = None;
@@ -332,6 +347,21 @@ mod tests {
 
     use super::*;
     use crate::{Disk, OpenMode, SimDisk};
+
+    #[test]
+    fn a_thread_that_may_not_block_does_not_wait_for_an_open_in_progress() {
+        let disk = SimDisk::new(1);
+        let files = OpenFiles::default();
+        let cached = CachedFile::default();
+        let open = || disk.open(Path::new("/f"), OpenMode::Create);
+        let slow_open = || {
+            assert!(cached.slot().state.try_lock().is_ok());
+            assert!(crate::without_blocking(|| cached.get(&files, open)).is_none());
+            open()
+        };
+        cached.get(&files, slow_open).unwrap();
+        assert!(crate::without_blocking(|| cached.get(&files, open)).is_some());
+    }
 
     #[test]
     fn dropped_files_leave_the_list_and_others_can_still_be_closed() {
