@@ -1,9 +1,9 @@
 //! Tests which threads wait for a device when a fetch misses the page cache. The read queue is held by the test.
 
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 
 use milena_base::Timestamp;
-use milena_broker::mailbox::Action;
+use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::requests::ConnectionId;
 use milena_disk::{Op, SimDisk};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -136,6 +136,35 @@ fn a_fetch_leaves_a_queue_that_does_not_move() {
         node.advance_ms(wait_ms);
         assert_eq!(served(&mut node, fetch), Some(vec![0]));
     }
+}
+
+#[test]
+fn a_read_that_has_begun_is_not_discarded() {
+    static IS_READING: Barrier = Barrier::new(2);
+    let (mut node, _) = start();
+    let fetch = send_while_busy(&mut node, [COLD, COLD]);
+    let Some(Action::DeviceRead(read)) = node.held.pop_front() else {
+        panic!("the fetch is not queued");
+    };
+    let waiting = node.parts.broker.waiting.clone();
+    let partitions = node.parts.broker.partitions.clone();
+    let slots = Vec::from_iter(std::iter::from_fn(|| partitions.read_limits[0].try_begin()));
+    let now = node.now;
+    let mut out = Outbox::default();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            milena_disk::set_blocking_hook(|wait_for_slot| {
+                IS_READING.wait();
+                wait_for_slot();
+            });
+            waiting.read_from_device(read, now, &mut out);
+        });
+        IS_READING.wait();
+        node.advance_ms(11_000);
+        drop(slots);
+    });
+    node.run_outbox(out);
+    assert_eq!(served(&mut node, fetch), Some(vec![0, 1]));
 }
 
 #[test]

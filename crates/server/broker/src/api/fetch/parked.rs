@@ -27,6 +27,9 @@ pub(super) struct ParkedFetch {
 
 struct QueuedRead {
     dir: usize,
+    /// A read that has begun is awaited. In a long queue, every read would otherwise begin just before its fetch is
+    /// overdue, and its result would be discarded.
+    has_begun: bool,
     /// Whether an event has occurred that the read may not see.
     was_woken: bool,
 }
@@ -55,12 +58,17 @@ impl ParkedFetch {
         let Some(dir) = queued.as_ref().map(|read| read.dir).or(dir) else {
             return false;
         };
-        let is_overdue = slot.expired_at >= Some(self.deadline + QUEUE_WAIT_MAX);
+        let has_begun = queued.as_ref().is_some_and(|read| read.has_begun);
+        let is_overdue = !has_begun && slot.expired_at >= Some(self.deadline + QUEUE_WAIT_MAX);
         if is_overdue || slot.waiting.partitions.read_limits[dir].is_hung() {
             return false;
         }
-        let was_woken = queued.is_some();
-        if queued.replace(QueuedRead { dir, was_woken }).is_none() {
+        let read = QueuedRead {
+            dir,
+            has_begun,
+            was_woken: queued.is_some(),
+        };
+        if queued.replace(read).is_none() {
             slot.queue_read(dir, out);
         }
         if let Some(now) = slot.expired_at {
@@ -73,7 +81,9 @@ impl ParkedFetch {
         if !slot.unpark() {
             return;
         }
-        if slot.expired {
+        let has_ended_early =
+            || self.fetch.is_satisfied_by(&attempt) || self.must_fetch_now(slot.waiting);
+        if slot.expired || !has_ended_early() {
             let counts = &slot.waiting.partitions.view.counts.waits;
             if attempt.waits_for_remote {
                 counts.expired_remote_fetches.increment();
@@ -108,6 +118,9 @@ impl Parked for ParkedFetch {
 
     fn read_from_device(&self, slot: &ParkedSlot<'_>, dir: usize, now: Instant, out: &mut Outbox) {
         let fetch = &self.fetch;
+        if let Some(read) = self.queued().as_mut() {
+            read.has_begun = true;
+        }
         let attempt = fetch.attempt_read(slot.waiting, ReadPass::Device(dir), out);
         if now >= self.deadline || fetch.is_satisfied_by(&attempt) {
             return self.complete(slot, attempt, out);
