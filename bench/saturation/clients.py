@@ -8,7 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from struct import pack, unpack, unpack_from
 from typing import BinaryIO, Self
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Message, Producer, TopicPartition
 from harness.wire import (
     FETCH,
     array,
@@ -124,8 +124,13 @@ class QuietClients(Background):
         self.producer_waits.clear()
         self.consumer_waits.clear()
 
+    def _on_delivery(self, error: object, message: Message) -> None:
+        if error:
+            raise LaunchError(f"a record of {QUIET_TOPIC} was not delivered: {error}")
+        self.producer_waits.append(message.latency())
+
     def _produce(self) -> None:
-        producer = Producer({**self._config, "on_delivery": lambda _, it: self.producer_waits.append(it.latency())})
+        producer = Producer({**self._config, "on_delivery": self._on_delivery})
         while not self.is_stopping.is_set():
             producer.produce(QUIET_TOPIC, str(time.monotonic()))
             next_at = time.monotonic() + 0.1

@@ -63,7 +63,7 @@ GOALS = [
     Goal("recovery", "time until all is replicated, s", lambda milena, kafka: TIE * milena <= kafka),
     Goal("duplicates", "duplicates", lambda milena, kafka: 0 <= milena <= max(0, kafka)),
     Goal("removed", "most healthy brokers missing from an ISR", lambda milena, kafka: milena <= kafka),
-    Goal("deposed", "healthy brokers that lost a leadership", lambda milena, kafka: milena <= kafka),
+    Goal("deposed", "healthy brokers that lost a leadership", lambda milena, _: milena == 0),
 ]
 
 
