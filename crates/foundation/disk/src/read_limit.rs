@@ -60,8 +60,18 @@ impl ReadLimit {
 
     /// Takes a slot, unless all are in use.
     pub fn try_begin(&self) -> Option<ReadSlot<'_>> {
+        self.try_begin_from(0)
+    }
+
+    /// Takes a slot to send many records to a consumer. If the page cache cannot be checked, every read needs a slot, so
+    /// these leave a quarter to followers, lookups and small responses.
+    pub fn try_begin_bulk(&self) -> Option<ReadSlot<'_>> {
+        self.try_begin_from(self.slot_count() / 4)
+    }
+
+    fn try_begin_from(&self, first_slot: usize) -> Option<ReadSlot<'_>> {
         let begin = |count: u64| count.is_multiple_of(2).then_some(count + 1);
-        let mut slots = self.slots.iter();
+        let mut slots = self.slots[first_slot..].iter();
         let taken = slots.find(|slot| {
             slot.fetch_update(Ordering::SeqCst, Ordering::SeqCst, begin)
                 .is_ok()
@@ -151,5 +161,18 @@ impl ReadLimit {
         } else {
             BUSY_RETRY_DELAY
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bulk_reads_leave_a_quarter_of_the_slots() {
+        let limit = ReadLimit::new(8);
+        let bulk = Vec::from_iter((0..8).filter_map(|_| limit.try_begin_bulk()));
+        let others = Vec::from_iter((0..8).filter_map(|_| limit.try_begin()));
+        assert_eq!([bulk.len(), others.len()], [6, 2]);
     }
 }

@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 
 use bytes::{Buf, Bytes};
 use milena_connection::{Frame, FramePart};
-use milena_disk::{FileSlice, ReadLimit};
+use milena_disk::{FileSlice, ReadLimit, ReadSlot, without_blocking};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -54,8 +54,19 @@ fn read_within_limit<T>(
 ) -> Option<io::Result<T>> {
     let mut checked_read = || read().and_then(|result| check_slice_valid(slice).map(|()| result));
     match slice.dir {
-        Some(dir) => limits[usize::from(dir)].run(checked_read),
+        Some(dir) => without_blocking(&mut checked_read).or_else(|| {
+            let _slot = try_begin_read(slice, &limits[usize::from(dir)])?;
+            Some(checked_read())
+        }),
         None => Some(checked_read()),
+    }
+}
+
+fn try_begin_read<'a>(slice: &FileSlice, limit: &'a ReadLimit) -> Option<ReadSlot<'a>> {
+    if slice.is_for_follower || slice.length < SENDFILE_BYTES_MIN {
+        limit.try_begin()
+    } else {
+        limit.try_begin_bulk()
     }
 }
 
@@ -163,7 +174,9 @@ impl SendQueue {
                 }
                 Some(FramePart::Slice(slice)) => {
                     // Some file systems cannot check the page cache, so the call may block despite the check.
-                    let slot = slice.dir.map(|dir| limits[usize::from(dir)].try_begin());
+                    let slot = slice
+                        .dir
+                        .map(|dir| try_begin_read(slice, &limits[usize::from(dir)]));
                     if matches!(slot, Some(None)) && !is_known_cached(slice) {
                         return Ok(busy_directory(slice));
                     }
