@@ -12,14 +12,15 @@ use hyper::header::{DATE, HOST, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, join, split};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
-use crate::slots::Slot;
+use crate::large_heads::HeadMeter;
+use crate::slots::{Slot, Slots};
 use crate::write_timeout::WriteTimeout;
 use crate::{CurrentTls, Handler, Options, Request, Response, hosts};
 
@@ -35,6 +36,7 @@ const HANDSHAKE: u8 = 22;
 pub struct ListenerState {
     pub options: Options,
     pub handler: Handler,
+    pub large_heads: Rc<Slots>,
     pub stopped: watch::Receiver<bool>,
 }
 
@@ -104,15 +106,14 @@ async fn serve_requests(
         };
         Ok::<_, Infallible>(response.0.map(|body| body.map_err(keep_guard)))
     });
+    let (reader, writer) = split(WriteTimeout::new(stream, WRITE_TIMEOUT));
+    let reader = HeadMeter::new(reader, slot.clone(), state.large_heads.clone());
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(state.options.head_bytes_max)
         .max_headers(HEADERS_MAX)
-        .serve_connection(
-            TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)),
-            service,
-        );
+        .serve_connection(TokioIo::new(join(reader, writer)), service);
     let mut connection = pin!(connection);
     let mut stopped = state.stopped.clone();
     // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.

@@ -32,6 +32,7 @@ mod address;
 mod body;
 mod connection;
 mod hosts;
+mod large_heads;
 mod login;
 mod paths;
 mod reload;

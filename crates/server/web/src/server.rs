@@ -17,6 +17,7 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::{self, ListenerState};
+use crate::large_heads::SMALL_HEAD_BYTES_MAX;
 use crate::slots::Slots;
 use crate::sockets::Acceptor;
 use crate::{Request, Response, Sockets};
@@ -50,6 +51,8 @@ pub struct Options {
     pub connections_max: usize,
     /// The limit on the request line and the headers. It must be at least 8 KiB.
     pub head_bytes_max: usize,
+    /// Like `connections_max`, for the connections that have received a head of more than about 32 KiB.
+    pub large_heads_max: usize,
 }
 
 impl Options {
@@ -61,7 +64,8 @@ impl Options {
             checks_host: |_| true,
             tls: None,
             connections_max: 100,
-            head_bytes_max: 32 * 1024,
+            head_bytes_max: SMALL_HEAD_BYTES_MAX,
+            large_heads_max: 128,
         }
     }
 }
@@ -130,6 +134,7 @@ fn run(
     let tasks = LocalSet::new();
     let mut stop = stopped.clone();
     let state = Rc::new(ListenerState {
+        large_heads: Rc::new(Slots::new(options.large_heads_max)),
         options,
         handler,
         stopped,
@@ -172,8 +177,10 @@ async fn accept(listener: &mut Acceptor, state: &Rc<ListenerState>) {
                 let slot = slots.admit(peer);
                 spawn_local(async move {
                     tokio::select! {
-                        () = connection::serve(stream, peer, &slot, &state) => {}
+                        // An evicted connection must not read any more.
+                        biased;
                         () = slot.evicted() => {}
+                        () = connection::serve(stream, peer, &slot, &state) => {}
                     }
                 });
                 // Lets an evicted connection close, and a new one send its request, before more are accepted.

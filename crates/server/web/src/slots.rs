@@ -23,6 +23,8 @@ pub struct Slot {
     requests: Cell<usize>,
     /// When the connection was accepted, or when a request last began or ended.
     last_active_at: Cell<Instant>,
+    /// The bytes that have arrived since the last request ended.
+    head_bytes: Cell<usize>,
     eviction: Notify,
 }
 
@@ -37,15 +39,22 @@ impl Slots {
         }
     }
 
-    /// Admits a connection. If the listener is full, the client with the most connections loses one: an idle one if
-    /// there is any, and among those the oldest.
+    /// Admits a new connection.
     pub fn admit(&self, peer: IpAddr) -> Rc<Slot> {
         let slot = Rc::new(Slot {
             client: client_of(peer),
             requests: Cell::new(0),
             last_active_at: Cell::new(Instant::now()),
+            head_bytes: Cell::new(0),
             eviction: Notify::new(),
         });
+        self.insert(&slot);
+        slot
+    }
+
+    /// If all slots are in use, the client with the most connections loses one: an idle one if there is any, and among
+    /// those the oldest.
+    pub fn insert(&self, slot: &Rc<Slot>) {
         let mut open: Vec<Rc<Slot>> = self.open.take().iter().filter_map(Weak::upgrade).collect();
         if open.len() >= self.max {
             let mut counts = BTreeMap::from([(slot.client, 1)]);
@@ -67,7 +76,6 @@ impl Slots {
         }
         open.push(slot.clone());
         self.open.replace(open.iter().map(Rc::downgrade).collect());
-        slot
     }
 }
 
@@ -77,7 +85,19 @@ impl Slot {
         self.eviction.notified().await;
     }
 
+    pub fn head_bytes(&self) -> usize {
+        self.head_bytes.get()
+    }
+
+    /// Bytes that arrive during a request are not counted, because they are its body.
+    pub fn count_received(&self, bytes: usize) {
+        if self.requests.get() == 0 {
+            self.head_bytes.set(self.head_bytes.get() + bytes);
+        }
+    }
+
     pub fn begin_request(self: &Rc<Slot>) -> InProgress {
+        self.head_bytes.set(0);
         self.requests.set(self.requests.get() + 1);
         self.last_active_at.set(Instant::now());
         InProgress(self.clone())

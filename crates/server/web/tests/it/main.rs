@@ -1,6 +1,6 @@
 //! Tests the listener over real sockets.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -120,6 +120,39 @@ fn stalled_connections_do_not_lock_out_new_ones() {
         let _stalled: Vec<TcpStream> = (0..10).map(|_| stall(&server)).collect();
         assert!(round_trip(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
     }
+}
+
+/// Returns whether the server responds to a request with a header of this size. The connection stays open.
+fn is_served(stream: &mut TcpStream, header_bytes: usize) -> bool {
+    let token = "a".repeat(header_bytes);
+    let head = format!("HEAD / HTTP/1.1\r\nHost: localhost\r\nAuthorization: {token}\r\n\r\n");
+    if stream.write_all(head.as_bytes()).is_err() {
+        return false;
+    }
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let response = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+    response
+        .first()
+        .is_some_and(|line| line == "HTTP/1.1 200 OK")
+}
+
+#[test]
+fn a_large_head_evicts_only_another_large_one() {
+    let options = Options {
+        head_bytes_max: 256 * 1024,
+        large_heads_max: 2,
+        ..Options::named("test")
+    };
+    let server = start(options, echo);
+    let mut streams = [20_000, 200_000, 200_000, 200_000].map(|header_bytes| {
+        let mut stream = send(&server, "");
+        for _ in 0..4 {
+            assert!(is_served(&mut stream, header_bytes));
+        }
+        stream
+    });
+    let are_open = streams.each_mut().map(|stream| is_served(stream, 1));
+    assert_eq!(are_open, [true, false, true, true]);
 }
 
 #[test]
