@@ -1,5 +1,6 @@
 //! A cluster that teams share, on real nodes: the topic policy, groups from OAuth tokens, and the audit log.
 
+mod disconnects;
 mod protection;
 mod tokens;
 

@@ -38,6 +38,10 @@ impl Audit {
             now: Arc::new(now),
         }
     }
+
+    fn record(&self, event: &AuditEvent) {
+        self.log.record(event, (self.now)());
+    }
 }
 
 /// Where a request comes from.
@@ -61,42 +65,75 @@ impl Service {
         origin: &Origin,
         response: &Response,
     ) {
-        if response.status == 403 || (response.status >= 400 && request.may_write()) {
-            self.audit(request, origin, response);
+        if let Some(audit) = &self.audit
+            && (response.status == 403 || (response.status >= 400 && request.may_write()))
+        {
+            audit.record(&event(request, origin, response));
         }
     }
 
-    pub(super) fn audit(&self, request: &Request<'_>, origin: &Origin, response: &Response) {
-        let Some(audit) = &self.audit else {
-            return;
-        };
-        let user = origin.user.as_deref();
-        let event = AuditEvent {
-            kind: if request.may_write() {
-                EventKind::Change
-            } else {
-                EventKind::Denial
-            },
-            actor: Actor {
-                principal: Some(format!("User:{}", user.unwrap_or("ANONYMOUS"))),
-                address: origin.address,
-                client_id: origin.client_id.map(str::to_owned),
-            },
-            operation: request.method.into(),
-            resource_type: "schema-registry",
-            resource_name: format!("/{}", request.segments().join("/")),
-            value: value(request, origin, response),
-            outcome: match response.status {
-                ..400 => Outcome::Success,
-                403 => Outcome::Denied,
-                500.. => Outcome::Unknown,
-                _ if origin.is_repeated.get() => Outcome::Unknown,
-                _ => Outcome::Failed,
-            },
-            error: (response.status >= 400).then(|| response.status.to_string()),
-            reason: None,
-        };
-        audit.log.record(&event, (audit.now)());
+    /// Prepares the event of a change before it is appended. `response` is the one for its success.
+    pub(super) fn begin_audit(
+        &self,
+        request: &Request<'_>,
+        origin: &Origin,
+        response: &Response,
+    ) -> PendingEvent<'_> {
+        let audit = self.audit.as_ref();
+        PendingEvent(audit.map(|audit| (audit, event(request, origin, response))))
+    }
+}
+
+/// The event of an append in progress. A disconnect or a timeout cancels the request but not the append, so dropping
+/// this logs the outcome as unknown.
+pub(super) struct PendingEvent<'a>(Option<(&'a Audit, AuditEvent)>);
+
+impl PendingEvent<'_> {
+    /// A change that was not appended is repeated, or logged with its error response.
+    pub fn finish(mut self, is_appended: bool) {
+        if let Some((audit, event)) = self.0.take()
+            && is_appended
+        {
+            audit.record(&event);
+        }
+    }
+}
+
+impl Drop for PendingEvent<'_> {
+    fn drop(&mut self) {
+        if let Some((audit, mut event)) = self.0.take() {
+            event.outcome = Outcome::Unknown;
+            audit.record(&event);
+        }
+    }
+}
+
+fn event(request: &Request<'_>, origin: &Origin, response: &Response) -> AuditEvent {
+    let user = origin.user.as_deref();
+    AuditEvent {
+        kind: if request.may_write() {
+            EventKind::Change
+        } else {
+            EventKind::Denial
+        },
+        actor: Actor {
+            principal: Some(format!("User:{}", user.unwrap_or("ANONYMOUS"))),
+            address: origin.address,
+            client_id: origin.client_id.map(str::to_owned),
+        },
+        operation: request.method.into(),
+        resource_type: "schema-registry",
+        resource_name: format!("/{}", request.segments().join("/")),
+        value: value(request, origin, response),
+        outcome: match response.status {
+            ..400 => Outcome::Success,
+            403 => Outcome::Denied,
+            500.. => Outcome::Unknown,
+            _ if origin.is_repeated.get() => Outcome::Unknown,
+            _ => Outcome::Failed,
+        },
+        error: (response.status >= 400).then(|| response.status.to_string()),
+        reason: None,
     }
 }
 

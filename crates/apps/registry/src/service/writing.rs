@@ -108,8 +108,10 @@ impl Service {
             if outcome.records.is_empty() {
                 return Ok(outcome.response);
             }
-            if self.append(&snapshot, outcome.records).await? {
-                self.audit(request, change.origin, &outcome.response);
+            let event = self.begin_audit(request, change.origin, &outcome.response);
+            let appended = self.append(&snapshot, outcome.records).await;
+            event.finish(appended == Ok(true));
+            if appended? {
                 return Ok(outcome.response);
             }
         }
