@@ -200,6 +200,10 @@ final class KnownDifferences {
                     "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
                     "DescribeShareGroupOffsets /groups/topics/partitions/(startOffset|lag)",
                     ShareConditions::followsResetOfMissingPartitions),
+            diverging(
+                    "AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted",
+                    "DeleteGroups /results/errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
+                    finding -> ShareConditions.failedResets(finding).findAny().isPresent()),
             harmless(
                     "ListOffsets for the maximum timestamp after DeleteRecords",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",

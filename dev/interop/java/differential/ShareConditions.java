@@ -14,6 +14,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;
 import java.util.Set;
 import java.util.stream.LongStream;
+import java.util.stream.Stream;
 
 /** The conditions of the {@link KnownDifferences} in share groups. */
 final class ShareConditions {
@@ -134,10 +135,14 @@ final class ShareConditions {
     static boolean followsResetOfMissingPartitions(Finding finding) {
         return finding.ours() == -1
                 && finding.theirEntry().get("startOffset").asLong() == 0
-                && finding.inGroup(ALTER_SHARE_GROUP_OFFSETS)
-                        .flatMap(reset -> stream(reset.shownResponse.path("responses")))
-                        .filter(topic -> PartitionEntry.topic(topic, "").equals(finding.topic()))
-                        .anyMatch(topic -> !topic.findValuesAsText("errorCode").contains("NONE"));
+                && failedResets(finding).anyMatch(topic -> PartitionEntry.topic(topic, "").equals(finding.topic()));
+    }
+
+    /** The topics of which a reset of the group's offsets has changed no partition. */
+    static Stream<JsonNode> failedResets(Finding finding) {
+        return finding.inGroup(ALTER_SHARE_GROUP_OFFSETS)
+                .flatMap(reset -> stream(reset.shownResponse.path("responses")))
+                .filter(topic -> !topic.findValuesAsText("errorCode").contains("NONE"));
     }
 
     static boolean lacksGroupOfFailedReset(Finding finding) {

@@ -32,6 +32,8 @@ final class ShareSteps extends GroupSteps {
         Member member = member(group(), "s", index);
         boolean joins = percent(5) || member.epoch <= 0, leaves = percent(25) && !joins;
         int staleEpoch = stale(member.epoch);
+        // If the brokers' epochs differ, the one before it could be 0, which is a join, for only one of them.
+        if (session.view.hidesGroupEpochs) staleEpoch = Math.max(staleEpoch, member.epoch);
         List<String> topics =
                 usually(index == 1 ? names("b") : percent(20) ? names("a", "c.d") : names("a"), List.of(), null);
         member.id = member.name;

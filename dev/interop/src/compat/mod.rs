@@ -113,6 +113,7 @@ const DIFFERENCES: &str = "\
 | A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
 | A share partition's state cannot be loaded, because its coordinator stays unavailable | returns COORDINATOR_NOT_AVAILABLE, which Java's `poll` throws | returns NOT_LEADER_OR_FOLLOWER, so the consumer fetches again |
 | A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
+| AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted | can return UNKNOWN_SERVER_ERROR | deletes the group |
 | AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |
 | AlterShareGroupOffsets for a new group names only missing partitions | creates the share group, so a consumer cannot commit under its id | creates no group |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
