@@ -73,7 +73,14 @@ struct Replay<'a> {
     next: Offset,
     /// The time of the deletion, until a later piece is read.
     deleted_at: Option<Timestamp>,
+    /// All commits for the topic precede this offset, so a later gap is harmless.
+    commits_end: Offset,
     is_incomplete: bool,
+}
+
+/// A coordinator's clock may differ from the leader's by half of the backup's delay, in either direction.
+fn is_after_deletion(backup_time: Timestamp, deleted_at: Timestamp) -> bool {
+    backup_time.0 >= deleted_at.0 + BACKUP_DELAY.as_millis() as i64 / 2
 }
 
 impl DeletedTopic {
@@ -82,8 +89,6 @@ impl DeletedTopic {
         let Some((image, deleted_at)) = self.later_image.as_ref().zip(self.deleted_at()) else {
             return Ok(self.as_of.is_some());
         };
-        // A coordinator's clock may differ from the leader's by half of the delay, in either direction.
-        let since_ms = deleted_at.0 + BACKUP_DELAY.as_millis() as i64 / 2;
         let layout = &self.backup.layout;
         let positions = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
         let topics = [GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].map(|it| image.topics.named(it));
@@ -94,7 +99,7 @@ impl DeletedTopic {
                 let end_offsets = logs.get(&id).into_iter().flatten().map(|it| it.to);
                 let is_current = positions.latest.get(&id).is_some_and(|(time, it)| {
                     let end = end_offsets.fold(it.log_start, Offset::max);
-                    time.0 >= since_ms && end >= it.high_watermark
+                    is_after_deletion(*time, deleted_at) && end >= it.high_watermark
                 });
                 // A backup repeats the old position of a partition without a leader.
                 if !is_current || !partition.has_leader() {
@@ -105,6 +110,26 @@ impl DeletedTopic {
         Ok(true)
     }
 
+    /// The high watermarks of the logs that were backed up soon after the deletion.
+    async fn ends_after_deletion(
+        &self,
+        storage: &RemoteStorage,
+    ) -> Result<BTreeMap<TopicIdPartition, Offset>, Error> {
+        let Some(deleted_at) = self.deleted_at() else {
+            return Ok(BTreeMap::new());
+        };
+        let until = Timestamp(deleted_at.0 + BACKUP_GRACE_MS);
+        let layout = self.backup.layout.as_of(Some(until));
+        let mut positions = StoredPositions::read(storage, &layout, RECENT_PARTS)
+            .await?
+            .latest;
+        positions.retain(|_, (time, _)| is_after_deletion(*time, deleted_at));
+        Ok(positions
+            .into_iter()
+            .map(|(id, (_, it))| (id, it.high_watermark))
+            .collect())
+    }
+
     /// The offsets of its groups, within the logs of `plan`.
     pub async fn group_offsets(
         &self,
@@ -112,6 +137,7 @@ impl DeletedTopic {
         plan: &Plan,
     ) -> Result<GroupOffsets, Error> {
         let mut found = GroupOffsets::default();
+        let end_offsets = self.ends_after_deletion(storage).await?;
         // The first group can be newer than the last backup with the topic.
         let image = self.later_image.as_ref().unwrap_or(&self.image);
         for name in [GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC] {
@@ -120,8 +146,10 @@ impl DeletedTopic {
             };
             let layout = self.backup.layout.as_of(self.as_of);
             let logs = layout.pieces(storage, &layout.topic_dir(topic_id)).await?;
-            let reads =
-                stream::iter(logs).map(|(id, pieces)| self.replay_log(storage, name, id, pieces));
+            let reads = stream::iter(logs).map(|(id, pieces)| {
+                let commits_end = end_offsets.get(&id).copied().unwrap_or(Offset::MAX);
+                self.replay_log(storage, name, id, pieces, commits_end)
+            });
             let mut reads = reads.buffered(CONCURRENT_LOGS);
             while let Some(replay) = reads.try_next().await? {
                 replay.add_to(&mut found, name, plan);
@@ -138,6 +166,7 @@ impl DeletedTopic {
         name: &str,
         id: TopicIdPartition,
         pieces: Vec<Piece>,
+        commits_end: Offset,
     ) -> Result<Replay<'_>, Error> {
         let mut replay = Replay {
             deleted: self,
@@ -148,6 +177,7 @@ impl DeletedTopic {
             finished: BTreeMap::new(),
             next: Offset::ZERO,
             deleted_at: self.deleted_at(),
+            commits_end,
             is_incomplete: false,
         };
         let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
@@ -218,14 +248,20 @@ impl Replay<'_> {
                 return Err(Error::corrupt(name, "an object of its backup is missing"));
             }
             let deleted_at = self.deleted_at.take_if(|it| *it < piece.time);
-            let is_late = deleted_at.is_some_and(|it| piece.time.0 - it.0 > BACKUP_GRACE_MS);
+            // Release 0.4.0, which writes no description, does not delay the compaction.
+            let grace_ms = self
+                .deleted
+                .description
+                .as_ref()
+                .map_or(0, |_| BACKUP_GRACE_MS);
+            let is_late = deleted_at.is_some_and(|it| piece.time.0 - it.0 > grace_ms);
             let mut input = input?;
             while let Some(batch) = input.batch().await? {
                 // A later chain repeats the records of the earlier one.
                 if batch.header().next_offset() > self.next {
                     let offsets = batch.header().next_offset() - self.next;
                     let has_gap = i64::from(batch.header().count()) < offsets;
-                    self.is_incomplete |= is_late && has_gap;
+                    self.is_incomplete |= is_late && has_gap && self.next < self.commits_end;
                     self.next = batch.header().next_offset();
                     let batch = Batch::parse(batch.to_bytes())
                         .map_err(|reason| Error::corrupt(name, reason))?;

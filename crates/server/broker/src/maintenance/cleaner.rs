@@ -200,9 +200,11 @@ impl Cleaner {
             self.flush_closed_segments(id, &hosted, now, out);
             let cleaned_to = hosted.cleaned_to();
             let high_watermark = hosted.partition.high_watermark();
+            let partitions = &self.broker.partitions;
+            let end = partitions.removable_end(&hosted, high_watermark, now.mono);
             let checked = hosted.partition.with_log(|log| {
                 contain_panic(|| {
-                    cleanable_range(log, cleaned_to, high_watermark, now).map_err(CleanError::Fault)
+                    cleanable_range(log, cleaned_to, end, now).map_err(CleanError::Fault)
                 })
             });
             match checked {
@@ -532,14 +534,14 @@ fn route(event: CleanerEvent, count: usize, deliver: DeliverFn<'_, CleanerEvent>
     }
 }
 
-/// The cleanable range of a log, and whether it needs cleaning.
+/// The cleanable range of a log below `end`, and whether it needs cleaning.
 fn cleanable_range(
     log: &mut Log,
     cleaned_to: Option<Offset>,
-    high_watermark: Offset,
+    end: Offset,
     now: Now,
 ) -> Result<(Cleanable, bool), Fault> {
-    let cleanable = log.cleanable(cleaned_to, high_watermark, now.wall)?;
+    let cleanable = log.cleanable(cleaned_to, end, now.wall)?;
     let is_due = cleanable.is_due(log.options().min_cleanable_dirty_ratio);
     Ok((cleanable, is_due))
 }

@@ -5,14 +5,19 @@ use std::time::Duration;
 
 use milena_backup::writer::DeletedLog;
 use milena_base::Instant;
+use milena_config::keys;
 
 use super::Partitions;
-use crate::view::undo;
 
 impl Partitions {
     /// The deletion delay, if `milena undo` can return a topic.
     pub(crate) fn undo_period(&self) -> Option<Duration> {
-        undo::period(self.view.layers().current())
+        let layers = self.view.layers();
+        let config = layers.current();
+        let has_backups = config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0
+            && !config.get(keys::REMOTE_STORAGE_READ_ONLY);
+        let delay = config.millis(keys::REMOTE_STORAGE_DELETION_DELAY_MS);
+        (config.has_remote_storage() && has_backups && !delay.is_zero()).then_some(delay)
     }
 
     /// Returns when its directory is removed at the latest. `due_at` is the time for any other directory.

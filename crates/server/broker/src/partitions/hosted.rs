@@ -8,6 +8,7 @@ use milena_base::Offset;
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
+use super::delayed_removal::DelayedOffset;
 use super::held_tombstones::HeldTombstones;
 use crate::counters::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
@@ -23,6 +24,7 @@ pub struct Hosted {
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
     held_tombstones: Mutex<HeldTombstones>,
+    pub(super) removable_end: Mutex<DelayedOffset>,
     /// How often `delete.retention.ms` has changed.
     retention_changes: AtomicU64,
     /// The number of committed records that this follower lacks, as of the last fetch response.
@@ -51,6 +53,7 @@ impl Hosted {
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
             held_tombstones: Mutex::default(),
+            removable_end: Mutex::default(),
             retention_changes: AtomicU64::new(0),
             lag: AtomicI64::new(0),
             demoted_replica: AtomicI32::new(-1),

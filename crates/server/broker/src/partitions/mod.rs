@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoints;
 mod closing;
+mod delayed_removal;
 mod deleted_logs;
 pub(crate) mod dir_calls;
 pub(crate) mod dirs;

@@ -14,7 +14,7 @@ use milena_tiered::disabled::LocalRetention;
 use milena_tiered::storage::Access;
 use tracing::warn;
 
-use super::{View, durability, topic_rules, topics, undo};
+use super::{View, durability, topic_rules};
 
 /// A resource's own configs.
 pub(crate) type Overrides = BTreeMap<String, String>;
@@ -154,11 +154,6 @@ impl View {
         }
         settings.mirror = mirror_mark(image, topic);
         durability::require_flushes(&mut settings, topic, image, layers.current());
-        if topic == topics::CONSUMER_OFFSETS
-            && let Some(lag_ms) = undo::coordinator_lag_ms(layers.current())
-        {
-            settings.min_compaction_lag_ms = settings.min_compaction_lag_ms.max(lag_ms);
-        }
         if settings.remote_storage_enable {
             resolve_tiering_conflicts(&mut settings, topic, layers.current());
         }

@@ -29,7 +29,6 @@ pub(crate) mod threads;
 mod topic_policy;
 pub(crate) mod topic_rules;
 pub mod topics;
-pub(crate) mod undo;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI16, AtomicI32, AtomicI64, Ordering};

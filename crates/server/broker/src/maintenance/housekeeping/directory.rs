@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition, reached};
+use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;
 use tracing::{debug, info, warn};
@@ -21,7 +21,6 @@ use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::dirs::Dir;
 use crate::partitions::hosted::Hosted;
-use crate::view::undo;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
 const LAZY_LOG_OPEN_DELAY: Duration = Duration::from_millis(500);
@@ -238,19 +237,13 @@ impl DirHousekeeper {
 
     /// Followers receive the new log start offset with their next fetch. After a failure, the coordinator's next request
     /// covers these records too.
-    fn prune(&self, id: TopicIdPartition, mut before: Offset, now: Now, out: &mut Outbox) {
+    fn prune(&self, id: TopicIdPartition, before: Offset, now: Now, out: &mut Outbox) {
         let partitions = &self.broker.partitions;
         let hosted = partitions.hosted_if_open(id);
         let Some(hosted) = hosted.filter(|it| it.partition.role().is_leader) else {
             return;
         };
-        if let Some(lag_ms) = undo::coordinator_lag_ms(self.broker.view.layers().current()) {
-            let since = Timestamp(now.wall.0.saturating_sub(lag_ms).max(0));
-            let Ok(first_kept) = hosted.partition.reader().offset_for_timestamp(since) else {
-                return;
-            };
-            before = first_kept.map_or(before, |it| before.min(it.offset));
-        }
+        let before = partitions.removable_end(&hosted, before, now.mono);
         if let Err(error) = hosted.prune(before, now) {
             let (code, _) = partitions.append_error(error, out);
             debug!(partition = %hosted.partition.name, "failed to prune old records: {}", code.name());
