@@ -331,6 +331,17 @@ fn a_final_upload_continues_after_a_restart_and_is_deleted_after_the_delay() {
         let paths = files(&node_dir.data()).into_keys();
         (paths.filter(|it| it.ends_with("final-upload")).count() == 2).then_some(())
     });
+    // After a rollback, release 0.4.0 reads only this form.
+    for path in files(&node_dir.data())
+        .keys()
+        .filter(|it| it.ends_with("final-upload"))
+    {
+        let text = fs::read_to_string(path).unwrap();
+        assert!(
+            text.starts_with("1\n") && text.lines().count() == 3,
+            "{text}"
+        );
+    }
     node_dir.wait_for_log("cannot upload the rest of a deleted topic");
     node.kill();
     drop(fs::remove_dir_all(&bucket));

@@ -14,11 +14,12 @@ use crate::deletions::Deletion;
 use crate::layout::Piece;
 use crate::topic_description::{LogKind, TopicDescription};
 
-/// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point. Since
-/// version 2, the contents of the note follow.
+/// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point.
 const FILE: &str = "final-upload";
+const VERSION: &str = "1";
+/// The contents of the note. They have their own file, so that release 0.4.0 continues an upload after a rollback.
+const DESCRIPTION_FILE: &str = "final-upload-topic";
 const FILE_BYTES_MAX: u64 = 16 << 20;
-const VERSION: &str = "2";
 
 /// The directory of a deleted partition that this broker has led.
 #[derive(Clone, Debug)]
@@ -27,7 +28,7 @@ pub struct DeletedLog {
     /// The index in `log.dirs`.
     pub dir: usize,
     pub(super) deletion: Deletion,
-    /// `None` after a file of version 1, which only tiered logs had.
+    /// `None` if release 0.4.0 has deleted the log. It keeps only tiered ones.
     pub(super) description: Option<TopicDescription>,
     pub(super) closed_at: Instant,
     recovery_point: Offset,
@@ -93,24 +94,27 @@ impl DeletedLog {
 
     /// Returns the log in a deleted directory, if an earlier process has not finished its upload.
     pub fn find(disk: &dyn Disk, path: &Path, dir: usize) -> Option<DeletedLog> {
-        let bytes = read_all(disk, &path.join(FILE), FILE_BYTES_MAX).ok()??;
-        DeletedLog::parse(&bytes, path, dir)
+        let read = |name: &str| {
+            read_all(disk, &path.join(name), FILE_BYTES_MAX)
+                .ok()
+                .flatten()
+        };
+        let mut log = DeletedLog::parse(&read(FILE)?, path, dir)?;
+        log.description = read(DESCRIPTION_FILE).and_then(|it| TopicDescription::decode(&it));
+        Some(log)
     }
 
     pub(super) fn parse(bytes: &[u8], path: &Path, dir: usize) -> Option<DeletedLog> {
-        let mut parts = bytes.splitn(4, |byte| *byte == b'\n');
-        let mut line = || str::from_utf8(parts.next()?).ok();
-        let version = line()?;
+        let lines = Vec::from_iter(str::from_utf8(bytes).ok()?.lines());
+        let [VERSION, name, recovery_point] = lines[..] else {
+            return None;
+        };
         Some(DeletedLog {
             path: path.to_owned(),
             dir,
-            deletion: Deletion::parse(line()?)?,
-            recovery_point: Offset(line()?.parse().ok()?),
-            description: match version {
-                "1" => None,
-                VERSION => Some(TopicDescription::decode(parts.next()?)?),
-                _ => return None,
-            },
+            deletion: Deletion::parse(name)?,
+            recovery_point: Offset(recovery_point.parse().ok()?),
+            description: None,
             closed_at: Instant::ZERO,
             compaction: None,
         })
@@ -143,9 +147,16 @@ impl DeletedLog {
             return; // It was read from the file.
         };
         let name = self.deletion.name();
-        let mut bytes = format!("{VERSION}\n{name}\n{}\n", self.recovery_point).into_bytes();
-        bytes.extend(description.encode());
-        if let Err(error) = run_blocking(|| replace(disk, &self.path.join(FILE), &bytes)) {
+        let text = format!("{VERSION}\n{name}\n{}\n", self.recovery_point);
+        let saved = run_blocking(|| {
+            replace(
+                disk,
+                &self.path.join(DESCRIPTION_FILE),
+                &description.encode(),
+            )?;
+            replace(disk, &self.path.join(FILE), text.as_bytes())
+        });
+        if let Err(error) = saved {
             warn!(
                 "A restart would end the final upload of {}: {error}",
                 self.name()
