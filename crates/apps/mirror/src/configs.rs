@@ -91,8 +91,16 @@ impl Owned {
     }
 
     /// `source` has the configs that are set on the source's topic. A failback returns them.
-    pub fn text(&self, source: &BTreeMap<String, String>) -> String {
-        json!({"version": 1, "configs": self.0, "source": source}).to_string()
+    pub fn text(
+        &self,
+        source: &BTreeMap<String, String>,
+        undo: Option<&serde_json::Value>,
+    ) -> String {
+        let mut list = json!({"version": 1, "configs": self.0, "source": source});
+        if let Some(undo) = undo {
+            list["undo"] = undo.clone();
+        }
+        list.to_string()
     }
 
     pub fn has_key(&self, key: &str) -> bool {
@@ -389,7 +397,7 @@ mod tests {
         let change = Changes::from([("retention.ms".into(), Some("900".into()))]);
         let list = format!(
             "{MIRROR_CONFIGS}={}",
-            owned.before(&change, &target).text(&BTreeMap::new())
+            owned.before(&change, &target).text(&BTreeMap::new(), None)
         );
         target.extend(configs(&list));
         assert!(!keeps_records(&source, &target));

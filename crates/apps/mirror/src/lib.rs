@@ -52,7 +52,7 @@ pub use milena_replicator as replicator;
 pub use plan::dry_run;
 pub use promotion::{Promoted, promote, promote_after};
 pub use report::{Event, Report};
-pub use returns::{Expiry, is_returned_config};
+pub use returns::{Expiry, is_returned_config, update_configs};
 pub use schemas::Registry;
 pub use session::run;
 pub use settings::Pattern;
@@ -83,6 +83,8 @@ pub struct Config {
     pub replication_factor: i16,
     /// How often topics, configs, log start offsets, group offsets and ACLs are copied. Large clusters get a multiple.
     pub sync_interval: Duration,
+    /// What `milena undo` stores with the topic before it is copied, as the member `undo` of `mirror.configs`.
+    pub undo: Option<serde_json::Value>,
     pub limits: Limits,
     pub seed: u64,
     pub listener: Box<dyn Fn(Event)>,

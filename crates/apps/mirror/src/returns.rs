@@ -9,12 +9,15 @@ use milena_client::{Client, Error as ClientError, now_millis};
 use milena_config::{MIRROR_CONFIGS, MirrorMark};
 use milena_protocol::Str;
 
-use crate::Error;
 use crate::configs::{
     self, CLEANUP_POLICY, Changes, Owned, PRODUCER_KEYS, RETENTION_KEYS, RETENTION_MS, TopicConfigs,
 };
 use crate::promotion::offsets_at;
 use crate::session::Session;
+use crate::settings::Purpose;
+use crate::shared::Shared;
+use crate::topics::Timing;
+use crate::{Compiled, Config, Error};
 
 type OwnConfigs = BTreeMap<String, String>;
 
@@ -70,6 +73,20 @@ pub(crate) fn plan(own: &OwnConfigs, target: &TopicConfigs) -> Changes {
     differing
         .map(|key| (key.clone(), own.get(key).cloned()))
         .collect()
+}
+
+/// Copies the configs of a topic that has started, and no records. A promotion does so only after the last record.
+pub fn update_configs<'a>(config: &'a Config, name: &'a Str) -> Compiled<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let shared = Shared::for_copying(config, Purpose::Promote);
+        let mut session = Session::new(&shared);
+        session.discover().await?;
+        let names = std::slice::from_ref(name);
+        let mut failures = session.copy_configs(names, Timing::Immediately).await?;
+        failures
+            .pop_first()
+            .map_or(Ok(()), |(_, error)| Err(Error::in_target(error)))
+    })
 }
 
 impl Session<'_> {

@@ -294,7 +294,7 @@ impl Session<'_> {
                     unconfirmed.insert(name, changes);
                     continue;
                 }
-                let list = owned.text(&own);
+                let list = owned.text(&own, self.shared.config.undo.as_ref());
                 if target.get(MIRROR_CONFIGS).is_none_or(|it| it.text != list) {
                     lists.push((name.clone(), Some(list)));
                 }

@@ -19,7 +19,8 @@ use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::recover_quorum::properties_file;
 use crate::replication::cluster::Cluster;
 use crate::restore::{
-    commit, committed_offset, files, read, run, value, wait_for_backup, with_backups, write,
+    commit, committed_offset, files, read, restore_ok, run, value, wait_for_backup, with_backups,
+    write,
 };
 use crate::schema_registry::{register, with_registry};
 use crate::transactional::{Producer, TV2, now_ms};
@@ -81,6 +82,22 @@ impl Site {
                 files(self.bucket.path()).into_keys().find(is_note)
             }),
         )
+    }
+
+    fn start_undo(&self, args: &str) -> Process {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        command.args(["undo", "--yes", "--bootstrap-server", &self.node.address]);
+        command.args(["-c", &properties_file(&self.node_dir), "--work-dir"]);
+        Process::start(command.arg(self.node_dir.path()).args(args.split(' ')))
+    }
+
+    /// The flag that selects a backup with everything up to now.
+    fn as_of_now(&self) -> String {
+        wait_for_backup(self.bucket.path());
+        let listed = restore_ok(&self.node_dir, &["--list"]);
+        let time = listed.lines().find_map(|it| it.split_once("Last backup:"));
+        let words = Vec::from_iter(time.unwrap().1.split_whitespace().take(2));
+        format!("--as-of {}", words.join("T"))
     }
 
     fn assert_returns(&self, args: &str, text: &str) {
@@ -185,7 +202,9 @@ fn the_operator_chooses_among_topics_and_needs_only_literal_acls() {
     commit(&mut site.wire, "readers", "orders", 1);
     let (original, _) = site.delete("orders");
     site.fill("orders", &[], 3);
+    wait_for_backup(site.bucket.path());
     let (recreated, _) = site.delete("orders");
+    let after_both = site.as_of_now();
     site.wire.create_topic("orders", 2, &[]);
     for acl in [
         "--allow-principal User:ANONYMOUS --operation All --topic orders",
@@ -195,6 +214,10 @@ fn the_operator_chooses_among_topics_and_needs_only_literal_acls() {
         run(&site.node, "kafka-acls", &format!("--add {acl}"));
     }
 
+    site.assert_refuses(
+        &format!("--topic orders {after_both}"),
+        "several deleted topics",
+    );
     let printed = site.assert_refuses("--topic orders", "--topic-id");
     let offsets = [original, recreated].map(|id| {
         let row = printed.lines().find(|it| it.starts_with(&id.to_string()));
@@ -330,18 +353,17 @@ fn a_large_topic_respects_the_deadline_and_the_disk_and_is_compared_with_its_pre
     site.wire.create_topic("other", 1, &[]);
     write_mebibytes(&mut site.wire, "other", 34);
 
-    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    command.args([
-        "undo",
-        "--topic",
-        "large",
-        "--yes",
-        "--bootstrap-server",
-        &site.node.address,
-    ]);
-    command.args(["-c", &properties_file(&site.node_dir), "--work-dir"]);
-    let mut running = Process::start(command.arg(site.node_dir.path()));
+    let running = site.start_undo("--topic large");
     running.wait_for("Paused", TIMEOUT);
+    drop(running);
+    let advised = "local.retention.bytes=100000000";
+    let mut running = site.start_undo(&format!("--topic large --config {advised}"));
+    running.wait_for("Paused", TIMEOUT);
+    until("the config applies during the pause", || {
+        configs_of(&site.node, "large")
+            .into_iter()
+            .find(|it| it == advised)
+    });
     write(&mut site.wire, "other", 34 * 16..35 * 16);
     assert_eq!(
         site.wire.alter_config(2, "large", "flush.ms", Some("9")).0,
@@ -352,4 +374,28 @@ fn a_large_topic_respects_the_deadline_and_the_disk_and_is_compared_with_its_pre
     assert!(!running.wait(TIMEOUT).success());
     site.assert_returns("--topic large --config flush.ms=9", "is returned.");
     assert_eq!(site.wire.log_end("large"), 7 * 16);
+}
+
+#[test]
+fn a_continued_copy_reports_what_the_interrupted_one_may_have_left_out() {
+    let mut site = Site::start(NodeDir::new());
+    site.wire.create_topic("large", 1, &TIERED);
+    write_mebibytes(&mut site.wire, "large", 3);
+    let as_of = site.as_of_now();
+    let (id, note) = site.delete("large");
+    site.assert_returns("--topic large --dry-run", "0 to 47");
+    let description = fs::read(&note).unwrap();
+    fs::remove_file(&note).unwrap();
+    let running = site.start_undo("--topic large --accept-loss --throttle 10000");
+    until("the copy has begun", || {
+        (site.wire.list_offset("large", 0, -1).2 > 0).then_some(())
+    });
+    drop(running);
+    fs::write(&note, description).unwrap();
+
+    site.assert_refuses("--topic large", "The interrupted command left out records");
+    site.assert_refuses(&format!("--topic large {as_of}"), "had another --as-of");
+    run(&site.node, "kafka-topics", "--delete --topic large");
+    site.assert_returns(&format!("--topic large --topic-id {id}"), "is returned.");
+    assert_eq!(site.wire.log_end("large"), 48);
 }

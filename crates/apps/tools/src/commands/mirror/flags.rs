@@ -219,6 +219,7 @@ fn config(
         exclude: pattern(options, "exclude", Pattern::of_topics)?,
         groups: pattern(options, "groups", Pattern::of_groups)?,
         reconfigures: options.has("reconfigure"),
+        undo: None,
         is_standby: options.has("standby"),
         copies_acls: options.has("acls"),
         registries: registries.map(Into::into),

@@ -35,8 +35,7 @@ pub(super) fn choose(
     if times.is_none_or(|(deleted_at, as_of)| as_of < deleted_at) {
         return Ok(chosen);
     }
-    // A time after the deletion leaves nothing out.
-    search.id = Some(chosen.id);
+    // A time after the deletion leaves nothing out, and does not identify a topic.
     search.as_of = None;
     find_one(remote, command, &search)
 }
@@ -68,8 +67,9 @@ fn find_one(
         });
     }
     found.pop().ok_or_else(|| {
+        let period = search.as_of.map_or("", |_| " before --as-of");
         let reason = format!(
-            "no backup of cluster {} has a deleted topic {}. Backups stay only for remote.storage.deletion.delay.ms",
+            "no backup of cluster {}{period} has a deleted topic {}. Backups stay only for remote.storage.deletion.delay.ms",
             search.cluster_id, search.name
         );
         unreadable(remote, command, reason)

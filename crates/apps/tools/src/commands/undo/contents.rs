@@ -28,6 +28,8 @@ pub(super) struct Contents {
     pub bytes: u64,
     /// What does not return or is not known, as sentences. The operator has to accept these.
     pub losses: Vec<String>,
+    /// Whether one of them concerns the records, and not only the groups.
+    pub lacks_records: bool,
 }
 
 /// What the cluster has not written yet.
@@ -56,6 +58,7 @@ impl Contents {
         groups::select(&mut offsets, command.groups.as_ref());
         let mut losses = plan.findings.losses.clone();
         losses.extend(lost_records(&deleted, &plan, outstanding));
+        let lacks_records = !losses.is_empty();
         losses.extend(lost_progress(&offsets, outstanding));
         Ok(Contents {
             replicas: command
@@ -66,6 +69,7 @@ impl Contents {
             plan,
             offsets,
             losses,
+            lacks_records,
         })
     }
 

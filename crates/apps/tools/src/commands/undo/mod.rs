@@ -60,6 +60,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let deleted = candidates::choose(&remote, &command, &cluster)?;
     let contents = remote.block_on(Contents::read(&remote.storage, &command, deleted));
     let mut contents = contents.map_err(|error| unreadable(&remote, &command, error))?;
+    repetition::add_earlier_loss(&command, &cluster, &mut contents);
     let deadline = milena_client::run(async {
         Deadline::read(&mut client(&command.client), &command, &contents).await
     });

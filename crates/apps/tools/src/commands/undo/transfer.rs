@@ -25,6 +25,8 @@ use crate::shared::restoring::PROGRESS_INTERVAL;
 
 const DISK_INTERVAL: Duration = Duration::from_millis(250);
 const DEADLINE_INTERVAL: Duration = Duration::from_secs(5);
+/// A throttled copy advances in steps, so a shorter time without progress does not show its rate.
+const STALL_TIME: Duration = Duration::from_secs(60);
 /// The copy pauses at the first share of a disk's margin, and continues at the second.
 const PAUSE_PERCENT: u64 = 100;
 const RESUME_PERCENT: u64 = 125;
@@ -40,7 +42,11 @@ pub(super) struct Transfer<'a> {
 
 impl Transfer<'_> {
     pub async fn run(&self, deadline: Deadline) -> Result<Vec<Promoted>, Error> {
-        if !matches!(self.cluster.existing, Existing::Unfinished(_)) {
+        if matches!(self.cluster.existing, Existing::Unfinished(_)) {
+            // This precedes any pause, because a lower local retention can be what ends it.
+            let config = self.mirror_config(None)?;
+            milena_mirror::update_configs(&config, &self.command.topic).await?;
+        } else {
             let mut target = client(&self.command.client);
             self.empty_topic().establish(&mut target).await?;
         }
@@ -110,13 +116,8 @@ impl Transfer<'_> {
                 .get()
                 .unwrap_or_else(|| self.contents.deleted.offset_count());
             let (first_lag, began) = *first.get_or_insert((lag, Instant::now()));
-            let ms_per_offset =
-                began.elapsed().as_millis() as f64 / (first_lag - lag).max(1) as f64;
-            // A copy that stands still has no rate. It is taken to miss the deadline by a little.
-            let needed_ms = match (ms_per_offset * lag as f64) as i64 {
-                needed_ms if first_lag > lag => needed_ms,
-                needed_ms => needed_ms.min(deadline.at_ms() - now_millis() + 1).max(0),
-            };
+            let remaining_ms = deadline.at_ms() - now_millis();
+            let needed_ms = estimate_ms(began.elapsed(), first_lag - lag, lag, remaining_ms);
             if let Some(miss) = deadline
                 .describe_miss(self.command, needed_ms)
                 .filter(|_| lag > 0)
@@ -132,9 +133,7 @@ impl Transfer<'_> {
         self.lag.set(Some(0));
         let mut target = client(&self.command.client);
         groups::commit(&mut target, &self.command.topic, &self.contents.offsets).await?;
-        comparison::require_equal(&mut target, &mut client(self.copy), self.contents).await?;
-        let stored = repetition::store(&mut target, self.command, self.contents).await;
-        stored.map_err(|error| format!("cannot store the options: {error}"))
+        comparison::require_equal(&mut target, &mut client(self.copy), self.contents).await
     }
 
     fn mirror_config(&self, bytes_per_second_max: Option<u64>) -> Result<Config, Error> {
@@ -151,6 +150,7 @@ impl Transfer<'_> {
             registries: None,
             replication_factor: self.contents.replicas,
             sync_interval: Duration::from_secs(1),
+            undo: Some(repetition::describe(self.command, self.contents)),
             limits: Limits {
                 bytes_per_second_max,
                 ..Limits::default()
@@ -158,6 +158,17 @@ impl Transfer<'_> {
             seed: connect::seed().next_u64(),
             listener: listen(self.lag.clone()),
         })
+    }
+}
+
+/// The time for `lag` more offsets. A stalled copy has no rate, so it is assumed to need just over `remaining_ms`.
+fn estimate_ms(elapsed: Duration, copied: i64, lag: i64, remaining_ms: i64) -> i64 {
+    if copied > 0 {
+        (elapsed.as_millis() as f64 * lag as f64 / copied as f64) as i64
+    } else if elapsed < STALL_TIME {
+        0
+    } else {
+        remaining_ms.max(0) + 1
     }
 }
 
@@ -209,4 +220,19 @@ fn listen(last_lag: Rc<Cell<Option<i64>>>) -> Box<dyn Fn(Event)> {
             }
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_low_rate_or_a_long_stall_misses_the_deadline() {
+        let estimate =
+            |seconds, copied| estimate_ms(Duration::from_secs(seconds), copied, 1000, 90_000);
+        assert_eq!(estimate(5, 100), 50_000);
+        assert_eq!(estimate(5, 10), 500_000);
+        assert_eq!(estimate(5, 0), 0);
+        assert_eq!(estimate(60, 0), 90_001);
+    }
 }
