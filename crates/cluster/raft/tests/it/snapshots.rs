@@ -78,7 +78,7 @@ fn a_dynamic_quorum_names_its_voters_in_the_header() {
     let bytes = Bytes::from(builder.finish(time).concat());
     let batches: Vec<_> = walk(bytes).collect::<Result<_, _>>().unwrap();
     // Apache Kafka's header batch for such a voter has 166 bytes.
-    assert_eq!(batches[0].bytes, 166);
+    assert_eq!(batches[0].bytes.len(), 166);
     assert_eq!(batches[0].control[1], ControlRecord::KRaftVersion(1));
     assert_eq!(
         batches[0].control[2],
