@@ -8,7 +8,7 @@ use milena_base::Offset;
 
 use super::{ClosedSegment, Log};
 use crate::error::Fault;
-use crate::segment::Segment;
+use crate::segment::{Segment, TXN_ENTRY_BYTES, parse_txn_index};
 
 impl Log {
     /// Like [`Log::closed_segment`], but without the records below `from` if the segment can be split there. Also
@@ -32,6 +32,7 @@ impl Log {
         files.records.length -= position;
         files.offset_index = shift_offset_index(&files.offset_index, offsets, position);
         files.time_index = shift_time_index(&files.time_index, offsets);
+        files.txn_index = files.txn_index.and_then(|it| trim_txn_index(&it, from));
         Ok(Some((from, files)))
     }
 }
@@ -81,4 +82,13 @@ fn shift_time_index(mut index: &[u8], offsets: u32) -> Bytes {
         }
     }
     shifted.into()
+}
+
+/// Apache Kafka cannot read a remote segment whose index has a marker before its start (`TransactionIndex.sanityCheck`).
+/// A malformed index stays whole, so that readers report it.
+fn trim_txn_index(index: &Bytes, from: Offset) -> Option<Bytes> {
+    let aborted = parse_txn_index(index).unwrap_or_default();
+    let earlier = aborted.partition_point(|it| it.last_offset < from);
+    let rest = index.slice(earlier * TXN_ENTRY_BYTES..);
+    (!rest.is_empty()).then_some(rest)
 }

@@ -197,6 +197,30 @@ fn the_end_of_a_segment_has_the_files_of_a_segment_that_begins_there() {
 }
 
 #[test]
+fn the_end_of_a_segment_has_only_the_aborted_transactions_that_end_in_it() {
+    let mut log = LogFixture::simulated(&SimDisk::new(1), tiered()).open_new();
+    for producer in [7, 8] {
+        append(&mut log, producer_batch(producer, 0, 0, 1, true));
+    }
+    for producer in [7, 8] {
+        let abort = marker(producer, 0, false);
+        try_append(&mut log, abort, 0, AppendOrigin::Coordinator).unwrap();
+    }
+    append(&mut log, batch(1, 10, 700));
+    drop(log.roll(at(1_000)).unwrap());
+    let mut aborted_from = |from| {
+        let files = log.closed_segment_from(Offset::ZERO, Offset(from));
+        let (start, files) = files.unwrap().unwrap();
+        assert_eq!(start, Offset(from));
+        let aborted = parse_txn_index(&files.txn_index?).unwrap();
+        Some(Vec::from_iter(aborted.iter().map(|it| it.producer_id)))
+    };
+    assert_eq!(aborted_from(2), Some(vec![7, 8]));
+    assert_eq!(aborted_from(3), Some(vec![8]));
+    assert_eq!(aborted_from(4), None);
+}
+
+#[test]
 fn a_full_disk_drops_only_local_copies() {
     let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     log.set_uploaded(Some(&Uploaded(9)));
