@@ -47,7 +47,8 @@ pub(super) enum Outdated {
 
 #[derive(Clone, Copy, Debug)]
 struct Replacement {
-    /// The monotonic clock keeps a wall clock that was wrong from extending the delay.
+    time: Timestamp,
+    /// `time` on the monotonic clock.
     replaced_at: MonoMs,
     found_at: Instant,
 }
@@ -55,6 +56,7 @@ struct Replacement {
 impl Replacement {
     fn new(time: Timestamp, now: Now) -> Replacement {
         Replacement {
+            time,
             replaced_at: mono_ms(now) - now.wall.0.saturating_sub(time.0).max(0),
             found_at: now.mono,
         }
@@ -62,8 +64,11 @@ impl Replacement {
 
     fn is_due(self, outdated: &Outdated, settings: Settings, now: Now) -> bool {
         let waited = now.mono.since(self.found_at);
-        let age_ms = mono_ms(now).saturating_sub(self.replaced_at).max(0);
-        let is_delay_over = Duration::from_millis(age_ms as u64) >= settings.deletion_delay;
+        // The wall clock may be wrong now, or may have been wrong at the discovery, so the lower age applies.
+        let wall_age_ms = now.wall.0.saturating_sub(self.time.0);
+        let mono_age_ms = mono_ms(now).saturating_sub(self.replaced_at);
+        let age = Duration::from_millis(wall_age_ms.min(mono_age_ms).max(0) as u64);
+        let is_delay_over = age.max(waited) >= settings.deletion_delay;
         let grace = settings.intervals(GRACE_INTERVALS).min(GRACE_MAX);
         match outdated {
             Outdated::Obsolete(_) => true,
@@ -99,6 +104,7 @@ impl Cleanup {
         for (outdated, time) in found {
             let new = Replacement::new(time, now);
             let known = queue.outdated.entry(outdated).or_insert(new);
+            known.time = known.time.min(time);
             known.replaced_at = known.replaced_at.min(new.replaced_at);
         }
     }
@@ -256,6 +262,7 @@ async fn delete_removed_topics(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{HOUR, NOW};
 
     #[test]
     fn the_delay_counts_from_the_replacement_and_the_grace_period_from_its_discovery() {
@@ -273,5 +280,23 @@ mod tests {
         assert!(!is_due(0, 0, 9_999) && is_due(0, 100_000, 10_000));
         assert!(!is_due(60_000, 40_001, 10_000) && is_due(60_000, 40_000, 10_000));
         assert!(!is_due(60_000, i64::MAX, 59_999) && is_due(60_000, i64::MAX, 60_000));
+    }
+
+    #[test]
+    fn a_clock_that_was_wrong_at_the_discovery_does_not_shorten_the_delay() {
+        let settings = Settings {
+            interval: Duration::from_secs(1),
+            may_delete: true,
+            deletion_delay: Duration::from_secs(60),
+        };
+        for (replaced_ms, found_ms) in [(NOW, NOW + HOUR), (NOW - HOUR, NOW - HOUR)] {
+            let found_at = Now::from_millis(0, found_ms);
+            let replacement = Replacement::new(Timestamp(replaced_ms), found_at);
+            let is_due = |waited_ms: u64| {
+                let now = Now::from_millis(waited_ms, NOW + waited_ms as i64);
+                replacement.is_due(&Outdated::Positions(String::new()), settings, now)
+            };
+            assert!(!is_due(59_999) && is_due(60_000));
+        }
     }
 }
