@@ -101,7 +101,7 @@ impl StoredPositions {
     }
 
     /// Offsets only grow within a generation, so they order positions whose times cannot be trusted.
-    fn has_reached(&self, id: TopicIdPartition, position: Position) -> bool {
+    pub fn has_reached(&self, id: TopicIdPartition, position: Position) -> bool {
         let offsets = |it: &Position| (it.high_watermark, it.log_start);
         self.latest
             .get(&id)

@@ -181,7 +181,12 @@ impl DeletedTopic {
             is_incomplete: false,
         };
         let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
-        let began_by = |time: Timestamp| chains.iter().rposition(|(_, began)| *began <= time);
+        let began_by = |time: Timestamp| {
+            // The time in the name of a chain is not corrected after a clock was ahead.
+            let written = pieces.iter().filter(|it| it.time <= time);
+            let latest = written.map(|it| it.chain).max()?;
+            chains.binary_search(&latest).ok()
+        };
         let first = began_by(self.as_of.unwrap_or(self.seen_at())).unwrap_or(0);
         let count = self.absent_at.map_or(chains.len(), |time| {
             began_by(time).map_or(1, |last| last + 2)

@@ -4,11 +4,12 @@
 use std::cmp::Reverse;
 
 use futures_util::future::join_all;
-use milena_base::TopicIdPartition;
+use milena_base::{Timestamp, TopicIdPartition};
 use milena_tiered::RemoteStorage;
 
 use crate::Error;
 use crate::blobs::{self, Positions};
+use crate::dating::is_future;
 use crate::layout::{Layout, Part, list};
 use crate::positions::StoredPositions;
 
@@ -24,6 +25,7 @@ impl StoredPositions {
         layout: &Layout,
         partitions: &[TopicIdPartition],
     ) -> Result<(), Error> {
+        let now = storage.runtime().now().wall;
         let mut outdated = partitions.to_vec();
         for chunk in newest_parts(storage, layout)
             .await?
@@ -33,7 +35,7 @@ impl StoredPositions {
             outdated.retain(|id| {
                 self.latest
                     .get(id)
-                    .is_none_or(|(time, _)| *time < newest.time)
+                    .is_none_or(|(time, _)| *time < newest.time || is_future(*time, now))
             });
             if outdated.is_empty() {
                 break;
@@ -43,7 +45,7 @@ impl StoredPositions {
                 .map(|(_, key)| blobs::read_positions(storage, key));
             for ((part, _), result) in chunk.iter().zip(join_all(reads).await) {
                 match result {
-                    Ok((_, positions)) => self.add_later(*part, &positions, &outdated),
+                    Ok((_, positions)) => self.add_later(*part, &positions, &outdated, now),
                     // A replaced part may have been deleted or archived, or may need a retired key pair.
                     Err(error) if error.needs_new_copy() => {}
                     Err(error) => return Err(error),
@@ -53,12 +55,21 @@ impl StoredPositions {
         Ok(())
     }
 
-    fn add_later(&mut self, part: Part, positions: &Positions, partitions: &[TopicIdPartition]) {
+    fn add_later(
+        &mut self,
+        part: Part,
+        positions: &Positions,
+        partitions: &[TopicIdPartition],
+        now: Timestamp,
+    ) {
         for (id, position) in partitions
             .iter()
             .filter_map(|id| positions.get_key_value(id))
         {
             let is_later = self.latest.get(id).is_none_or(|(time, known)| {
+                if is_future(part.time.max(*time), now) {
+                    return !self.has_reached(*id, *position);
+                }
                 *time < part.time && known.high_watermark <= position.high_watermark
             });
             if is_later {
@@ -80,7 +91,7 @@ async fn newest_parts(
     let parts = objects.filter_map(|it| Some((layout.parse_positions(&it.key)?, it.key)));
     let mut parts = Vec::from_iter(parts);
     let now = storage.runtime().now().wall;
-    parts.sort_by_key(|(part, _)| (part.time > now, Reverse(part.time)));
+    parts.sort_by_key(|(part, _)| (is_future(part.time, now), Reverse(part.time)));
     parts.truncate(PARTS_MAX);
     Ok(parts)
 }
@@ -142,5 +153,13 @@ mod tests {
         assert_eq!(restored_end(&parts), Some(90));
         parts.push((3, 20, Some(200)));
         assert_eq!(restored_end(&parts), Some(200));
+    }
+
+    #[test]
+    fn a_part_that_is_dated_in_the_future_hides_no_later_end() {
+        let mut parts = vec![(1, 1_000_000, Some(60)), (1, 8, Some(50)), (1, 10, None)];
+        assert_eq!(restored_end(&parts), Some(60));
+        parts.push((1, 9, Some(90)));
+        assert_eq!(restored_end(&parts), Some(90));
     }
 }
