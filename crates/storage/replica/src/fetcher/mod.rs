@@ -552,8 +552,9 @@ impl Fetcher {
             }
             ActionOutcome::Retry => {
                 progress.may_differ = true; // The truncation to the high watermark may not have happened.
-                if let FetchState::Suspended(_) = progress.state {
-                    progress.state = FetchState::Fetching;
+                // These states hold a position, which the log may have left for good.
+                if let FetchState::OutOfRange(..) | FetchState::Suspended(_) = progress.state {
+                    self.fetch_again(id);
                 }
                 self.pause(id, now);
             }
