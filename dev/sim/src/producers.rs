@@ -1,8 +1,7 @@
 //! Checks that a replica's producer state equals the state rebuilt from its log ([44]). Deduplication and fencing
 //! depend on it.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Timestamp};
 use milena_broker::storage::Hosted;
 use milena_records::BatchHeader;

@@ -1,7 +1,6 @@
 //! The symptoms of a sick broker, and the checks of the scenes about one.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Now, Offset, TopicIdPartition};
 use milena_broker::storage::IoWatchdog;
 use milena_metadata::{Demotions, Partition};

@@ -52,7 +52,8 @@ fn listen(port: u16) -> Option<TcpListener> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
+    use milena_base::collections::BTreeSet;
 
     use super::*;
 

@@ -1,7 +1,6 @@
 //! Healthy clusters for tests, also for those of the crates that use this one.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_client::Address;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;

@@ -1,7 +1,6 @@
 //! Replication throttles (KIP-73): their keys, and the replicas that a set of moves must throttle.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 
 use crate::reassignments::{Assignment, Reassignments};

@@ -1,7 +1,6 @@
 //! Looks up offsets by timestamp (ListOffsets), with a separate result for each partition.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{LATEST, version_min};
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::TopicPartition;

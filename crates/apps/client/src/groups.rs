@@ -1,7 +1,6 @@
 //! Admin requests for consumer groups: describes and alters their members and offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;

@@ -1,7 +1,6 @@
 //! Requests about offsets: ListOffsets, DeleteRecords, OffsetFetch and OffsetCommit. Each goes to one broker, without retries.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{

@@ -1,8 +1,7 @@
 //! Decides which topic configs the target takes from the source, and reads and changes configs in bulk.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use milena_base::ErrorCode;
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};
@@ -72,9 +71,8 @@ impl Owned {
     pub fn read(target: &TopicConfigs) -> Option<Owned> {
         let json = serde_json::from_str(&target.get(MIRROR_CONFIGS)?.text).unwrap_or(json!(null));
         let pairs = serde_json::from_value(json["configs"].clone()).ok();
-        Some(Owned(
-            pairs.filter(|_| json["version"] == 1).unwrap_or_default(),
-        ))
+        let pairs: Vec<_> = pairs.filter(|_| json["version"] == 1).unwrap_or_default();
+        Some(Owned(pairs.into_iter().collect()))
     }
 
     /// For a topic that was started without a list. Its mirror replaced every value that differed from the source's.

@@ -1,9 +1,8 @@
 //! Returns a topic to the cluster that once had it: from a restored copy of that cluster, or in a failback. The topic
 //! gets the configs that it had there, and inherits the others from that cluster again.
 
-use std::collections::BTreeMap;
-
 use milena_base::MirrorState;
+use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::{Client, Error as ClientError, now_millis};
 use milena_config::{MIRROR_CONFIGS, MirrorMark};
@@ -38,7 +37,10 @@ pub(crate) fn own_configs(configs: &TopicConfigs) -> OwnConfigs {
 /// The configs that a promoted topic had in the cluster that it was copied from, with the changes since the promotion.
 fn configs_before_move(source: &TopicConfigs, target: &TopicConfigs) -> Option<OwnConfigs> {
     let stored: serde_json::Value = serde_json::from_str(&source.get(MIRROR_CONFIGS)?.text).ok()?;
-    let mut own: OwnConfigs = serde_json::from_value(stored["source"].clone()).ok()?;
+    let mut own = OwnConfigs::new();
+    for (key, value) in stored["source"].as_object()? {
+        own.insert(key.clone(), value.as_str()?.into());
+    }
     let owned = Owned::read(source)?;
     for (key, value) in source.iter().filter(|(key, _)| !configs::is_local(key)) {
         let must_match =

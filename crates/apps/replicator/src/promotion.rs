@@ -1,7 +1,6 @@
 //! The conditions of a planned promotion: the source is at rest, and the target has replicated all of it.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_protocol::TopicPartition;
 
 use super::{Progress, State};

@@ -1,7 +1,6 @@
 //! Reads the configs of a topic from the metadata.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_config::{ExtensionKey, MirrorMark, Owner};
 use milena_metadata::{ConfigResource, Image};
 use milena_tiered::catalog;

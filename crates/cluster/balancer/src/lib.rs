@@ -27,8 +27,7 @@ mod placement;
 mod replica_set;
 mod required;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 
 pub use cluster::{Broker, BrokerState, Cluster, Partition, Topic};

@@ -1,7 +1,6 @@
 //! Brokers: registration, heartbeats, fencing, controlled shutdown and unregistration.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Plant, planted, reached};
 use milena_metadata::{Broker, KRAFT_VERSION, METADATA_VERSION, VersionRange};
 use milena_protocol::broker_registration_request::Listener;

@@ -1,8 +1,7 @@
 //! IncrementalAlterConfigs, AlterConfigs, and the configuration of a new topic. The crate `config` decides which values
 //! are valid. The checks here need the metadata.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_config::{keys, topic_policy};

@@ -1,7 +1,6 @@
 //! DeleteTopics. v5: error messages. v6: topics by id.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::keys;
 use milena_protocol::delete_topics_response::DeletableTopicResult;

@@ -1,7 +1,6 @@
 //! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};

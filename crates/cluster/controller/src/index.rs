@@ -1,7 +1,6 @@
 //! An index of the metadata, for fast lookups. It is built from the image only, and changes when records are replayed.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_metadata::{Image, Partition};
 use milena_protocol::AccessControlEntryRecord;

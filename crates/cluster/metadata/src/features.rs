@@ -1,7 +1,6 @@
 //! The features other than `metadata.version`, and the finalized levels of all features.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_protocol::{FeatureLevelRecord, MetadataRecord, Str};
 
 use crate::image::VersionedRecord;

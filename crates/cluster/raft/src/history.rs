@@ -2,8 +2,7 @@
 //! uses the latest voter set even before it is committed, and returns to the one before if the record is truncated.
 //! Kafka class: `KRaftControlRecordStateMachine`.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{Offset, reached};
 
 use crate::batch::{ControlRecord, walk};

@@ -1,8 +1,7 @@
 //! The formats of the znodes that Apache Kafka's brokers and tools use, and of Milena's three znode types under
 //! [`CLUSTER`].
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Uuid};
 use serde_json::{Value, json};
 

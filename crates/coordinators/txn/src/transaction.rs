@@ -1,7 +1,6 @@
 //! The state of one transactional id. Each change is a method that returns the new state.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, TopicPartition};
 
 use crate::EPOCH_BUMP_MIN_VERSION;

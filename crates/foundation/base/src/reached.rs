@@ -5,7 +5,8 @@
 #[cfg(feature = "plants")]
 mod coverage {
     use std::cell::RefCell;
-    use std::collections::BTreeSet;
+
+    use crate::collections::BTreeSet;
 
     thread_local!(static REACHED: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) });
 
@@ -22,7 +23,8 @@ mod coverage {
 
 #[cfg(not(feature = "plants"))]
 mod coverage {
-    use std::collections::BTreeSet;
+
+    use crate::collections::BTreeSet;
 
     /// Notes that this thread took the branch of this name.
     #[inline(always)]

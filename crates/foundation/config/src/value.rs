@@ -1,7 +1,8 @@
 //! Parses text into typed values, and formats them as Kafka does.
 
-use std::collections::BTreeSet;
 use std::fmt;
+
+use milena_base::collections::BTreeSet;
 
 use crate::java;
 use crate::key::{Key, Type};

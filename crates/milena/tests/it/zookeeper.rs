@@ -2,7 +2,6 @@
 
 mod restarts;
 
-use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
@@ -11,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use milena_base::collections::BTreeSet;
 use milena_config::Properties;
 use milena_protocol::{DescribeUserScramCredentialsRequest, MetadataRequest, MetadataResponse};
 use milena_zookeeper::simulated::{Connection, ZooKeeper};

@@ -1,7 +1,6 @@
 //! Applies a file to every MBean that a node can have, to find the rules that match nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_metrics::{BeanQuery, BeanValue};
 
 use crate::attribute::Attribute;

@@ -1,7 +1,6 @@
 //! The API versions that a peer supports.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_protocol::{ApiKey, ApiVersionsResponse};
 
 /// A peer's ApiVersions response.

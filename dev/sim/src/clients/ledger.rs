@@ -1,7 +1,6 @@
 //! The combined knowledge of one group's members: partition ownership and committed offsets.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{Offset, TopicIdPartition};
 use milena_protocol::Str;
 

@@ -1,8 +1,9 @@
 //! An idempotent producer (acks=all): sends every batch until it is acknowledged, several at a time in order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Timestamp, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};

@@ -1,7 +1,8 @@
 //! The logic shared by all consumers: positions, fetch requests, and the validation of responses.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{AbortedTransaction, PartitionData};

@@ -1,8 +1,7 @@
 //! Checks the copies of mirrors against their sources. It decides what is committed from the markers in the source's
 //! log, and so does not depend on the aborted transactions that a fetch lists.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_records::{Batch, ControlType, Limits};
 
 use super::{Check, CommittedPartition, PartitionChecks, value_of, violation};

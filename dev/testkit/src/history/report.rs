@@ -1,7 +1,8 @@
 //! The checker's findings.
 
-use std::collections::BTreeMap;
 use std::fmt;
+
+use milena_base::collections::BTreeMap;
 
 use super::{Op, Outcome, Step};
 

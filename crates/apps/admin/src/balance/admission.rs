@@ -1,8 +1,7 @@
 //! Decides which of the planned moves can start now.
 
-use std::collections::BTreeMap;
-
 use milena_balancer::{BrokerState, Move};
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::DirMove;

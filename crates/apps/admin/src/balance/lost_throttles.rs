@@ -19,8 +19,11 @@ impl LostThrottles {
     /// Compares a snapshot with the previous one. `written` are the marks that should exist. Returns a warning once.
     pub fn check(&mut self, state: &State, written: &Marks) -> Option<String> {
         let present = state.marks();
-        let mut expected = self.marks.intersection(written);
-        let lost = match expected.find(|mark| !present.contains(mark)) {
+        let lost = match self
+            .marks
+            .intersection(written)
+            .find(|mark| !present.contains(mark))
+        {
             Some(mark) => Some(format!("the throttled replicas of topic {}", mark.topic())),
             None if self.had_rates && state.is_rate_missing() && !written.is_empty() => {
                 Some("the throttle's rates".to_owned())

@@ -1,7 +1,6 @@
 //! The progress of our moves, derived from one snapshot.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::marks::Owner;

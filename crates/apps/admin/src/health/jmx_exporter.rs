@@ -1,6 +1,6 @@
 //! The parts of a JMX exporter's configuration that brokers cannot apply.
 
-use std::collections::BTreeMap;
+use milena_base::collections::BTreeMap;
 
 use super::{Report, abbreviated};
 use crate::Snapshot;

@@ -1,7 +1,6 @@
 //! Reassignments that are in progress or blocked, and throttles that an earlier one left behind.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;

@@ -1,7 +1,6 @@
 //! Partitions without enough in-sync replicas, unsuitable replication factors, and leader imbalance.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;

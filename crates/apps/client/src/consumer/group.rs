@@ -1,8 +1,7 @@
 //! Group membership code shared by both protocols. `classic` implements the classic protocol, and `heartbeat` the
 //! consumer protocol.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::Str;
 use tokio::time::{Duration, Instant};

@@ -11,9 +11,10 @@ mod heartbeat;
 mod member;
 mod offsets;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use milena_base::BrokerId;
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::{
     ConsumerGroupHeartbeatResponse, FetchResponse, HeartbeatResponse, JoinGroupResponse,
     OffsetCommitResponse, Str, SyncGroupResponse,

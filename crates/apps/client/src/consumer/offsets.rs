@@ -1,7 +1,6 @@
 //! Offsets: ListOffsets, OffsetFetch and OffsetCommit.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use tokio::time::{Duration, Instant};

@@ -1,8 +1,7 @@
 //! The backlog of a share group, as reported by the partition leaders. Kafka has no request for it;
 //! `crates/wire/protocol/messages/README.md` describes the extension.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};

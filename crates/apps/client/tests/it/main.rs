@@ -4,8 +4,7 @@ mod consuming;
 mod producing;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::{Assignor, Member, TopicPartition};
 use milena_protocol::Str;
 use milena_testkit::{Command, check};

@@ -5,8 +5,7 @@
 //! replaced the pods. The chart does not render the strategy, so Helm leaves it alone, and `kubectl rollout` works
 //! between upgrades.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
 use serde_json::{Value, json};
 

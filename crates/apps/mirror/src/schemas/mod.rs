@@ -10,8 +10,7 @@ mod pacing;
 mod registry;
 mod subjects;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::percent;
 use milena_http_client::Method;
 use milena_protocol::Str;

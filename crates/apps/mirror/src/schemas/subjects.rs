@@ -1,8 +1,7 @@
 //! Follows the configs of subjects, including their aliases. A registry redirects all requests for the versions of an
 //! alias, so those would read and change another subject.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 use serde_json::Value;
 

@@ -1,7 +1,6 @@
 //! The routes under `/schemas`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_schemas::json::Json;
 
 use super::call::Call;

@@ -1,7 +1,6 @@
 //! The routes under `/subjects` and `/compatibility`.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_schemas::json::Json;
 
 use super::call::Call;

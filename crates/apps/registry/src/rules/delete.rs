@@ -1,6 +1,6 @@
 //! Soft and permanent deletes.
 
-use std::collections::BTreeSet;
+use milena_base::collections::BTreeSet;
 
 use super::error::{Error, Result};
 use super::query::{Filter, VersionSelector};

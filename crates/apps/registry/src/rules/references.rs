@@ -1,7 +1,6 @@
 //! Resolves references and parses stored schemas.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_schemas::{Dependency, Limit, Schema};
 
 use super::definition::Reference;

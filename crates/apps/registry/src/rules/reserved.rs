@@ -1,7 +1,6 @@
 //! The reserved fields of `validateFields`. A schema's metadata lists them, separated by commas.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_schemas::json::Json;
 
 use super::contract;

@@ -1,6 +1,6 @@
 //! A parsed Avro schema. Named types are in a table, so that recursive types need no cycles of pointers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use milena_base::collections::{BTreeMap, BTreeSet};
 
 use crate::json::Json;
 

@@ -1,6 +1,6 @@
 //! Parses Avro's JSON form.
 
-use std::collections::{BTreeMap, BTreeSet};
+use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::model::{
     Avro, Body, Field, Name, Named, Primitive, Properties, Type, branch_name, java_double,

@@ -1,6 +1,6 @@
 //! A loaded JSON Schema. Nodes are in a table and refer to each other by index.
 
-use std::collections::{BTreeMap, BTreeSet};
+use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::pattern::Pattern;
 use crate::json::Json;

@@ -1,7 +1,6 @@
 //! Normalizes options and numbers.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use prost_reflect::{DescriptorPool, Kind};
 
 use super::names;

@@ -1,7 +1,6 @@
 //! Assigns the restored partitions to the new cluster's brokers.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
 use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};

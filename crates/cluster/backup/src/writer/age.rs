@@ -1,8 +1,7 @@
 //! The age of the last complete backup. The times in the keys are wall-clock times of several brokers, and any clock
 //! can be stepped. So each time is converted to this process's monotonic clock once, when its object is first listed.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Now, Timestamp};
 
 use crate::layout::Component;

@@ -1,7 +1,6 @@
 //! The feature levels of a new cluster.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_metadata::{FEATURES, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, feature};
 
 use super::FormatError;

@@ -1,7 +1,6 @@
 //! The first voters of a dynamic quorum. Kafka classes: `DynamicVoters`, `DynamicVoter`.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_raft::{Endpoint, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
 

@@ -1,7 +1,6 @@
 //! Converts topic configs and dynamic broker configs to the current keys.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::{Key, Scope, broker_key, keys};
 use milena_metadata::ConfigResource;
 use milena_protocol::{ConfigRecord, MetadataRecord};

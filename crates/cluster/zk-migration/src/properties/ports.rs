@@ -1,7 +1,6 @@
 //! Chooses the controller port of a node whose properties file has no controller listener.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_config::Properties;
 
 use super::ZooKeeperStart;

@@ -1,7 +1,6 @@
 //! DeleteGroups: deletes empty groups and all their offsets.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::delete_groups_response::DeletableGroupResult;

@@ -1,7 +1,6 @@
 //! Delivers the share coordinator's results to a share group. There is no response.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{ReplyHandle, ShardOperation};
 

@@ -1,7 +1,6 @@
 //! Tasks of a streams application: a task is one subtopology's work on one partition of its source topics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 /// A subtopology's id, and a partition.

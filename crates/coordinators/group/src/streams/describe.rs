@@ -1,7 +1,6 @@
 //! Describes a streams group for StreamsGroupDescribe.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,

@@ -1,7 +1,6 @@
 //! The topology of a streams application, as its members send it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 use milena_protocol::streams_group_heartbeat_request as request;

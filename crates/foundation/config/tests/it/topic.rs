@@ -1,5 +1,4 @@
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_config::{CompressionType, NodeConfig, Properties, TopicSettings};
 
 fn node(extra: &[(&str, &str)]) -> NodeConfig {

@@ -1,6 +1,5 @@
 //! The authorizer decides in the same way as a naive scan of all ACLs, for any ACLs and any sequence of changes.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -8,6 +7,7 @@ use imbl::OrdMap;
 use milena_auth::{
     Authorizer, AuthorizerOptions, Operation, Principal, Resource, StandardAuthorizer,
 };
+use milena_base::collections::BTreeMap;
 use milena_base::{Prng, Uuid};
 use milena_protocol::{AccessControlEntryRecord, Str};
 

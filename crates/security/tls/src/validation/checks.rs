@@ -1,7 +1,6 @@
 //! The checks of validity periods, basic constraints, key usage and critical extensions.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Extension, X509Version};
 
 use super::{Link, Purpose};

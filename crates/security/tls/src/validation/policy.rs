@@ -4,8 +4,7 @@
 //! Only the existence of a valid policy matters, so this keeps the policies that the next certificate may assert
 //! instead of the RFC's policy tree, which can grow exponentially.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use x509_parser::prelude::ParsedExtension;
 
 use super::Link;

@@ -2,8 +2,7 @@
 //!
 //! With `flush.messages=1`, the leader's new log start offset is durable before the response.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Offset};
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::delete_records_response::{

@@ -1,8 +1,7 @@
 //! DescribeUserScramCredentials (KIP-554). Returns mechanisms and iteration counts from the metadata image, but never
 //! secrets.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, ScramMechanism};
 use milena_metadata::Image;
 use milena_protocol::describe_user_scram_credentials_response::{

@@ -1,9 +1,10 @@
 //! Follows the partitions that have or may get remote segments, and finds their uploads and deletions.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, Instant, Now, Offset, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_config::TopicSettings;
 use milena_log::{LeaderEpochs, Log, LogStartProof, SegmentSummary, UploadProof};

@@ -1,7 +1,6 @@
 //! Tests a node's metrics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_broker::monitoring::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 

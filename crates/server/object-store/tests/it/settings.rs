@@ -1,7 +1,6 @@
 //! Every key takes effect, is named in a warning, or is an error.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_object_store::Settings;
 use milena_tiered::storage::CompressionMode;
 

@@ -1,7 +1,6 @@
 //! Replays one partition of the metadata topic. Kafka class: `RemoteLogMetadataCache`.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
-
+use milena_base::collections::{BTreeMap, BTreeSet, Entry as MapEntry};
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_records::{Batch, BatchError, Limits};
 
@@ -55,7 +54,7 @@ impl State {
 
     fn add(&mut self, segment: &SegmentMetadata) {
         // A repeated record must not return a finished segment to its first state.
-        if let btree_map::Entry::Vacant(start) = self.starts().entry(segment.id.id) {
+        if let MapEntry::Vacant(start) = self.starts().entry(segment.id.id) {
             start.insert(segment.start_offset);
             self.log.put(Entry::new(segment));
         }

@@ -252,7 +252,8 @@ fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetada
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+
+    use milena_base::collections::BTreeSet;
 
     use super::*;
     use crate::objects::{CustomField, ObjectKeys, custom_metadata};

@@ -1,9 +1,10 @@
 //! Remembers where recent reads ended. A sequential reader then needs no index, and is recognized for read-ahead.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Offset, TopicIdPartition};
 
 use super::cache::SegmentKey;

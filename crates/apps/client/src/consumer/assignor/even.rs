@@ -1,6 +1,8 @@
 //! Sticky assignment for members with identical subscriptions. Their partition counts differ by at most one.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
+
+use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::TopicPartition;
 use super::sticky::AssignorInput;

@@ -5,8 +5,7 @@ mod even;
 mod sticky;
 mod uneven;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 pub use milena_protocol::TopicPartition;
 

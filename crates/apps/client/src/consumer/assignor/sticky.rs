@@ -2,8 +2,7 @@
 //! are assigned by `even` if all members have the same subscription, and by `uneven` otherwise. Ties are broken in the
 //! order of Java's `HashMap`, so that the result matches Kafka's.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::java;
 use milena_protocol::Str;
 

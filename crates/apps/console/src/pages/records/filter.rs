@@ -1,8 +1,7 @@
 //! Parses the start position and the filters of a record search.
 
-use std::collections::BTreeMap;
-
 use milena_base::UtcTime;
+use milena_base::collections::BTreeMap;
 use milena_client::now_millis;
 
 use super::integers::IntegerParts;

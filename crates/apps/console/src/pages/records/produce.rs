@@ -1,9 +1,8 @@
 //! Produces one record.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use maud::{Markup, html};
+use milena_base::collections::BTreeMap;
 use milena_client::Producer;
 use milena_client::producer::{ProducerConfig, Record};
 use milena_protocol::Str;

@@ -1,7 +1,6 @@
 //! The tables of `kafka-share-groups`, exactly as Kafka prints them.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_cli::output;
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;

@@ -1,7 +1,6 @@
 //! The tables of `kafka-streams-groups`, exactly as Kafka prints them.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_client::consumer::TopicPartition;
 use milena_protocol::streams_group_describe_response::{Assignment, TaskIds};
 

@@ -1,7 +1,6 @@
 //! `find-hanging`: finds transactions that are open in a partition, but unknown to their coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::subcommands::Parsed;
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};

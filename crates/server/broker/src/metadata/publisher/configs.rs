@@ -1,7 +1,6 @@
 //! Applies changed configs. A change visits only the partitions that it can affect.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_base::{Now, TopicIdPartition, Uuid};
 use milena_config::{ExtensionKey, MirrorMark, TopicSettings};
 use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE, Delta, Image};

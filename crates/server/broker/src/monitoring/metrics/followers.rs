@@ -1,7 +1,6 @@
 //! The lag of this broker's follower replicas.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;

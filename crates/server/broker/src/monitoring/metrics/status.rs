@@ -1,7 +1,6 @@
 //! Collects the facts from which the node's status decides `/live` and `/ready`.
 
-use std::collections::BTreeSet;
-
+use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Instant, Offset};
 use milena_health::{Liveness, NodeFacts, NotReady, ThreadFacts};
 use milena_metadata::Image;

@@ -13,10 +13,11 @@ mod local;
 mod opening;
 mod peers;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition, Uuid,
 };

@@ -1,8 +1,7 @@
 //! Replicates partitions from their leaders. It sends the requests that the fetchers plan ([`milena_replica::fetcher`])
 //! and applies the responses.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Instant, Now, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};

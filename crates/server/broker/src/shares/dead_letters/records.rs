@@ -1,7 +1,6 @@
 //! Builds dead letters: Kafka's headers and, if the group is configured for it, a copy of the original record.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Now, Offset};
 use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
 use milena_replica::{Isolation, PartitionRead, ReadFailure, ReadFrom};

@@ -1,7 +1,6 @@
 //! A simple model of a compacted log: it has all records that were ever appended, and says which ones have to stay.
 
-use std::collections::BTreeMap;
-
+use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_log::{Log, LogReader};
 use milena_records::{Limits, batches};
