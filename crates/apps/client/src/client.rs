@@ -15,6 +15,7 @@ use milena_protocol::{
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use crate::connection::Call;
 use crate::ports::mismatch;
 use crate::{Address, ClientConfig, Connection, Error, Pending};
 
@@ -91,6 +92,36 @@ pub struct Leader {
 impl Leader {
     pub fn exists(&self) -> bool {
         self.node.0 >= 0
+    }
+}
+
+/// The state of a call between its attempts.
+struct Retries {
+    call: &'static str,
+    start: Instant,
+    deadline: Instant,
+    count: u32,
+    last_error: Option<Box<Error>>,
+}
+
+impl Retries {
+    fn new(call: &'static str, timeout: Duration) -> Retries {
+        let start = Instant::now();
+        Retries {
+            call,
+            start,
+            deadline: start + timeout,
+            count: 0,
+            last_error: None,
+        }
+    }
+
+    fn timed_out(&mut self) -> Error {
+        Error::TimedOut {
+            call: self.call,
+            after: self.deadline - self.start,
+            last: self.last_error.take(),
+        }
     }
 }
 
@@ -188,7 +219,11 @@ impl Client {
     }
 
     /// An open connection to the target.
-    pub async fn connection(&mut self, target: Target) -> Result<Arc<Connection>, Error> {
+    pub fn connection(&mut self, target: Target) -> Call<'_, Arc<Connection>> {
+        Box::pin(self.find_or_open(target))
+    }
+
+    async fn find_or_open(&mut self, target: Target) -> Result<Arc<Connection>, Error> {
         self.remove_closed();
         match target {
             Target::Any => self.any_connection().await,
@@ -423,48 +458,48 @@ impl Client {
         timeout: Duration,
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let start = Instant::now();
-        let deadline = start + timeout;
-        let mut last_error = None;
-        for retries in 0.. {
-            let result = timeout_at(deadline, attempt(self)).await;
-            match result {
+        let mut retries = Retries::new(call, timeout);
+        loop {
+            let error = match timeout_at(retries.deadline, attempt(self)).await {
                 Ok(Ok(value)) => {
                     self.ports_checked = true;
                     return Ok(value);
                 }
-                Ok(Err(error)) if error.is_retriable() => {
-                    // A port that requires authentication closes the connection on the first request.
-                    let error = match self.last_opened.clone() {
-                        Some(address) => self.diagnose(&address, error).await,
-                        None => error,
-                    };
-                    if !error.is_retriable() {
-                        return Err(error);
-                    }
-                    // The controller may have changed.
-                    self.controller = BrokerId::NONE;
-                    (self.on_error)(&error);
-                    last_error = Some(Box::new(error));
-                }
-                Ok(Err(error)) => return Err(error),
-                Err(_) => {
-                    for connection in self.connections.values() {
-                        connection.close_if_abandoned_since(start);
-                    }
-                    break;
-                }
-            }
-            let backoff = self.jittered(self.config.backoff(retries));
-            if Instant::now() + backoff >= deadline {
-                break;
-            }
-            sleep_until(Instant::now() + backoff).await;
+                Ok(Err(error)) => error,
+                Err(_) => return Err(self.abandon(&mut retries)),
+            };
+            self.back_off(&mut retries, error).await?;
         }
-        Err(Error::TimedOut {
-            call,
-            after: timeout,
-            last: last_error,
+    }
+
+    fn abandon(&self, retries: &mut Retries) -> Error {
+        for connection in self.connections.values() {
+            connection.close_if_abandoned_since(retries.start);
+        }
+        retries.timed_out()
+    }
+
+    /// Waits until the next attempt is due, or returns the error that ends the call.
+    fn back_off<'a>(&'a mut self, retries: &'a mut Retries, mut error: Error) -> Call<'a, ()> {
+        Box::pin(async move {
+            // A port that requires authentication closes the connection on the first request.
+            if let Some(address) = self.last_opened.clone().filter(|_| error.is_retriable()) {
+                error = self.diagnose(&address, error).await;
+            }
+            if !error.is_retriable() {
+                return Err(error);
+            }
+            // The controller may have changed.
+            self.controller = BrokerId::NONE;
+            self.report(&error);
+            retries.last_error = Some(Box::new(error));
+            let due = Instant::now() + self.jittered(self.config.backoff(retries.count));
+            if due >= retries.deadline {
+                return Err(retries.timed_out());
+            }
+            retries.count += 1;
+            sleep_until(due).await;
+            Ok(())
         })
     }
 

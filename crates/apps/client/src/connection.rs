@@ -237,6 +237,9 @@ impl Shared {
     }
 }
 
+/// A future that is boxed so that it is compiled once and optimized, and not again in every crate that awaits it.
+pub(crate) type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+
 /// An open connection whose peer has reported its API versions.
 #[derive(Debug)]
 pub struct Connection {
@@ -260,15 +263,13 @@ impl Connection {
     }
 
     /// Like `open`, with other security settings than the configured ones, or with a node that must be there.
-    ///
-    /// The future is boxed so that the connection's tasks are compiled once and optimized, and not in every caller.
     pub(crate) fn open_with<'a>(
         address: &'a Address,
         label: (&'a str, bool),
         config: &'a ClientConfig,
         security: &'a Security,
         expected: Option<ExpectedPeer>,
-    ) -> Pin<Box<dyn Future<Output = Result<Connection, Error>> + Send + 'a>> {
+    ) -> Call<'a, Connection> {
         Box::pin(Connection::establish(
             address, label, config, security, expected,
         ))
@@ -493,25 +494,35 @@ impl<R: Request> Pending<R> {
     }
 
     pub async fn response(self) -> Result<R::Response, Error> {
-        let mut guard = AbandonGuard {
-            shared: &self.shared,
-            awaited: None,
-        };
-        let awaited = guard.awaited.insert(Awaited {
-            receiver: self.receiver,
-            api: R::API_KEY,
-            since: tokio::time::Instant::now(),
-            timeout: self.timeout,
-        });
-        let result = timeout(self.timeout, &mut awaited.receiver).await;
-        guard.awaited = None;
-        let RawResponse { version, frame } = match result {
-            Ok(Ok(response)) => response,
-            Ok(Err(_)) => return Err(self.shared.closed_error()),
-            Err(_) => return Err(self.shared.time_out(R::API_KEY, self.timeout)),
-        };
+        let raw = receive(&self.shared, self.receiver, R::API_KEY, self.timeout);
+        let RawResponse { version, frame } = raw.await?;
         let response = call::decode::<R>(frame, version);
         response.map_err(|error| self.shared.malformed(R::API_KEY, &error.to_string()))
+    }
+}
+
+async fn receive(
+    shared: &Shared,
+    receiver: oneshot::Receiver<RawResponse>,
+    api: ApiKey,
+    limit: Duration,
+) -> Result<RawResponse, Error> {
+    let mut guard = AbandonGuard {
+        shared,
+        awaited: None,
+    };
+    let awaited = guard.awaited.insert(Awaited {
+        receiver,
+        api,
+        since: tokio::time::Instant::now(),
+        timeout: limit,
+    });
+    let result = timeout(limit, &mut awaited.receiver).await;
+    guard.awaited = None;
+    match result {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(_)) => Err(shared.closed_error()),
+        Err(_) => Err(shared.time_out(api, limit)),
     }
 }
 
