@@ -1,7 +1,7 @@
 //! Registers a schema, looks one up, and checks its compatibility.
 
 use milena_schemas::json::Json;
-use milena_schemas::{Budget, Format, Incompatibility, Schema};
+use milena_schemas::{Budget, Dependency, Format, Incompatibility, Schema};
 
 use super::contract::{self, VERSION_PROPERTY};
 use super::definition::{Definition, integer};
@@ -155,12 +155,11 @@ impl State {
         let resolved = self.resolve(subject::context(subject), &definition.references)?;
         let dependencies = dependencies(&resolved);
         let is_strict = is_new && config.flag("validateNewSchemas") != Some(false);
-        let parse = if is_strict {
-            Schema::parse
+        let schema = if is_strict {
+            parse_strictly(&definition, &dependencies)?
         } else {
-            Schema::parse_stored
+            Schema::parse_stored(definition.format, &definition.text, &dependencies)?
         };
-        let schema = parse(definition.format, &definition.text, &dependencies)?;
         if is_new && config.flag("validateFields") == Some(true) {
             schema.validate_fields()?;
         }
@@ -544,5 +543,20 @@ impl State {
             records,
             result: version,
         })
+    }
+}
+
+/// Parses a new schema. Older registries validate less, so the error names the setting that would accept the schema.
+fn parse_strictly(definition: &Definition, dependencies: &[Dependency]) -> Result<Schema> {
+    let Definition { format, text, .. } = definition;
+    match Schema::parse(*format, text, dependencies).map_err(Error::from) {
+        Err(Error::InvalidSchema(reason))
+            if Schema::parse_stored(*format, text, dependencies).is_ok() =>
+        {
+            Err(Error::InvalidSchema(format!(
+                "{reason}. To accept this schema, set validateNewSchemas=false in the subject's or the global config"
+            )))
+        }
+        result => result,
     }
 }

@@ -249,3 +249,35 @@ fn a_limit_is_named_in_the_response() {
     registry.state.options.record_bytes_max = 100;
     registry.check("POST /subjects/large/versions {$default} => error 42209");
 }
+
+#[test]
+fn an_error_names_validate_new_schemas_only_if_that_helps() {
+    for (field, is_accepted) in [
+        (r#"{"name":"a","type":"int","default":null}"#, true),
+        (r#"{"name":"a-b","type":"int"}"#, true),
+        (r#"{"name":"a","type":"Unknown"}"#, false),
+    ] {
+        let mut registry = Registry::default();
+        let schema = format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#);
+        let body = format!(r#"{{"schema":{schema:?}}}"#);
+        let request = Request {
+            method: "POST",
+            path: "/subjects/s/versions",
+            query: "",
+            body: body.as_bytes(),
+        };
+        let error = handle(&registry.state, &request, &|_, _| true)
+            .response
+            .body;
+        assert!(error.contains("42201"), "{error}");
+        assert_eq!(
+            error.contains("validateNewSchemas=false"),
+            is_accepted,
+            "{error}"
+        );
+
+        registry.call(r#"PUT /config/s {"validateNewSchemas":false}"#);
+        let response = handle(&registry.state, &request, &|_, _| true).response;
+        assert_eq!(response.status == 200, is_accepted, "{}", response.body);
+    }
+}
