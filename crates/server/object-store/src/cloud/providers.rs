@@ -215,7 +215,7 @@ fn gcs(settings: &CloudSettings, http: Http) -> BuildResult {
         .with_bucket_name(&settings.bucket)
         .with_retry(no_retries());
     let client = builder.with_http_connector(http.clone()).build();
-    let client = client.map_err(|error| error.to_string())?;
+    let client = client.map_err(|error| gcs_error(&error))?;
     let signer = (!is_anonymous).then(|| Signer::Google(client.credentials().clone()));
     let client: Arc<dyn Client> = Arc::new(client);
     Ok((
@@ -223,6 +223,18 @@ fn gcs(settings: &CloudSettings, http: Http) -> BuildResult {
         Some(client),
         Some(IncompleteUploads { http, url, signer }),
     ))
+}
+
+/// `object_store` reports an unsupported type of credentials only as JSON that it cannot decode, in a private error type.
+fn gcs_error(error: &object_store::Error) -> String {
+    let reason = error.to_string();
+    if !reason.contains("Unable to decode service account file") {
+        return reason;
+    }
+    format!(
+        "{reason}. Use a service account's JSON key, or configure no credentials to use the instance's service account. \
+         Impersonation and external_account credentials (Workload Identity Federation) are not supported"
+    )
 }
 
 fn azure(settings: &CloudSettings, http: Http) -> BuildResult {

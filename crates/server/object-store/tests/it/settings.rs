@@ -106,3 +106,29 @@ fn variables_of_other_clients_take_effect_or_are_named() {
     drop(opened.block_on(opened.store.get("key", 1)));
     assert!(mock.state().requests[0].contains("authorization: sharedkey tester:"));
 }
+
+/// Opening a store sends no request. If it succeeded, the broker could act as the instance's account instead.
+#[test]
+fn googles_external_accounts_are_refused_with_the_alternatives() {
+    let json = format!(r#"{{"type":"external_account","client_secret":"{SECRET}"}}"#);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &json).unwrap();
+    let path = file.path().to_str().unwrap();
+    let store = "remote.storage.url=gs://bucket\nremote.storage.option.endpoint=http://127.0.0.1:1";
+    let with_option = |name: &str, value: &str| {
+        open_with(
+            &format!("{store}\nremote.storage.option.{name}={value}"),
+            &[],
+        )
+    };
+    for result in [
+        with_option("service_account_key", &json),
+        with_option("service_account", path),
+        with_option("application_credentials", path),
+        open_with(store, &[("GOOGLE_APPLICATION_CREDENTIALS", path)]),
+    ] {
+        let error = result.err().expect("the store must not open").0;
+        assert!(error.contains("external_account credentials"), "{error}");
+        assert!(!error.contains(SECRET), "{error}");
+    }
+}
