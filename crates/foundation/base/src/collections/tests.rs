@@ -92,17 +92,17 @@ impl Maps {
     fn read(&mut self, random: &mut Prng) {
         let key = random.below(KEYS);
         let range = range(random);
-        let ends = random.next_u64() >> random.below(64);
+        let pattern = random.next_u64() >> random.below(64);
         same!(self, |map| (map.len(), map.iter().skip(3).len()));
         same!(self, |map| (map.get(&key), map.contains_key(&key)));
         same!(self, |map| map.get_mut(&key));
         same!(self, |map| (map.first_key_value(), map.last_key_value()));
         same!(self, |map| (map.keys().last(), map.range(range).last()));
-        same!(self, |map| from_both_ends(map.iter(), ends));
-        same!(self, |map| from_both_ends(map.values_mut(), !ends));
-        same!(self, |map| from_both_ends(map.range(range), ends));
-        same!(self, |map| from_both_ends(map.range_mut(range), !ends));
-        same!(self, |map| from_both_ends(map.clone().into_keys(), ends));
+        same!(self, |map| from_both_ends(map.iter(), pattern));
+        same!(self, |map| from_both_ends(map.values_mut(), !pattern));
+        same!(self, |map| from_both_ends(map.range(range), pattern));
+        same!(self, |map| from_both_ends(map.range_mut(range), !pattern));
+        same!(self, |map| from_both_ends(map.clone().into_keys(), pattern));
     }
 }
 
