@@ -22,8 +22,6 @@ def prepare(cluster: LimitedCluster) -> None:
         cluster.create_topic(topic, ["1"] * PARTITIONS)
         fill(cluster.nodes[1], topic, PARTITIONS, 600)
     assign(cluster, [1, 2])
-    size = cluster.stored_bytes(TOPIC, 1)
-    wait_until("the warm-up is replicated", lambda: cluster.stored_bytes(TOPIC, 2) == size, pause_s=0.5)
 
 
 def assign(cluster: LimitedCluster, replicas: list[int]) -> None:
@@ -34,6 +32,8 @@ def assign(cluster: LimitedCluster, replicas: list[int]) -> None:
 
 
 def measure(cluster: LimitedCluster, scene: str) -> Figures:
+    # Apache Kafka keeps the second replica if its unfinished reassignment is replaced.
+    wait_until("the last copy ends", lambda: all(2 in it.isr for it in cluster.partitions(TOPIC)), pause_s=0.5)
     assign(cluster, [1])
     wait_until("the replica is deleted", lambda: not any(cluster.nodes[2].data.glob(f"{TOPIC}-*")), pause_s=0.5)
     for volume in cluster.volumes.values():
