@@ -17,13 +17,13 @@ jobs:
     name: Binary for ${{ matrix.platform }}
     strategy:
       matrix:
-        # Zig links the Linux binaries against the glibc that their target names. `cargo xtask dist` checks that.
+        # Profile-guided optimization runs the binary, so each Linux platform needs a runner of its own.
         include:
-          - { platform: linux-amd64, runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu, glibc: ".2.28" }
-          - { platform: linux-arm64, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu, glibc: ".2.28" }
-          - { platform: darwin-arm64, runner: macos-15, target: aarch64-apple-darwin, glibc: "" }
+          - { platform: linux-amd64, runner: ubuntu-24.04, dir: target/pgo/optimized/x86_64-unknown-linux-gnu }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, dir: target/pgo/optimized/aarch64-unknown-linux-gnu }
+          - { platform: darwin-arm64, runner: macos-15, dir: target }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -32,18 +32,26 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install
       # Each version of Zig accepts other linker arguments, so these two are only updated together.
-      - if: matrix.glibc
+      - if: runner.os == 'Linux'
         run: |
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install ziglang==0.17.1 cargo-zigbuild==0.24.1
           echo "$RUNNER_TEMP/zig/bin" >> "$GITHUB_PATH"
-      - run: >
-          ${{ matrix.glibc && 'cargo-zigbuild' || 'cargo' }} rustc --locked --profile dist --package milena --bin milena
-          --target ${{ matrix.target }}${{ matrix.glibc }} -- -C lto=fat
+      - name: Build with profile-guided optimization
+        if: runner.os == 'Linux'
+        env:
+          # The training's load generator may need a newer Go than the runner has.
+          GOTOOLCHAIN: auto
+        run: |
+          rustup component add llvm-tools
+          cargo xtask binary
+      - name: Build without it, because the training needs Linux
+        if: runner.os != 'Linux'
+        run: cargo rustc --locked --profile dist --package milena --bin milena -- -C lto=fat
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.platform }}
-          path: target/${{ matrix.target }}/dist/milena
+          path: ${{ matrix.dir }}/dist/milena
           if-no-files-found: error
 
   dist:

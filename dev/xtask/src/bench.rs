@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use milena_xtask::dist::pgo;
 use milena_xtask::files;
 use milena_xtask::release::cargo;
 
@@ -17,6 +18,14 @@ const NEEDED: &[(&str, &str)] = &[
 /// The number of those programs that are also needed without Apache Kafka.
 const NEEDED_WITHOUT_KAFKA: usize = 2;
 
+/// The binary that is measured.
+#[derive(Clone, Copy)]
+enum Build<'a> {
+    Dist,
+    DistPgo,
+    Existing(&'a Path),
+}
+
 pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments.split_first() {
         Some((first, rest)) if first == "--micro" => benchmark("costs", rest),
@@ -24,10 +33,11 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
         Some((first, _)) if first == "--soak" => Err("The soak is now `cargo xtask soak`.".into()),
         Some((first, rest)) if first == "--growth" => run_script("bench/growth", &build()?, rest),
         Some((first, rest)) if first == "--binary" => match rest.split_first() {
-            Some((binary, rest)) => compare(Some(Path::new(binary)), rest),
+            Some((binary, rest)) => compare(Build::Existing(Path::new(binary)), rest),
             None => Err("--binary needs the path of a Milena binary".into()),
         },
-        _ => compare(None, arguments),
+        Some((first, rest)) if first == "--pgo" => compare(Build::DistPgo, rest),
+        _ => compare(Build::Dist, arguments),
     }
 }
 
@@ -48,8 +58,7 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
     succeeded("cargo bench", status)
 }
 
-/// Measures `binary`, or else a new build.
-fn compare(binary: Option<&Path>, arguments: &[String]) -> Result<(), String> {
+fn compare(measured: Build, arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
     let is_milena_only = has("--against") && !has("--with-kafka");
@@ -64,17 +73,21 @@ fn compare(binary: Option<&Path>, arguments: &[String]) -> Result<(), String> {
     {
         return Err(format!("bench needs {program} on the path"));
     }
-    let Some(path) = binary else {
-        let arguments = [&["--build=HEAD,dist".to_owned()], arguments].concat();
-        return run_script("bench/compare", &build()?, &arguments);
+    let (binary, name) = match measured {
+        Build::Dist => (build()?, "dist"),
+        Build::DistPgo => (pgo::binary()?, "dist-pgo"),
+        Build::Existing(path) => {
+            let binary = path
+                .canonicalize()
+                .map_err(|error| format!("{}: {error}", path.display()))?;
+            return run_script("bench/compare", &binary, arguments);
+        }
     };
-    let binary = path
-        .canonicalize()
-        .map_err(|error| format!("{}: {error}", path.display()))?;
-    run_script("bench/compare", &binary, arguments)
+    let arguments = [&[format!("--build=HEAD,{name}")], arguments].concat();
+    run_script("bench/compare", &binary, &arguments)
 }
 
-/// Builds Milena with the profile of the release files, and returns the binary.
+/// Builds Milena with the Cargo profile `dist`, and returns the binary.
 fn build() -> Result<PathBuf, String> {
     let root = files::root();
     let built = cargo()

@@ -72,6 +72,7 @@ const TASKS: &[(&str, &str, Task)] = &[
         "bench",
         "[OPTION…] [ROW…]  compares Milena with Apache Kafka under the same load (bench/compare --help); \
          --binary BINARY (as the first option)  measures that binary without building; \
+         --pgo (as the first option)  builds with profile-guided optimization, as for a release; \
          --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
          --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size",
         bench::run,
@@ -114,8 +115,13 @@ const TASKS: &[(&str, &str, Task)] = &[
         macos::run,
     ),
     (
+        "binary",
+        "[--no-pgo]  builds only the binary of a release for this machine, and prints its path",
+        dist::pgo::run,
+    ),
+    (
         "dist",
-        "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only KIND,…] [--any-glibc] [DIR]  builds the \
+        "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only KIND,…] [--any-glibc] [--no-pgo] [DIR]  builds the \
          files of a release, and runs the README's commands with them; --check DIR  only runs that check",
         dist::run,
     ),

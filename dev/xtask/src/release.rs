@@ -160,16 +160,32 @@ impl Platform {
 
     /// Like [`Platform::binary`], but Zig compiles the C code and links against an older glibc than this machine's.
     pub fn portable_binary(&self) -> Result<PathBuf, String> {
+        // Another compiler would replace the build scripts in the usual directory.
+        self.portable_binary_with(&target_dir().join("portable"), &[])
+    }
+
+    /// Like [`Platform::portable_binary`], in the target directory `dir` and with more flags for every crate.
+    pub fn portable_binary_with(&self, dir: &Path, flags: &[&str]) -> Result<PathBuf, String> {
+        let built = self.zigbuild(dir, flags, "fat")?;
+        executable::check_glibc(&built)?;
+        self.strip(&built, built.with_extension("stripped"))
+    }
+
+    /// Builds the binary with `cargo-zigbuild`. The `flags` follow those of `RUSTFLAGS`.
+    pub fn zigbuild(&self, dir: &Path, flags: &[&str], lto: &str) -> Result<PathBuf, String> {
         let mut cargo = without_package_variables("cargo-zigbuild");
         cargo.args(["rustc", "--locked", "--profile=dist", "--package=milena"]);
         cargo.arg(format!("--target={}.2.{GLIBC_MINOR}", self.target));
-        // Another compiler would replace the build scripts in the usual directory.
-        let dir = target_dir().join("portable");
-        cargo.args(["--bin=milena", "--", "-C", "lto=fat"]);
-        run_checked(cargo.env("CARGO_TARGET_DIR", &dir))?;
-        let built = dir.join(self.target).join("dist/milena");
-        executable::check_glibc(&built)?;
-        self.strip(&built, built.with_extension("stripped"))
+        cargo.args(["--bin=milena", "--", "-C", &format!("lto={lto}")]);
+        let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
+        let mut all: Vec<&str> = inherited.split_whitespace().collect();
+        // With the debug information, Zig would also remove the function names, which backtraces need.
+        all.push("-Cstrip=none");
+        all.extend(flags);
+        // Unlike `RUSTFLAGS`, this variable can hold a path with spaces.
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", all.join("\x1f"));
+        run_checked(cargo.env("CARGO_TARGET_DIR", dir))?;
+        Ok(dir.join(self.target).join("dist/milena"))
     }
 
     /// The words of the command that runs a program of this platform on another one, if its packages are installed.

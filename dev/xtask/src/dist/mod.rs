@@ -4,6 +4,8 @@ mod archive;
 pub mod embedded;
 pub mod jar;
 mod options;
+pub mod pgo;
+mod profdata;
 mod verify;
 
 use std::fs;
@@ -84,6 +86,11 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             (Err(_), None) => macos::check_compilers(),
         };
         checked.map_err(|reason| format!("{reason}; --platform selects other platforms"))?;
+        if options.trains(name) {
+            pgo::check_prerequisites()?;
+        } else if options.uses_pgo && !options.prebuilt.contains_key(name) {
+            println!("{name} cannot run here, so it is built without profile-guided optimization");
+        }
     }
     Ok(())
 }
@@ -95,6 +102,7 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
     for name in &options.platforms {
         let binary = match (Platform::find(name), options.prebuilt.get(name)) {
             (Ok(linux), Some(prebuilt)) => linux.strip(prebuilt, scratch.0.join(linux.arch))?,
+            (Ok(_), None) if options.trains(name) => pgo::binary()?,
             (Ok(linux), None) => linux.portable_binary()?,
             (Err(_), Some(prebuilt)) => prebuilt.clone(),
             (Err(_), None) => macos::binary()?,

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{PathBuf, absolute};
 
-use crate::release::target_dir;
+use crate::release::{Platform, target_dir};
 
 pub const USAGE: &str = "[--platform linux/amd64,linux/arm64,darwin/arm64] [--binary PLATFORM=FILE]… \
-    [--only archive,wheel,npm,jar,package,image,chart] [--any-glibc] [DIR] | --check DIR";
+    [--only archive,wheel,npm,jar,package,image,chart] [--any-glibc] [--no-pgo] [DIR] | --check DIR";
 pub const PLATFORMS: [&str; 3] = ["linux/amd64", "linux/arm64", "darwin/arm64"];
 const KINDS: [&str; 7] = [
     "archive", "wheel", "npm", "jar", "package", "image", "chart",
@@ -20,6 +20,7 @@ pub struct Options {
     pub kinds: Vec<&'static str>,
     /// Accepts a prebuilt binary that needs a newer glibc than a release may, such as that of a test.
     pub accepts_any_glibc: bool,
+    pub uses_pgo: bool,
     pub dir: PathBuf,
 }
 
@@ -27,6 +28,7 @@ impl Options {
     pub fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut platforms, mut kinds, mut dir) = (None, KINDS.to_vec(), None);
         let (mut prebuilt, mut accepts_any_glibc) = (BTreeMap::new(), false);
+        let mut uses_pgo = true;
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || {
@@ -38,6 +40,7 @@ impl Options {
                 "--platform" => platforms = Some(select(value()?, &PLATFORMS)?),
                 "--only" => kinds = select(value()?, &KINDS)?,
                 "--any-glibc" => accepts_any_glibc = true,
+                "--no-pgo" => uses_pgo = false,
                 "--binary" => {
                     let (platform, file) = value()?
                         .split_once('=')
@@ -55,8 +58,15 @@ impl Options {
             prebuilt,
             kinds,
             accepts_any_glibc,
+            uses_pgo,
             dir: dir.unwrap_or_else(|| target_dir().join("dist")),
         })
+    }
+
+    /// Whether a platform's binary is built with profile-guided optimization, for which it must run on this machine.
+    pub fn trains(&self, platform: &str) -> bool {
+        let is_host = Platform::find(platform).is_ok_and(|linux| linux.is_host());
+        self.uses_pgo && is_host && !self.prebuilt.contains_key(platform)
     }
 
     pub fn includes(&self, kind: &str) -> bool {
@@ -108,6 +118,16 @@ mod tests {
             platforms("--binary linux/amd64=a --platform linux/arm64,linux/arm64"),
             ["linux/arm64"]
         );
+    }
+
+    #[test]
+    fn only_a_new_binary_for_this_machine_is_trained() {
+        let host = format!("linux/{}", Platform::host().arch);
+        for platform in PLATFORMS {
+            assert_eq!(parse("").unwrap().trains(platform), platform == host);
+        }
+        assert!(!parse("--no-pgo").unwrap().trains(&host));
+        assert!(!parse(&format!("--binary {host}=a")).unwrap().trains(&host));
     }
 
     #[test]
