@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use milena_base::{Instant, Now};
 use milena_connection::ExpectedFrame;
@@ -19,11 +19,17 @@ use crate::{ForwardedClient, GSSAPI, Principal};
 /// The minimum time between two re-authentications.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
+thread_local! {
+    /// Every request clones its principal, so threads do not share this reference count.
+    static ANONYMOUS: Arc<Principal> = Arc::new(Principal::ANONYMOUS);
+}
+
 /// The identity of a connection's peer. Each connection has one session, and its requests are authorized for the
 /// session's principal.
 #[derive(Debug)]
 pub struct Session {
-    principal: ArcSwap<Principal>,
+    /// `None` for the anonymous principal.
+    principal: ArcSwapOption<Principal>,
     /// The optional parts are boxed, because every idle connection has a session.
     software: OnceLock<Box<Software>>,
     /// Set if a console opened the connection on behalf of a user.
@@ -125,8 +131,9 @@ pub enum AuthResult {
 impl Session {
     /// A session on a listener without SASL. The principal comes from the client's certificate, or is anonymous.
     pub fn without_login(principal: Principal) -> Session {
+        let principal = (principal != Principal::ANONYMOUS).then(|| Arc::new(principal));
         Session {
-            principal: ArcSwap::from_pointee(principal),
+            principal: ArcSwapOption::new(principal),
             software: OnceLock::new(),
             forwarded: OnceLock::new(),
             login: None,
@@ -136,7 +143,7 @@ impl Session {
     /// A session on a listener that requires a login.
     pub fn with_login(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
         Session {
-            principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
+            principal: ArcSwapOption::empty(),
             software: OnceLock::new(),
             forwarded: OnceLock::new(),
             login: Some(Box::new(Login {
@@ -155,7 +162,8 @@ impl Session {
     }
 
     pub fn principal(&self) -> Arc<Principal> {
-        self.principal.load_full()
+        let principal = self.principal.load_full();
+        principal.unwrap_or_else(|| ANONYMOUS.with(Arc::clone))
     }
 
     /// Attributes the connection to the client of a verified claim. Returns false, and changes nothing, if the
@@ -334,7 +342,7 @@ impl Session {
             Ok((response, identity)) => {
                 let lifetime_ms = login.start_session(&mut state, &identity, now);
                 state.report(Ok(&identity.principal), report);
-                self.principal.store(Arc::new(identity.principal));
+                self.principal.store(Some(Arc::new(identity.principal)));
                 AuthResult::Next(response, lifetime_ms)
             }
             Err(failure) => {
@@ -352,7 +360,7 @@ impl Session {
                 "the forwarded address was not signed for {principal}"
             )));
         }
-        let before = self.principal.load();
+        let before = self.principal();
         // The groups may change.
         let is_same =
             before.as_str() == principal.as_str() && before.by_token == principal.by_token;

@@ -181,7 +181,6 @@ impl ConnectionTask {
         context: &mut Context<'_>,
         inbox: &Inbox,
         traffic: &Traffic,
-        mut idle_timer: Pin<&mut Sleep>,
     ) -> Poll<io::Result<()>> {
         let turn = &mut TurnContext {
             context,
@@ -194,7 +193,7 @@ impl ConnectionTask {
             let flow = match self.make_progress(turn)? {
                 NextConnectionStep::Execute => continue,
                 NextConnectionStep::Close => ControlFlow::Break(()),
-                NextConnectionStep::Wait => ready!(self.poll_event(turn, idle_timer.as_mut()))?,
+                NextConnectionStep::Wait => ready!(self.poll_event(turn))?,
             };
             if flow.is_break() {
                 return Poll::Ready(Ok(()));
@@ -225,14 +224,10 @@ impl ConnectionTask {
     }
 
     /// Handles the first event that has occurred. Breaks if the connection must be closed.
-    fn poll_event(
-        &mut self,
-        turn: &mut TurnContext<'_, '_>,
-        idle_timer: Pin<&mut Sleep>,
-    ) -> Poll<io::Result<ControlFlow<()>>> {
+    fn poll_event(&mut self, turn: &mut TurnContext<'_, '_>) -> Poll<io::Result<ControlFlow<()>>> {
         let may_read = self.admit_input_or_pause()?;
         let flow = if let Poll::Ready(replies) = turn.inbox.poll_take(turn.context) {
-            let replies = replies.map(|replies| self.set_replies(replies, turn.traffic));
+            let replies = replies.map(|replies| self.set_replies(replies));
             replies.map_or(ControlFlow::Break(()), ControlFlow::Continue)
         } else if self.poll_unblocked(turn.context)?.is_ready() {
             ControlFlow::Continue(())
@@ -242,8 +237,8 @@ impl ConnectionTask {
             self.on_memory_event(event, may_read)?
         } else if self.poll_unmuted(turn.context).is_ready() {
             ControlFlow::Continue(())
-        } else if let Poll::Ready(flow) = self.poll_idle_timer(turn, idle_timer) {
-            flow
+        } else if turn.inbox.take_due_check() {
+            self.check_timeouts(turn.traffic)
         } else {
             self.awaits_input = may_read || self.watch_empty_socket(turn.context);
             return Poll::Pending;
@@ -445,28 +440,29 @@ impl ConnectionTask {
         warn!(%peer, listener, count, "connection closed: {cause}");
     }
 
-    fn set_replies(&mut self, replies: Replies, traffic: &Traffic) {
+    fn set_replies(&mut self, replies: Replies) {
         self.peer.had_activity = true;
         let now = self.peer.node.clock.mono();
         for (sequence, reply) in replies {
             self.request_times
                 .on_response(sequence, &self.peer.node.clock);
             self.connection.set_reply(sequence, reply, now);
-            self.record_login_outcome(traffic);
+            self.record_login_outcome();
         }
     }
 
     /// Records the outcome of authentication once.
-    fn record_login_outcome(&mut self, traffic: &Traffic) {
+    fn record_login_outcome(&mut self) {
         let session = &self.peer.client.session;
         if !self.peer.is_login_pending {
             return;
         }
         let is_authenticated = session.expects() == ExpectedFrame::Request;
+        let connections = &self.peer.node.connections;
         if session.has_failed() {
-            traffic.failed_logins.add(1);
+            connections.record_failed_login(self.peer.client.listener);
         } else if is_authenticated {
-            traffic.logins.add(1);
+            connections.record_login(self.peer.client.listener);
         }
         self.peer.is_login_pending = !is_authenticated && !session.has_failed();
     }
@@ -567,6 +563,6 @@ impl ConnectionTask {
             self.request_times
                 .on_executed(sequence, kind, has_response, now);
         }
-        self.record_login_outcome(traffic);
+        self.record_login_outcome();
     }
 }

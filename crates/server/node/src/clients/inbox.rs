@@ -17,6 +17,8 @@ struct State {
     /// `None` until the task has been polled.
     task: Option<Waker>,
     is_closed: bool,
+    /// Whether the task has to check its timeouts.
+    is_check_due: bool,
     /// Whether the task has found its state locked by a sender.
     is_task_locked_out: bool,
 }
@@ -65,6 +67,15 @@ impl Inbox {
     /// Whether the task has to be woken, for a sender that has released the connection's state.
     pub fn take_locked_out(&self) -> bool {
         std::mem::take(&mut self.state().is_task_locked_out)
+    }
+
+    pub fn start_check(&self) {
+        self.state().is_check_due = true;
+        self.wake_task();
+    }
+
+    pub fn take_due_check(&self) -> bool {
+        std::mem::take(&mut self.state().is_check_due)
     }
 
     pub fn close(&self) {

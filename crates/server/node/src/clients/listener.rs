@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::Instant;
 use milena_broker::mailbox::Action;
 use milena_broker::requests::ClientConnection;
 use milena_broker::settings::ListenerKind;
 use milena_web::Sockets;
 use tokio::net::TcpStream;
-use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use crate::clients::checks::is_protected_listener;
 use crate::clients::connection::ClientPeer;
-use crate::clients::excess::is_protected_listener;
 use crate::clients::shared;
 use crate::connections::Traffic;
 use crate::connections::admission::{
@@ -107,7 +107,7 @@ async fn start_connection(
     };
     let node = node.clone();
     network_threads::spawn(async move {
-        let login_deadline = Instant::now() + LOGIN_TIMEOUT;
+        let login_deadline = node.clock.mono() + LOGIN_TIMEOUT;
         if let Some(accepted) = accept_tls(stream, address, listener, &node).await {
             serve_accepted(accepted, address, listener, login_deadline, node, permit);
         }
@@ -144,7 +144,7 @@ async fn accept_tls(
         Err(HandshakeError::Closed) => return None,
         Err(HandshakeError::Failed(reason)) => reason,
     };
-    node.connections.record_failed_handshake(listener);
+    node.connections.record_failed_login(listener);
     audit_handshake(node, listener, address, Err(&reason));
     if let Some(count) = node.client_error_count_to_log(address.ip()) {
         let listener = node.broker.view.listener_name(listener);
@@ -185,7 +185,7 @@ fn serve_accepted(
     let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
     let has_login = session.has_login();
     if accepted.tls.is_some() && !has_login {
-        traffic.logins.add(1); // by the handshake
+        node.connections.record_login(listener); // by the handshake
         audit_handshake(&node, listener, address, Ok(&session.principal()));
     }
     // This fails only for a closed connection, for which the address does not matter.

@@ -1,7 +1,7 @@
 //! Incoming connections: accepting them, reading requests, and sending responses.
 
+pub mod checks;
 mod connection;
-pub mod excess;
 mod inbox;
 pub mod listener;
 mod memory;

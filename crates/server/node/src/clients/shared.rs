@@ -6,14 +6,12 @@
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
+use milena_base::Instant;
 use milena_broker::requests::Reply;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, Sleep, sleep};
 
 use crate::clients::connection::{ClientPeer, ConnectionTask, IdleConnection};
 use crate::clients::inbox::Inbox;
@@ -91,6 +89,10 @@ impl OpenConnection for SharedConnection {
         state.is_ok_and(|state| matches!(&*state, State::Active(task) if task.has_client_closed()))
     }
 
+    fn start_check(&self) {
+        self.inbox.start_check();
+    }
+
     fn close(&self) {
         self.inbox.close();
     }
@@ -112,7 +114,7 @@ impl SharedConnection {
         is_done
     }
 
-    fn poll(&self, context: &mut Context<'_>, idle_timer: Pin<&mut Sleep>) -> Poll<io::Result<()>> {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // A sender is often preempted by the client that its write has woken, and this thread serves others too.
         let mut locked = self.state.try_lock();
         if matches!(locked, Err(TryLockError::WouldBlock)) {
@@ -129,7 +131,7 @@ impl SharedConnection {
         let Some(task) = state.activate() else {
             return Poll::Ready(Ok(()));
         };
-        let poll = task.poll(context, &self.inbox, &self.traffic, idle_timer);
+        let poll = task.poll(context, &self.inbox, &self.traffic);
         if poll.is_pending() {
             state.shrink_if_idle();
         }
@@ -181,24 +183,20 @@ pub fn spawn(
         inbox: Inbox::default(),
         state: Mutex::new(State::Idle(IdleConnection::new(peer))),
     });
-    node.connections.open(id, shared.clone());
+    node.connections.open(id, shared.clone(), first_check);
     let owned = OwnedConnection {
         shared,
         _permit: permit,
     };
-    network_threads::spawn(serve(owned, first_check));
+    network_threads::spawn(serve(owned));
 }
 
 /// Unlike an `async fn`, the block holds its arguments only once.
 #[expect(clippy::manual_async_fn)]
-fn serve(owned: OwnedConnection, first_check: Duration) -> impl Future<Output = ()> {
+fn serve(owned: OwnedConnection) -> impl Future<Output = ()> {
     async move {
         let closing = {
-            let result = {
-                let mut idle_timer = pin!(sleep(first_check));
-                let shared = &*owned.shared;
-                poll_fn(move |context| shared.poll(context, idle_timer.as_mut())).await
-            };
+            let result = poll_fn(|context| owned.shared.poll(context)).await;
             // Boxed, so that its buffer is not part of every connection's task.
             owned.finish(result).map(close_gracefully).map(Box::pin)
         };
@@ -216,11 +214,11 @@ mod tests {
     /// Every connection holds these, however idle it is.
     #[test]
     fn an_idle_connection_is_small() {
-        fn result_bytes<A, B, F>(_: fn(A, B) -> F) -> usize {
+        fn result_bytes<A, F>(_: fn(A) -> F) -> usize {
             size_of::<F>()
         }
         let task = result_bytes(serve);
         let shared = size_of::<SharedConnection>();
-        assert!(task <= 208 && shared <= 296, "{task} and {shared}");
+        assert!(task <= 72 && shared <= 280, "{task} and {shared}");
     }
 }

@@ -28,8 +28,6 @@ pub struct Traffic {
     pub bytes_out: SingleWriterCounter,
     pub requests: SingleWriterCounter,
     pub responses: SingleWriterCounter,
-    pub logins: SingleWriterCounter,
-    pub failed_logins: SingleWriterCounter,
     pub last_request: LastRequestTime,
 }
 
@@ -62,24 +60,51 @@ pub trait OpenConnection: Send + Sync {
     /// Whether the client is known to have closed its end, even if the task has not read up to there.
     fn has_client_closed(&self) -> bool;
 
+    /// Has the connection's task check its timeouts. It then calls [`Connections::schedule_check`], or closes.
+    fn start_check(&self);
+
     /// Ends the connection's task.
     fn close(&self);
+}
+
+struct TableEntry {
+    connection: Arc<dyn OpenConnection>,
+    /// When it has to check its timeouts. A timer of its own would take more than 100 bytes.
+    next_check: Instant,
 }
 
 /// A `HashMap` is fine: nothing depends on its order, and this process generates the ids.
 #[derive(Default)]
 struct ConnectionTable {
-    open: HashMap<ConnectionId, Arc<dyn OpenConnection>>,
-    /// The traffic of closed connections, by listener.
+    open: HashMap<ConnectionId, TableEntry>,
+    /// No entry has an earlier check.
+    earliest_check: Instant,
+    /// The traffic of closed connections and the logins of all, by listener.
     closed_traffic: HashMap<usize, ListenerTraffic>,
 }
 
 impl ConnectionTable {
     fn remove(&mut self, id: ConnectionId) -> Option<Arc<dyn OpenConnection>> {
-        let connection = self.open.remove(&id)?;
+        let connection = self.open.remove(&id)?.connection;
         let totals = self.closed_traffic.entry(connection.listener());
         add_connection_traffic(totals.or_default(), connection.traffic());
         Some(connection)
+    }
+
+    fn take_due_checks(&mut self, now: Instant) -> Vec<Arc<dyn OpenConnection>> {
+        let mut due = Vec::new();
+        if now < self.earliest_check {
+            return due;
+        }
+        self.earliest_check = Instant::NEVER;
+        for entry in self.open.values_mut() {
+            if entry.next_check <= now {
+                entry.next_check = Instant::NEVER;
+                due.push(entry.connection.clone());
+            }
+            self.earliest_check = self.earliest_check.min(entry.next_check);
+        }
+        due
     }
 }
 
@@ -96,13 +121,39 @@ impl Connections {
         ConnectionId(1 + self.last_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    pub fn open(&self, id: ConnectionId, connection: Arc<dyn OpenConnection>) {
+    pub fn open(&self, id: ConnectionId, connection: Arc<dyn OpenConnection>, next_check: Instant) {
         let mut table = write_lock(self.tables.get(id.0));
-        table.open.insert(id, connection);
+        let entry = TableEntry {
+            connection,
+            next_check,
+        };
+        table.open.insert(id, entry);
+        table.earliest_check = table.earliest_check.min(next_check);
     }
 
-    /// Records a failed TLS handshake.
-    pub fn record_failed_handshake(&self, listener: usize) {
+    pub fn schedule_check(&self, id: ConnectionId, at: Instant) {
+        let mut table = write_lock(self.tables.get(id.0));
+        if let Some(entry) = table.open.get_mut(&id) {
+            entry.next_check = at;
+            table.earliest_check = table.earliest_check.min(at);
+        }
+    }
+
+    pub fn start_due_checks(&self, now: Instant) {
+        for table in self.tables.iter() {
+            let due = write_lock(table).take_due_checks(now);
+            due.iter().for_each(|connection| connection.start_check());
+        }
+    }
+
+    /// Records a successful login, by SASL or by a TLS handshake alone.
+    pub fn record_login(&self, listener: usize) {
+        let mut table = write_lock(self.tables.get(0));
+        table.closed_traffic.entry(listener).or_default().logins += 1;
+    }
+
+    /// Records a failed SASL login or TLS handshake.
+    pub fn record_failed_login(&self, listener: usize) {
         let mut table = write_lock(self.tables.get(0));
         table
             .closed_traffic
@@ -120,7 +171,8 @@ impl Connections {
     }
 
     pub fn get(&self, id: ConnectionId) -> Option<Arc<dyn OpenConnection>> {
-        read_lock(self.tables.get(id.0)).open.get(&id).cloned()
+        let table = read_lock(self.tables.get(id.0));
+        Some(table.open.get(&id)?.connection.clone())
     }
 
     pub fn contains(&self, id: ConnectionId) -> bool {
@@ -140,7 +192,7 @@ impl Connections {
     ) -> usize {
         let mut longest_idle = Vec::new();
         for table in self.tables.iter().map(read_lock) {
-            let open = table.open.iter();
+            let open = table.open.iter().map(|(id, entry)| (id, &entry.connection));
             let open = open.filter(|(_, open)| is_eligible_listener(open.listener()));
             longest_idle.extend(open.map(|(id, open)| (open.traffic().last_request.get(), *id)));
         }
@@ -154,7 +206,7 @@ impl Connections {
     pub fn close_all(&self) {
         for table in self.tables.iter() {
             let open = std::mem::take(&mut write_lock(table).open);
-            open.values().for_each(|connection| connection.close());
+            open.values().for_each(|entry| entry.connection.close());
         }
     }
 
@@ -162,7 +214,7 @@ impl Connections {
     pub fn send_replies(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
         let receivers = replies.filter_map(|(to, reply)| {
             let table = read_lock(self.tables.get(to.connection.0));
-            let open = table.open.get(&to.connection)?;
+            let open = &table.open.get(&to.connection)?.connection;
             open.enqueue(to.sequence, reply).then(|| open.clone())
         });
         let receivers: Vec<_> = receivers.collect();
@@ -184,7 +236,7 @@ impl Connections {
             for (listener, closed) in &table.closed_traffic {
                 add_totals(&mut by_listener[*listener], closed);
             }
-            for open in table.open.values() {
+            for open in table.open.values().map(|entry| &entry.connection) {
                 let totals = &mut by_listener[open.listener()];
                 add_connection_traffic(totals, open.traffic());
                 totals.connections += 1;
@@ -218,8 +270,6 @@ fn add_connection_traffic(totals: &mut ListenerTraffic, traffic: &Traffic) {
     totals.bytes_out += traffic.bytes_out.get();
     totals.requests += traffic.requests.get();
     totals.responses += traffic.responses.get();
-    totals.logins += traffic.logins.get();
-    totals.failed_logins += traffic.failed_logins.get();
 }
 
 #[cfg(test)]
@@ -227,7 +277,10 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct TestConnection(Traffic);
+    struct TestConnection {
+        traffic: Traffic,
+        checks: SingleWriterCounter,
+    }
 
     impl OpenConnection for TestConnection {
         fn listener(&self) -> usize {
@@ -235,7 +288,7 @@ mod tests {
         }
 
         fn traffic(&self) -> &Traffic {
-            &self.0
+            &self.traffic
         }
 
         fn enqueue(&self, _sequence: u64, _reply: Reply) -> bool {
@@ -248,7 +301,32 @@ mod tests {
             false
         }
 
+        fn start_check(&self) {
+            self.checks.add(1);
+        }
+
         fn close(&self) {}
+    }
+
+    #[test]
+    fn each_scheduled_check_starts_once_when_it_is_due() {
+        let connections = Connections::default();
+        let counter = Arc::new(TestConnection::default());
+        for id in 1..=1000 {
+            connections.open(ConnectionId(id), counter.clone(), Instant(id));
+        }
+        let checks_until = |now| {
+            connections.start_due_checks(Instant(now));
+            counter.checks.get()
+        };
+        assert_eq!([0, 400, 400, 401].map(checks_until), [0, 400, 400, 401]);
+        connections.close(ConnectionId(500));
+        assert_eq!(checks_until(2000), 999);
+        connections.schedule_check(ConnectionId(7), Instant(3000));
+        connections.schedule_check(ConnectionId(500), Instant(3000));
+        assert_eq!([2999, 3000].map(checks_until), [999, 1000]);
+        connections.open(ConnectionId(1001), counter.clone(), Instant(4000));
+        assert_eq!(checks_until(4000), 1001);
     }
 
     #[test]
@@ -257,8 +335,8 @@ mod tests {
         let [first, second] = [10, 5].map(|bytes| {
             let id = connections.next_id();
             let connection = TestConnection::default();
-            connection.0.bytes_in.add(bytes);
-            connections.open(id, Arc::new(connection));
+            connection.traffic.bytes_in.add(bytes);
+            connections.open(id, Arc::new(connection), Instant::NEVER);
             id
         });
         connections.close(first);

@@ -28,7 +28,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::info;
 
-use crate::clients::{excess, listener};
+use crate::clients::{checks, listener};
 use crate::context::{NodeContext, NodeEvent, ProcessResources, Senders};
 use crate::observe::strimzi_agent::StrimziAgent;
 use crate::observe::{jmx_exporter, metrics, otlp};
@@ -435,8 +435,8 @@ fn start_background_tasks(
 ) -> std::io::Result<()> {
     let progress = threads::report_network_progress(node.clone());
     network.spawn(node.guarded(NETWORK_THREADS, progress));
-    let excess = excess::close_excess_connections(node.clone());
-    network.spawn_nonblocking(node.guarded(NETWORK_THREADS, excess));
+    let checks = checks::check_connections(node.clone());
+    network.spawn_nonblocking(node.guarded(NETWORK_THREADS, checks));
     // These read key stores and other files, which may hang.
     let certificates = certificate_watch::poll_certificates(node.clone());
     network.spawn_on_own_thread("certificates", node.guarded("certificates", certificates))?;

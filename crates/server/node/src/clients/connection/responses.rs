@@ -38,7 +38,7 @@ impl ConnectionTask {
                 load_small_frame(frame);
             }
         }
-        self.set_replies(replies, traffic);
+        self.set_replies(replies);
         let bytes = self.connection.output_bytes();
         // After an error, the task's own attempt fails in the same way.
         bytes <= SMALL_FRAME_BYTES_MAX

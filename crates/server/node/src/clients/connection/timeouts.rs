@@ -2,15 +2,15 @@
 
 use std::future::Future;
 use std::ops::ControlFlow;
-use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use milena_base::Instant;
 use milena_config::keys;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::sleep;
 use tracing::warn;
 
-use super::{ClientPeer, ConnectionTask, TurnContext};
+use super::{ClientPeer, ConnectionTask};
 use crate::connections::Traffic;
 use crate::tls::handshake::LOGIN_TIMEOUT;
 
@@ -25,31 +25,27 @@ impl ClientPeer {
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
 
-    /// The time until the first check of a new connection.
-    pub fn first_check(&self, login_deadline: Instant) -> Duration {
-        let login_timeout = self
-            .has_login_deadline
-            .then(|| login_deadline - Instant::now());
-        login_timeout
-            .or(self.idle_timeout())
-            .unwrap_or(INFINITE_TIMEOUT)
+    /// When a new connection is first checked.
+    pub fn first_check(&self, login_deadline: Instant) -> Instant {
+        if self.has_login_deadline {
+            return login_deadline;
+        }
+        self.node.clock.mono() + self.idle_timeout().unwrap_or(INFINITE_TIMEOUT)
     }
 }
 
 impl ConnectionTask {
-    /// Checks the connection when the timer is due. Breaks if it must be closed.
-    pub(super) fn poll_idle_timer(
-        &mut self,
-        turn: &mut TurnContext<'_, '_>,
-        mut timer: Pin<&mut Sleep>,
-    ) -> Poll<ControlFlow<()>> {
-        ready!(timer.as_mut().poll(turn.context));
-        let remaining = self.time_until_next_check(turn.traffic);
+    /// Schedules the next check, or breaks if the connection must be closed.
+    pub(super) fn check_timeouts(&mut self, traffic: &Traffic) -> ControlFlow<()> {
+        let remaining = self.time_until_next_check(traffic);
         if remaining.is_zero() {
-            return Poll::Ready(ControlFlow::Break(()));
+            return ControlFlow::Break(());
         }
-        timer.reset(Instant::now() + remaining);
-        Poll::Ready(ControlFlow::Continue(()))
+        let node = &self.peer.node;
+        let next_check = node.clock.mono() + remaining;
+        node.connections
+            .schedule_check(self.peer.client.connection, next_check);
+        ControlFlow::Continue(())
     }
 
     /// The time until the next check of the connection, or zero if it must be closed now.
