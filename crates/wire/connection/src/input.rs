@@ -9,6 +9,8 @@ use milena_protocol::ApiKey;
 /// Small blocks are very cheap to allocate.
 pub const READ_AHEAD_BYTES: usize = 16 * 1024;
 const READ_AHEAD_BYTES_MIN: usize = 512;
+/// A larger buffer is not kept while the connection waits for its next frame.
+const REUSED_BYTES_MAX: usize = 4096;
 /// The maximum capacity reserved for a frame's declared length; beyond it, capacity grows with the received bytes.
 /// Unused capacity consumes no physical memory, and a frame that outgrows its buffer is copied.
 const PREALLOCATED_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -70,12 +72,14 @@ impl fmt::Display for ProtocolError {
     }
 }
 
-/// Received bytes that have not been consumed yet. It holds no memory while it is empty.
+/// Received bytes that have not been consumed yet.
 #[derive(Debug)]
 pub struct InputBuffer {
     buffer: BytesMut,
     frame_bytes_max: usize,
     read_ahead_bytes: usize,
+    /// Whether a frame may have been split off the allocation, which is then larger than the buffer's capacity.
+    may_be_split: bool,
 }
 
 impl InputBuffer {
@@ -85,6 +89,7 @@ impl InputBuffer {
             buffer: BytesMut::new(),
             frame_bytes_max,
             read_ahead_bytes: READ_AHEAD_BYTES_MIN,
+            may_be_split: false,
         }
     }
 
@@ -209,6 +214,21 @@ impl InputBuffer {
         }
     }
 
+    /// Like [`InputBuffer::release_if_idle`], but keeps a small allocation that no frame refers to any longer. It must
+    /// not be much larger than a new one, because a slice of the next frame keeps all of it alive.
+    pub fn reuse_or_release_if_idle(&mut self) {
+        if !self.buffer.is_empty() {
+            return;
+        }
+        let may_be_split = std::mem::take(&mut self.may_be_split);
+        // The capacity can only grow by regaining the whole allocation.
+        let is_whole = !may_be_split || self.buffer.try_reclaim(self.buffer.capacity() + 1);
+        let capacity_max = REUSED_BYTES_MAX.min(2 * self.read_ahead_bytes);
+        if !is_whole || self.buffer.capacity() > capacity_max {
+            self.buffer = BytesMut::new();
+        }
+    }
+
     /// Whether [`InputBuffer::next_frame`] returns a frame or an error without further input.
     pub fn has_frame(&self) -> bool {
         self.declared_length().is_some_and(|declared| {
@@ -234,6 +254,7 @@ impl InputBuffer {
         }
         self.buffer.advance(4);
         let frame = self.buffer.split_to(length).freeze();
+        self.may_be_split = true;
         self.adjust_read_ahead(length);
         Ok(Some(frame))
     }
@@ -280,6 +301,39 @@ mod tests {
         assert_eq!(capacity_after(&[100]), 1282);
         assert_eq!(capacity_after(&[100, 100, 100]), READ_AHEAD_BYTES / 2);
         assert_eq!(capacity_after(&[100_000]), READ_AHEAD_BYTES);
+    }
+
+    fn receive(input: &mut InputBuffer, length: usize) -> Bytes {
+        input.buffer().put_i32(length as i32);
+        input.buffer().put_bytes(7, length);
+        input.next_frame().unwrap().unwrap()
+    }
+
+    #[test]
+    fn only_a_small_buffer_that_suits_the_last_frames_is_reused() {
+        let mut input = InputBuffer::new(1 << 20);
+        let mut kept_after = |length| {
+            receive(&mut input, length);
+            // A connection can be polled several times between two frames.
+            input.reuse_or_release_if_idle();
+            input.reuse_or_release_if_idle();
+            input.buffer.capacity()
+        };
+        assert_eq!([100, 508, 100].map(&mut kept_after), [512, 512, 699]);
+        assert_eq!([3000, 100, 100].map(&mut kept_after), [3516, 3814, 0]);
+        assert_eq!([100_000, 100].map(&mut kept_after), [0, 0]);
+    }
+
+    #[test]
+    fn reuse_keeps_pending_bytes_but_no_buffer_of_a_live_frame() {
+        let mut input = InputBuffer::new(1 << 20);
+        let frame = receive(&mut input, 100);
+        input.reuse_or_release_if_idle();
+        assert!(frame.is_unique());
+        input.buffer().put_slice(b"\0\0\0\x01a\0\0");
+        let _frame = input.next_frame().unwrap();
+        input.reuse_or_release_if_idle();
+        assert_eq!(input.pending_bytes(), 2);
     }
 
     /// Reads a backlog of equal frames as a socket would. Returns the number of reads and the largest buffer capacity.

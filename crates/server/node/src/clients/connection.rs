@@ -14,7 +14,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-use milena_base::TopicIdPartition;
+use milena_base::{Instant, TopicIdPartition};
 use milena_broker::mailbox::Outbox;
 use milena_broker::monitoring::RequestKind;
 use milena_broker::requests::{ClientConnection, Reply, is_served_on_listener};
@@ -35,6 +35,7 @@ use crate::clients::request_log::LoggedRequest;
 use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::SendQueue;
 use crate::connections::Traffic;
+use crate::connections::retention::Retention;
 use crate::context::NodeContext;
 use crate::context::offload::OffloadedWork;
 use crate::threads::network_threads;
@@ -98,6 +99,7 @@ impl IdleConnection {
             requested_syncs: Vec::new(),
             request_times: RequestTimes::default(),
             mute_timer: None,
+            retention: Retention::default(),
             awaits_input: true,
         }
     }
@@ -114,6 +116,7 @@ pub struct ConnectionTask {
     requested_syncs: Vec<TopicIdPartition>,
     request_times: RequestTimes,
     mute_timer: Option<Pin<Box<Sleep>>>,
+    retention: Retention,
     /// Whether all received bytes are in `connection`, and the next ones will wake the task.
     awaits_input: bool,
 }
@@ -127,9 +130,10 @@ struct TurnContext<'a, 'b> {
 }
 
 impl ConnectionTask {
-    /// Whether [`ConnectionTask::into_idle`] would lose nothing.
+    /// Whether [`ConnectionTask::into_idle`] would lose nothing that is needed soon.
     pub fn is_idle(&self) -> bool {
         self.awaits_input
+            && !self.retention.is_active()
             && self.connection.is_idle()
             && matches!(self.blocker, SendBlocker::Nothing)
             && self.memory.is_idle()
@@ -225,6 +229,7 @@ impl ConnectionTask {
 
     /// Handles the first event that has occurred. Breaks if the connection must be closed.
     fn poll_event(&mut self, turn: &mut TurnContext<'_, '_>) -> Poll<io::Result<ControlFlow<()>>> {
+        self.retention.release_if_expired(turn.context);
         let may_read = self.admit_input_or_pause()?;
         let flow = if let Poll::Ready(replies) = turn.inbox.poll_take(turn.context) {
             let replies = replies.map(|replies| self.set_replies(replies));
@@ -263,8 +268,7 @@ impl ConnectionTask {
         ControlFlow::Continue(())
     }
 
-    /// Reads once. An idle connection has no buffer: one is allocated when the socket is readable, and freed if nothing
-    /// arrived.
+    /// Reads once. A buffer is allocated when the socket is readable. If nothing arrived, only a busy connection keeps it.
     fn poll_read(&mut self, turn: &mut TurnContext<'_, '_>) -> Poll<io::Result<usize>> {
         let buffer = if self.memory.reads_head_only() {
             InputBuffer::head_buffer
@@ -288,7 +292,11 @@ impl ConnectionTask {
             None => Poll::Pending,
         };
         let Poll::Ready(count) = poll? else {
-            input.release_if_idle();
+            if self.retention.is_active() {
+                input.reuse_or_release_if_idle();
+            } else {
+                input.release_if_idle();
+            }
             return Poll::Pending;
         };
         turn.traffic.bytes_in.add(count as u64);
@@ -507,11 +515,18 @@ impl ConnectionTask {
         Some(incoming)
     }
 
+    fn record_request(&mut self, sequence: u64, traffic: &Traffic, now: Instant) {
+        let slots = &self.peer.node.connections.retention_slots;
+        let interval = now.since(traffic.last_request.get());
+        self.retention.on_request(slots, sequence, interval);
+        traffic.last_request.set(now);
+        traffic.requests.add(1);
+    }
+
     fn execute_request(&mut self, incoming: IncomingRequest, traffic: &Traffic) {
         let sequence = incoming.sequence;
         let now = self.peer.node.clock.now();
-        traffic.last_request.set(now.mono);
-        traffic.requests.add(1);
+        self.record_request(sequence, traffic, now.mono);
         network_threads::set_current_api(incoming.api);
         let counts = &self.peer.node.broker.view.counts;
         let id = self.peer.client.connection.0;

@@ -5,6 +5,7 @@ pub mod connection_rates;
 pub mod host_names;
 pub mod memory;
 pub mod receive_buffers;
+pub mod retention;
 pub mod send_queues;
 
 use std::collections::HashMap;
@@ -17,6 +18,7 @@ use milena_broker::requests::{ConnectionId, Reply, ReplyTo, Stripes};
 use milena_metrics::SingleWriterCounter;
 
 use crate::os::thread::has_low_priority;
+use retention::RetentionSlots;
 
 /// A thread sends its replies to this many connections itself. It leaves the others to their tasks, which run in parallel.
 const DIRECT_SENDS_MAX: usize = 8;
@@ -114,6 +116,7 @@ pub struct Connections {
     /// Striped by connection, because every deferred response needs a lookup.
     tables: Stripes<RwLock<ConnectionTable>>,
     last_id: AtomicU64,
+    pub retention_slots: RetentionSlots,
 }
 
 impl Connections {
