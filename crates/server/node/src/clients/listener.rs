@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use milena_base::Instant;
 use milena_broker::mailbox::Action;
 use milena_broker::requests::ClientConnection;
 use milena_broker::settings::ListenerKind;
+use milena_tls::ServerTls;
 use milena_web::Sockets;
 use tokio::net::TcpStream;
 use tracing::{debug, warn};
@@ -106,35 +108,36 @@ async fn start_connection(
         Err(_) => return log_address_limit(address, node),
     };
     let node = node.clone();
+    let login_deadline = node.clock.mono() + LOGIN_TIMEOUT;
+    let Some(tls) = node.certificates.for_listener(listener) else {
+        let accepted = AcceptedConnection {
+            stream,
+            tls: None,
+            certificate_name: None,
+        };
+        return serve_accepted(accepted, address, listener, login_deadline, node, permit);
+    };
     network_threads::spawn(async move {
-        let login_deadline = node.clock.mono() + LOGIN_TIMEOUT;
-        if let Some(accepted) = accept_tls(stream, address, listener, &node).await {
+        if let Some(accepted) = accept_tls(stream, &tls, address, listener, &node).await {
             serve_accepted(accepted, address, listener, login_deadline, node, permit);
         }
     });
 }
 
-/// Performs the TLS handshake if the listener uses TLS. Returns `None` if the client is rejected.
+/// Performs the TLS handshake. Returns `None` if the client is rejected.
 async fn accept_tls(
     stream: TcpStream,
+    tls: &ServerTls,
     address: SocketAddr,
     listener: usize,
     node: &NodeContext,
 ) -> Option<AcceptedConnection> {
-    let Some(tls) = node.certificates.for_listener(listener) else {
-        return Some(AcceptedConnection {
-            stream,
-            tls: None,
-            certificate_name: None,
-        });
-    };
     let view = &node.broker.view;
     let has_sasl = view
         .layers()
         .current()
         .uses_sasl(view.listener_name(listener));
-    // Boxed, since it is large and plaintext connections do not need it.
-    let mut handshake = Box::pin(handshake::accept(stream, &tls, has_sasl));
+    let mut handshake = pin!(handshake::accept(stream, tls, has_sasl));
     let handshake = poll_fn(|context| {
         network_threads::hand_over();
         handshake.as_mut().poll(context)

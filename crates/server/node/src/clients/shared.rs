@@ -7,11 +7,10 @@ use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use milena_base::Instant;
 use milena_broker::requests::Reply;
-use tokio::net::TcpStream;
 
 use crate::clients::connection::{ClientPeer, ConnectionTask, IdleConnection};
 use crate::clients::inbox::Inbox;
@@ -151,9 +150,15 @@ struct OwnedConnection {
 }
 
 impl OwnedConnection {
-    /// Returns the socket if the client should get time to read the last response.
-    fn finish(&self, result: io::Result<()>) -> Option<TcpStream> {
-        self.shared.take_task()?.finish(result)
+    /// If the client should get time to read the last response, another task waits for that and keeps the permit.
+    fn finish(self, result: io::Result<()>) {
+        let task = self.shared.take_task();
+        if let Some(stream) = task.and_then(|task| task.finish(result)) {
+            network_threads::spawn(async move {
+                close_gracefully(stream).await;
+                drop(self);
+            });
+        }
     }
 }
 
@@ -191,20 +196,17 @@ pub fn spawn(
     network_threads::spawn(serve(owned));
 }
 
-/// Unlike an `async fn`, the block holds its arguments only once.
-#[expect(clippy::manual_async_fn)]
+/// Unlike an `async fn`, the closure holds nothing but the connection.
 fn serve(owned: OwnedConnection) -> impl Future<Output = ()> {
-    async move {
-        let closing = {
-            let result = poll_fn(|context| owned.shared.poll(context)).await;
-            // Boxed, so that its buffer is not part of every connection's task.
-            owned.finish(result).map(close_gracefully).map(Box::pin)
-        };
-        if let Some(closing) = closing {
-            closing.await;
+    let mut open = Some(owned);
+    poll_fn(move |context| {
+        let owned = open.as_ref().expect("a finished task is not polled");
+        let result = ready!(owned.shared.poll(context));
+        if let Some(owned) = open.take() {
+            owned.finish(result);
         }
-        drop(owned);
-    }
+        Poll::Ready(())
+    })
 }
 
 #[cfg(test)]
@@ -219,6 +221,6 @@ mod tests {
         }
         let task = result_bytes(serve);
         let shared = size_of::<SharedConnection>();
-        assert!(task <= 72 && shared <= 280, "{task} and {shared}");
+        assert!(task <= 40 && shared <= 264, "{task} and {shared}");
     }
 }
