@@ -29,14 +29,14 @@ use crate::context::shared_mailbox::SharedMailbox;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::hung_reads::HungReads;
 use crate::threads::memory_waits::MemoryWaits;
-use crate::threads::network_threads::NetworkThreads;
+use crate::threads::network_threads::{NetworkThreads, ThreadStatus};
 
 /// The name of the network threads.
 pub const NETWORK_THREADS: &str = "network";
 /// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// After this many idle checks, the `spawn_watchdog` thread sleeps until a request starts, or for [`IDLE_SLEEP_MAX`].
-const IDLE_CHECKS_MAX: u32 = 5;
+/// The longest time between two checks while requests are served. Only I/O that blocks no network thread is noticed so late.
+const BUSY_SLEEP_MAX: Duration = Duration::from_millis(250);
 const IDLE_SLEEP_MAX: Duration = WATCHDOG_INTERVAL_MAX;
 /// How often the watchdog looks for stuck threads.
 const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -175,7 +175,7 @@ impl Workers for LogThreads {
     }
 }
 
-/// Monitors the network threads and the log directories, checking frequently while requests are executing.
+/// Monitors the network threads and the log directories, checking frequently while one of them may be blocked.
 pub fn spawn_watchdog(node: Arc<NodeContext>, network: Arc<NetworkThreads>) -> JoinHandle<()> {
     spawn("watch", move || {
         node.guard("watch", || watch(&node, &network))
@@ -194,20 +194,11 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
     let partitions = &node.broker.partitions;
     let mut hung_reads = Vec::from_iter(node.cold_reads.iter().map(|_| HungReads::new()));
     let mut out = Outbox::default();
-    let mut idle_checks = 0;
+    let mut sleep_max = CHECK_INTERVAL;
     let mut stuck = BTreeSet::new();
     let mut next_stuck_check = Instant::ZERO;
     let mut next_release = Instant::ZERO;
-    loop {
-        let is_idle = idle_checks >= IDLE_CHECKS_MAX;
-        let sleep = if is_idle {
-            IDLE_SLEEP_MAX
-        } else {
-            CHECK_INTERVAL
-        };
-        if !network.sleep_between_checks(sleep, is_idle) {
-            return;
-        }
+    while network.sleep_between_checks(sleep_max) {
         let now = node.clock.now();
         activity.begin_step(WorkLabel::of(&format_args!("Check")), now.mono);
         activity.set_deadline(now.mono + IDLE_SLEEP_MAX, now.mono);
@@ -223,12 +214,7 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
         // Mark slow directories first, so that the requests that are unblocked next avoid them.
         let has_pending_io = io_watchdog.check(now, &mut out);
         let limit = node.broker.view.request_threads();
-        let is_busy = network.check_blocked_threads(limit).is_busy;
-        idle_checks = if is_busy || has_pending_io {
-            0
-        } else {
-            idle_checks + 1
-        };
+        sleep_max = longest_sleep(network.check_blocked_threads(limit), has_pending_io);
         node.deliver_outbox(&mut out);
         node.replace_stuck_threads();
         node.reject_excess_requests();
@@ -248,6 +234,16 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
             stuck = log_stuck_threads(node, &stuck, now.mono);
         }
         activity.end_step(node.clock.mono());
+    }
+}
+
+fn longest_sleep(network: ThreadStatus, has_pending_io: bool) -> Duration {
+    if network.has_turn || has_pending_io {
+        CHECK_INTERVAL
+    } else if network.is_busy {
+        BUSY_SLEEP_MAX
+    } else {
+        IDLE_SLEEP_MAX
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
@@ -188,6 +188,57 @@ pub fn describe_threads() -> Vec<String> {
         ))
     };
     threads.flatten().filter_map(describe).collect()
+}
+
+/// A timer that one thread waits for, and that others can set without waking it.
+pub struct Timer(OwnedFd);
+
+impl Timer {
+    pub fn new() -> io::Result<Timer> {
+        let flags = libc::TFD_CLOEXEC | libc::TFD_NONBLOCK;
+        // SAFETY: The call takes no pointer.
+        let descriptor = unsafe { libc::timerfd_create(libc::CLOCK_MONOTONIC, flags) };
+        if descriptor < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        // SAFETY: The descriptor is open, and has no other owner.
+        Ok(Timer(unsafe { OwnedFd::from_raw_fd(descriptor) }))
+    }
+
+    /// Replaces the deadline, even if it has passed.
+    pub fn set(&self, delay: Duration) {
+        let timespec = |time: Duration| libc::timespec {
+            tv_sec: time.as_secs() as _,
+            tv_nsec: time.subsec_nanos().into(),
+        };
+        let setting = libc::itimerspec {
+            it_interval: timespec(Duration::ZERO),
+            // Zero would disable the timer.
+            it_value: timespec(delay.max(Duration::from_nanos(1))),
+        };
+        // SAFETY: `setting` outlives the call, and the last argument may be null. Only invalid arguments make it fail.
+        unsafe {
+            libc::timerfd_settime(
+                self.0.as_raw_fd(),
+                0,
+                &raw const setting,
+                std::ptr::null_mut(),
+            );
+        }
+    }
+
+    /// Waits for at most `timeout`, and returns whether the timer has expired. A signal can end the wait early.
+    pub fn wait(&self, timeout: Duration) -> bool {
+        let mut entry = libc::pollfd {
+            fd: self.0.as_raw_fd(),
+            events: libc::POLLIN,
+            revents: 0,
+        };
+        let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        // SAFETY: The pointer refers to one entry, which outlives the call.
+        let ready = unsafe { libc::poll(&raw mut entry, 1, timeout_ms) };
+        ready > 0 && rustix::io::read(&self.0, &mut [0_u8; 8]).is_ok()
+    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@ use std::fs;
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::BorrowedFd;
-use std::time::Duration;
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use milena_base::Timestamp;
 use milena_broker::monitoring::ProcessStats;
@@ -105,6 +106,47 @@ pub fn threads_cpu_time(_name: &str) -> Option<Duration> {
 /// Only Linux lists the threads of a process.
 pub fn describe_threads() -> Vec<String> {
     Vec::new()
+}
+
+/// A timer that one thread waits for, and that others set. The thread still wakes at a deadline that was postponed.
+#[derive(Default)]
+pub struct Timer {
+    deadline: Mutex<Option<Instant>>,
+    advanced: Condvar,
+}
+
+impl Timer {
+    pub fn new() -> io::Result<Timer> {
+        Ok(Timer::default())
+    }
+
+    /// Replaces the deadline, even if it has passed.
+    pub fn set(&self, delay: Duration) {
+        let next = Instant::now() + delay;
+        let mut deadline = self.deadline.lock().unwrap_or_else(PoisonError::into_inner);
+        if deadline
+            .replace(next)
+            .is_none_or(|previous| next < previous)
+        {
+            self.advanced.notify_one();
+        }
+    }
+
+    /// Waits for at most `timeout`, and returns whether the timer has expired.
+    pub fn wait(&self, timeout: Duration) -> bool {
+        let end = Instant::now() + timeout;
+        let mut deadline = self.deadline.lock().unwrap_or_else(PoisonError::into_inner);
+        loop {
+            let now = Instant::now();
+            let has_expired = deadline.take_if(|at| *at <= now).is_some();
+            if has_expired || end <= now {
+                return has_expired;
+            }
+            let remaining = deadline.unwrap_or(end).min(end) - now;
+            let woken = self.advanced.wait_timeout(deadline, remaining);
+            (deadline, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+    }
 }
 
 #[cfg(test)]

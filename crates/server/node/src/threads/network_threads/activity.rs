@@ -1,11 +1,13 @@
 //! What each network thread is doing, as the thread `watch` sees it.
 
-use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::io;
+use std::sync::atomic::{AtomicI16, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use milena_protocol::ApiKey;
 
+use super::check_timer::CheckTimer;
 use crate::threads::CHECK_INTERVAL;
 
 const NO_API: i16 = -1;
@@ -28,7 +30,12 @@ impl ThreadActivity {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.transition_count.load(Ordering::Relaxed) % 2 == 1
+        self.transition_count.load(Ordering::SeqCst) % 2 == 1
+    }
+
+    pub(super) fn end_turn(&self) {
+        let next = self.transition_count.load(Ordering::Relaxed) + 1;
+        self.transition_count.store(next, Ordering::Release);
     }
 }
 
@@ -36,6 +43,8 @@ impl ThreadActivity {
 pub struct ThreadStatus {
     /// Whether a connection is being served, or was since the last check.
     pub is_busy: bool,
+    /// Whether a connection is being served.
+    pub has_turn: bool,
     /// The number of threads that are in the same turn as at the last check.
     pub blocked: usize,
 }
@@ -53,15 +62,19 @@ struct WatchdogState {
     has_stopped: bool,
 }
 
-#[derive(Default)]
 pub(super) struct Watchdog {
     state: Mutex<WatchdogState>,
-    /// The thread `watch` sleeps until a turn begins.
-    is_asleep: AtomicBool,
-    wakeup: Condvar,
+    timer: CheckTimer,
 }
 
 impl Watchdog {
+    pub(super) fn new() -> io::Result<Watchdog> {
+        Ok(Watchdog {
+            state: Mutex::default(),
+            timer: CheckTimer::new()?,
+        })
+    }
+
     fn state(&self) -> MutexGuard<'_, WatchdogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -80,15 +93,10 @@ impl Watchdog {
         activity
     }
 
-    /// Records that a thread has become busy, or has ceased to be.
-    pub(super) fn toggle_busy(&self, activity: &ThreadActivity) {
-        let next = activity.transition_count.load(Ordering::Relaxed) + 1;
-        activity.transition_count.store(next, Ordering::Relaxed);
-        if self.is_asleep.load(Ordering::Relaxed) {
-            let _state = self.state();
-            self.is_asleep.store(false, Ordering::Relaxed);
-            self.wakeup.notify_all();
-        }
+    /// Records that a thread has become busy. `is_alone` means that no other one runs a task or waits for a device.
+    pub(super) fn begin_turn(&self, activity: &ThreadActivity, is_alone: bool) {
+        activity.transition_count.fetch_add(1, Ordering::SeqCst);
+        self.timer.on_turn(is_alone);
     }
 
     pub(super) fn executing(&self) -> Vec<(Option<ApiKey>, Duration)> {
@@ -110,6 +118,7 @@ impl Watchdog {
             let is_busy = count % 2 == 1;
             let has_progressed = count != watched.last_count;
             watched.last_count = count;
+            status.has_turn |= is_busy;
             status.is_busy |= is_busy || has_progressed;
             if is_busy && !has_progressed {
                 status.blocked += 1;
@@ -123,22 +132,20 @@ impl Watchdog {
     }
 
     /// Returns `false` after [`Watchdog::stop`].
-    pub(super) fn sleep(&self, duration: Duration, wakes_on_turn: bool) -> bool {
-        let state = self.state();
-        self.is_asleep.store(wakes_on_turn, Ordering::Relaxed);
-        let keeps_sleeping = |state: &mut WatchdogState| {
-            !state.has_stopped && (!wakes_on_turn || self.is_asleep.load(Ordering::Relaxed))
-        };
-        let woken = self
-            .wakeup
-            .wait_timeout_while(state, duration, keeps_sleeping);
-        let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
-        self.is_asleep.store(false, Ordering::Relaxed);
-        !state.has_stopped
+    pub(super) fn sleep(
+        &self,
+        duration_max: Duration,
+        has_device_waits: impl FnOnce() -> bool,
+    ) -> bool {
+        let has_turn = || !self.executing().is_empty() || has_device_waits();
+        if duration_max <= CHECK_INTERVAL || !self.timer.wait(duration_max, has_turn) {
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+        !self.state().has_stopped
     }
 
     pub(super) fn stop(&self) {
         self.state().has_stopped = true;
-        self.wakeup.notify_all();
+        self.timer.expire();
     }
 }

@@ -16,6 +16,7 @@
 //! Nothing interrupts a task, so every loop that a peer can keep busy has to yield ([`end_turn`]).
 
 mod activity;
+mod check_timer;
 #[cfg(test)]
 mod model;
 mod pool;
@@ -77,7 +78,7 @@ impl NetworkRuntime {
         let threads = Arc::new(NetworkThreads {
             runtime: runtime.handle().clone(),
             pool: Pool::new(name, runtime, concurrency, spare_threads),
-            watchdog: Watchdog::default(),
+            watchdog: Watchdog::new()?,
             device_waits: AtomicUsize::new(0),
         });
         let network = NetworkRuntime {
@@ -154,10 +155,11 @@ impl NetworkThreads {
         self.watchdog.executing()
     }
 
-    /// Sleeps between two checks. With `wakes_on_request`, it also wakes when a thread starts to serve a connection.
+    /// Sleeps between two checks. It ends before `duration_max` if a thread may be blocked.
     /// Returns `false` if the node is stopping.
-    pub fn sleep_between_checks(&self, duration: Duration, wakes_on_request: bool) -> bool {
-        self.watchdog.sleep(duration, wakes_on_request)
+    pub fn sleep_between_checks(&self, duration_max: Duration) -> bool {
+        self.watchdog
+            .sleep(duration_max, || self.has_device_waits())
     }
 }
 

@@ -95,7 +95,7 @@ fn check(limit: usize, scenario: fn(&Arc<NetworkThreads>)) {
         let threads = Arc::new(NetworkThreads {
             device_waits: std::sync::atomic::AtomicUsize::new(0),
             pool: pool::Pool::new("model", runtime.clone(), limit, 1),
-            watchdog: Watchdog::default(),
+            watchdog: Watchdog::new().unwrap(),
             runtime,
         });
         pool::start(&threads).unwrap();

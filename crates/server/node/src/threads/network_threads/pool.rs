@@ -269,6 +269,7 @@ fn run_next_task<'a>(
         return state;
     };
     state.running += 1;
+    let is_alone = state.running == 1 && threads.device_waits.load(Ordering::Relaxed) == 0;
     state.turns_since_poll = state.turns_since_poll.saturating_add(1);
     if state.ready.len() > UNSHARED_TASKS_MAX && state.has_runnable_task() {
         call_thread(threads, state);
@@ -276,9 +277,9 @@ fn run_next_task<'a>(
         drop(state);
     }
     thread.activity.clear_api();
-    threads.watchdog.toggle_busy(&thread.activity);
+    threads.watchdog.begin_turn(&thread.activity, is_alone);
     let woken_again = task.run();
-    threads.watchdog.toggle_busy(&thread.activity);
+    thread.activity.end_turn();
     let mut state = threads.pool.state();
     state.running -= 1;
     state.ready.extend(woken_again);
@@ -383,8 +384,8 @@ pub(super) fn wait_for_device(wait: &mut dyn FnMut()) {
         if !thread.activity.is_busy() {
             return false;
         }
-        threads.watchdog.toggle_busy(&thread.activity);
         threads.device_waits.fetch_add(1, Ordering::Relaxed);
+        thread.activity.end_turn();
         let mut state = threads.pool.state();
         state.running -= 1;
         if state.has_runnable_task() || !state.has_poller() {
@@ -404,7 +405,7 @@ impl Drop for ResumeGuard {
         with_current(|thread| {
             thread.threads.device_waits.fetch_sub(1, Ordering::Relaxed);
             thread.threads.pool.state().running += 1;
-            thread.threads.watchdog.toggle_busy(&thread.activity);
+            thread.threads.watchdog.begin_turn(&thread.activity, false);
         });
     }
 }

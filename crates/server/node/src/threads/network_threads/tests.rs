@@ -59,6 +59,27 @@ fn tasks_run_while_more_threads_are_blocked_than_the_limit() {
 }
 
 #[test]
+fn a_blocked_thread_ends_the_sleep_between_checks() {
+    let network = network();
+    let threads = network.threads.clone();
+    std::thread::spawn(move || {
+        while threads.sleep_between_checks(100 * TEST_TIMEOUT) {
+            threads.check_blocked_threads(1);
+        }
+    });
+    pool::set_limit(&network.threads, 1, 0);
+    for pause_ms in [100, 0, 10, 20, 30, 100] {
+        std::thread::sleep(Duration::from_millis(pause_ms));
+        let (_blocker, released) = channel::<()>();
+        network.spawn(async move {
+            let _ = released.recv();
+        });
+        let result = signal_after_timer(&network).recv_timeout(TEST_TIMEOUT);
+        result.expect("the blocked thread is replaced");
+    }
+}
+
+#[test]
 fn timers_fire_while_all_threads_that_may_run_are_blocked() {
     let network = network();
     let _blockers: Vec<_> = (0..CONCURRENCY + SPARE_THREADS_MIN)
