@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_turn_sets_the_timer_but_only_a_lone_one_postpones_it() {
+    fn any_turn_sets_the_timer_but_concurrent_turns_do_not_postpone_it() {
         let now = Instant::from_millis(100);
         let sets = |state| [true, false].map(|is_alone| next_state(state, is_alone, || now));
         assert_eq!(sets(UNUSED), [None, None]);
