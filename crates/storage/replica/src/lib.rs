@@ -22,6 +22,7 @@ mod append;
 mod copy;
 pub mod fetcher;
 mod follow;
+mod follower_reads;
 mod insync;
 mod lookup;
 mod losses;

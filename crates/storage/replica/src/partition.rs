@@ -11,6 +11,7 @@ use milena_base::{
 };
 use milena_log::{Log, LogReader};
 
+use crate::follower_reads::FollowerReads;
 use crate::rejected::RejectedBatches;
 use crate::role::{Assignment, Follower, Leader, Role};
 use crate::scope::{PartitionScope, ScopedGuard};
@@ -107,6 +108,7 @@ pub struct Partition {
     is_deposed: AtomicBool,
     high_watermark: AtomicI64,
     pub(crate) sync_state: SyncState,
+    pub(crate) follower_reads: FollowerReads,
     /// Replaced when a copy in another log directory replaces the log.
     pub(crate) reader: ArcSwap<LogReader>,
 }
@@ -135,6 +137,7 @@ impl Partition {
             is_deposed: AtomicBool::new(false),
             high_watermark: AtomicI64::new(bounded.0),
             sync_state: SyncState::default(),
+            follower_reads: FollowerReads::default(),
             reader: ArcSwap::from_pointee(reader),
             inner: Mutex::new(Inner {
                 log: Some(log),

@@ -7,6 +7,7 @@
 
 mod follower;
 mod limited;
+mod nearby;
 mod parked;
 
 use std::cell::Cell;
@@ -43,10 +44,11 @@ use crate::waiting::follower_wakeups::backoff_since;
 use crate::waiting::parked::WatchKey;
 use crate::waiting::sessions::{
     FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
-    RequestedPartition, SessionOwner,
+    RequestedPartition, SessionOwner, Watcher,
 };
 use crate::waiting::wakeups::Wakeups;
 use limited::SkippedReads;
+use nearby::HighWatermarkWait;
 use parked::ParkedFetch;
 
 /// The first version that names topics by id.
@@ -251,7 +253,8 @@ struct ReadAttempt {
     skipped: SkippedReads,
     /// Whether a partition's next batch did not fit.
     has_backlog: bool,
-    /// The events for the high watermarks that a follower's positions have advanced.
+    high_watermark_wait: HighWatermarkWait,
+    /// The events for the high watermarks that a follower's positions have advanced, and for redirected consumers.
     wakeups: Wakeups,
 }
 
@@ -268,7 +271,8 @@ impl Fetch {
         let connection = Some(self.caller.to.connection);
         let watch_keys = self.watch_keys(&broker.view);
         let parked = ParkedFetch::new(self, &attempt, deadline);
-        waiting.park(parked, connection, watch_keys, deadline, out);
+        let first_deadline = parked.first_deadline();
+        waiting.park(parked, connection, watch_keys, first_deadline, out);
         Reply::Parked
     }
 
@@ -288,13 +292,16 @@ impl Fetch {
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
-                let requested = self.context.requested().iter();
-                let ids = requested.filter_map(|requested| requested.key.resolve(&image).ok());
-                let key = match follower {
-                    Some(_) => WatchKey::LogEnd,
-                    None => WatchKey::Partition,
-                };
-                ids.map(key).chain(follower).collect()
+                let mut keys = Vec::from_iter(follower);
+                for requested in self.context.requested() {
+                    let Ok(id) = requested.key.resolve(&image) else {
+                        continue;
+                    };
+                    let watcher = self.watcher(requested, None);
+                    keys.extend((watcher != Watcher::Consumer).then_some(WatchKey::LogEnd(id)));
+                    keys.extend((watcher != Watcher::Follower).then_some(WatchKey::Partition(id)));
+                }
+                keys
             }
             session => once(WatchKey::Session(session)).chain(follower).collect(),
         }
@@ -350,16 +357,17 @@ impl Fetch {
                 .client
                 .authorize(&self.caller, &image, &requested.key)?;
             let hosted = waiting.partitions.find_again(id, &requested.key.hosted)?;
-            let is_follower = self.client.is_follower();
+            let watcher = self.watcher(requested, Some(&hosted));
             waiting
                 .sessions
-                .watch(&self.context, is_follower, requested, id);
-            Ok(HostedPartition { id, hosted, permit })
+                .watch(&self.context, watcher, requested, id);
+            Ok((HostedPartition { id, hosted, permit }, watcher))
         };
         attempt.results.reserve(requested.len());
         let skipped = Cell::new(attempt.skipped);
         for requested in requested {
             let found = find(&requested);
+            let watcher = found.as_ref().ok().map(|(_, watcher)| *watcher);
             let reader = PartitionReader {
                 fetch: self,
                 waiting,
@@ -373,7 +381,7 @@ impl Fetch {
             let mut next_read = NextRead::Always;
             let wakeups = &mut attempt.wakeups;
             let read =
-                found.and_then(|found| Ok((reader.read(&found, wakeups, out)?, found.hosted)));
+                found.and_then(|(found, _)| Ok((reader.read(&found, wakeups, out)?, found.hosted)));
             let data = match read {
                 Ok((PartitionReadOutcome::Local(result, next), hosted)) => {
                     next_read = next;
@@ -395,6 +403,7 @@ impl Fetch {
                     error_data(partition, code)
                 }
             };
+            attempt.high_watermark_wait.add(watcher, &data);
             attempt.results.push(PartitionResult {
                 requested,
                 data,
@@ -515,7 +524,6 @@ impl PartitionReader<'_> {
         wakeups: &mut Wakeups,
         out: &mut Outbox,
     ) -> Result<PartitionReadOutcome, ErrorCode> {
-        let id = found.id;
         let hosted = &*found.hosted;
         if matches!(self.pass, ReadPass::First) {
             hosted.traffic.fetches.increment();
@@ -541,22 +549,11 @@ impl PartitionReader<'_> {
                 rack,
                 listener,
             } => {
-                let view = &partitions.view;
-                if rack.is_some() && view.is_stale_follower(id, hosted.rules().min_isr) {
-                    return Err(ErrorCode::NotLeaderOrFollower);
-                }
-                let preferred = rack.as_ref().and_then(|rack| {
-                    let offset = Offset(self.parameters.offset);
-                    preferred_replica(view, id, hosted, rack, *listener, offset)
-                });
-                if let Some(replica) = preferred {
-                    hosted
-                        .partition
-                        .leader_for(self.parameters.current_leader_epoch)?;
-                    return Ok(PartitionReadOutcome::PreferredReplica(
-                        replica,
-                        hosted.partition.offsets(),
-                    ));
+                if let Some(rack) = rack
+                    && let Some(replica) = self.select_replica(found, rack, *listener, wakeups)?
+                {
+                    let offsets = hosted.partition.offsets();
+                    return Ok(PartitionReadOutcome::PreferredReplica(replica, offsets));
                 }
                 self.read_for_consumer(found, *read_from, out)
             }
@@ -621,33 +618,6 @@ impl PartitionReader<'_> {
             from,
         }
     }
-}
-
-/// Selects the preferred read replica: one that is in sync, alive, not demoted, in the reader's rack, and has the offset. If several
-/// qualify, the most caught-up one wins (Kafka's `RackAwareReplicaSelector`).
-fn preferred_replica(
-    view: &View,
-    id: TopicIdPartition,
-    hosted: &Hosted,
-    rack: &Str,
-    listener: usize,
-    offset: Offset,
-) -> Option<BrokerId> {
-    let image = view.borrow_image();
-    let if_in_rack = |id: BrokerId| {
-        let broker = image.cluster.broker(id)?;
-        let reachable = broker.listeners.contains_key(view.listener_name(listener));
-        let is_in_rack = broker.rack.as_ref() == Some(rack);
-        (!broker.fenced && reachable && is_in_rack).then_some(id)
-    };
-    if_in_rack(view.node()).is_none().then_some(())?;
-    let partition = image.topics.partition(id.topic_id, id.partition)?;
-    let readable = hosted.partition.readable_at(offset).into_iter();
-    let candidates =
-        readable.filter(|(id, _)| if_in_rack(*id).is_some() && !view.is_demoted(*id, partition));
-    candidates
-        .max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
-        .map(|(id, _)| id)
 }
 
 impl ReadAttempt {

@@ -36,6 +36,10 @@ pub const LONG_SESSION_CONFIG: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
 pub fn register_other_broker(node: &mut TestNode, is_serving: bool) {
+    register_broker(node, OTHER_BROKER, None, is_serving);
+}
+
+pub fn register_broker(node: &mut TestNode, id: i32, rack: Option<&'static str>, is_serving: bool) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
         name: name.into(),
@@ -43,17 +47,18 @@ pub fn register_other_broker(node: &mut TestNode, is_serving: bool) {
         max_supported_version: range.max,
     });
     let registration = BrokerRegistrationRequest {
-        broker_id: OTHER_BROKER,
+        broker_id: id,
         cluster_id: CLUSTER.into(),
         incarnation_id: Uuid::from_parts(5, 5),
         listeners: vec![broker_registration_request::Listener {
             name: "PLAINTEXT".into(),
-            host: "n2".into(),
+            host: format!("n{id}").into(),
             port: 9092,
             ..Default::default()
         }],
+        rack: rack.map(Into::into),
         features: features.collect(),
-        log_dirs: vec![Uuid::from_parts(6, 6)],
+        log_dirs: vec![Uuid::from_parts(6, 4 + id as u64)],
         ..Default::default()
     };
     node.listener = CONTROLLER_LISTENER;
@@ -62,7 +67,7 @@ pub fn register_other_broker(node: &mut TestNode, is_serving: bool) {
     assert_eq!(registered.error_code, 0);
     if is_serving {
         let heartbeat = BrokerHeartbeatRequest {
-            broker_id: OTHER_BROKER,
+            broker_id: id,
             broker_epoch: registered.broker_epoch,
             current_metadata_offset: registered.broker_epoch,
             ..Default::default()

@@ -9,6 +9,7 @@ mod cold_reads;
 mod demotion;
 mod disks;
 mod first_batches;
+mod follower_reads;
 mod full_disk;
 mod group_acls;
 mod group_commit;

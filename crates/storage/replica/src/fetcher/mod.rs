@@ -71,6 +71,16 @@ pub struct LogState {
     pub throttled: bool,
     /// Whether records below `log_end` wait for a sync, so that no fetch may report them.
     pub is_sync_pending: bool,
+    /// See [`crate::Partition::high_watermark_to_report`].
+    pub high_watermark: Option<Offset>,
+}
+
+/// What a fetch request reports about one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionFetch {
+    pub position: FetchPosition,
+    /// If set, the leader also responds without records once it has a higher one (KIP-1166).
+    pub high_watermark: Option<Offset>,
 }
 
 /// A fetch request. In session epoch 0, `partitions` has all partitions of the session; later it has only the changed ones.
@@ -78,7 +88,7 @@ pub struct LogState {
 pub struct NextFetch {
     pub session_id: i32,
     pub session_epoch: i32,
-    pub partitions: Vec<(TopicIdPartition, FetchPosition)>,
+    pub partitions: Vec<(TopicIdPartition, PartitionFetch)>,
     pub forgotten: Vec<TopicIdPartition>,
 }
 
@@ -403,7 +413,11 @@ impl Fetcher {
             leader_epoch: progress.leader_epoch,
             last_epoch: log.last_epoch,
         };
-        self.session.set_position(id, position);
+        let fetch = PartitionFetch {
+            position,
+            high_watermark: log.high_watermark,
+        };
+        self.session.set(id, fetch);
     }
 
     /// Reports that a fetch request has completed.

@@ -4,7 +4,7 @@
 use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, TopicIdPartition};
 
-use super::{FetchPosition, NextFetch};
+use super::{FetchPosition, NextFetch, PartitionFetch};
 
 /// The session epoch of a request that closes its session.
 const EPOCH_FINAL: i32 = -1;
@@ -16,8 +16,8 @@ pub(super) struct Session {
     /// The session epoch of the next request; 0 requests a new session.
     epoch: i32,
     /// All partitions to fetch, with their positions.
-    positions: BTreeMap<TopicIdPartition, FetchPosition>,
-    /// Partitions whose position has not been sent to the leader yet.
+    fetches: BTreeMap<TopicIdPartition, PartitionFetch>,
+    /// Partitions whose position or high watermark has not been sent to the leader yet.
     changed: BTreeSet<TopicIdPartition>,
     /// Partitions to remove from the leader's session.
     forgotten: BTreeSet<TopicIdPartition>,
@@ -27,11 +27,11 @@ pub(super) struct Session {
 
 impl Session {
     pub fn has_partitions(&self) -> bool {
-        !self.positions.is_empty()
+        !self.fetches.is_empty()
     }
 
     pub fn partitions(&self) -> Vec<TopicIdPartition> {
-        self.positions.keys().copied().collect()
+        self.fetches.keys().copied().collect()
     }
 
     /// The request that closes the session, if there is one.
@@ -44,8 +44,8 @@ impl Session {
         })
     }
 
-    pub fn set_position(&mut self, id: TopicIdPartition, position: FetchPosition) {
-        if self.positions.insert(id, position) != Some(position) {
+    pub fn set(&mut self, id: TopicIdPartition, fetch: PartitionFetch) {
+        if self.fetches.insert(id, fetch) != Some(fetch) {
             self.changed.insert(id);
         }
         self.forgotten.remove(&id);
@@ -53,7 +53,7 @@ impl Session {
 
     pub fn remove(&mut self, id: TopicIdPartition) {
         self.changed.remove(&id);
-        if self.positions.remove(&id).is_some() {
+        if self.fetches.remove(&id).is_some() {
             self.forgotten.insert(id);
         }
     }
@@ -66,12 +66,12 @@ impl Session {
 
     /// The position of a partition's last fetch.
     pub fn position(&self, id: TopicIdPartition) -> Option<FetchPosition> {
-        self.positions.get(&id).copied()
+        self.fetches.get(&id).map(|fetch| fetch.position)
     }
 
     /// The next request; `None` if there is no partition to fetch.
     pub fn next_fetch(&mut self) -> Option<NextFetch> {
-        if self.positions.is_empty() {
+        if self.fetches.is_empty() {
             return None;
         }
         if std::mem::take(&mut self.needs_new_session) {
@@ -81,12 +81,12 @@ impl Session {
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
         let partitions: Vec<_> = if full {
-            self.positions
+            self.fetches
                 .iter()
-                .map(|(id, position)| (*id, *position))
+                .map(|(id, fetch)| (*id, *fetch))
                 .collect()
         } else {
-            changed.iter().map(|id| (*id, self.positions[id])).collect()
+            changed.iter().map(|id| (*id, self.fetches[id])).collect()
         };
         Some(NextFetch {
             session_id: self.id,

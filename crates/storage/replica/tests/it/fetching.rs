@@ -120,6 +120,7 @@ impl Machine {
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),
+            high_watermark: command.find("high_watermark").map(Offset),
             has_quota: throttled.is_some(),
             throttled: throttled.unwrap_or(false),
         };
@@ -134,11 +135,16 @@ impl Machine {
         {
             None => "nothing".into(),
             Some(NextRequest::Fetch(request)) => {
-                let partitions = request.partitions.iter().map(|(id, position)| {
+                let partitions = request.partitions.iter().map(|(id, fetch)| {
+                    let position = fetch.position;
+                    let reported = fetch
+                        .high_watermark
+                        .map(|it| format!(" high_watermark={it}"));
+                    let reported = reported.unwrap_or_default();
                     let epoch = position.last_epoch.map_or(-1, |epoch| epoch.0);
                     let (at, start) = (position.offset, position.log_start);
                     format!(
-                        " {}@{at}(start={start} epoch={} last={epoch})",
+                        " {}@{at}(start={start} epoch={} last={epoch}{reported})",
                         id.partition, position.leader_epoch
                     )
                 });

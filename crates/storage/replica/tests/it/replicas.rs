@@ -216,6 +216,7 @@ impl World {
             let reader = node.partition.reader();
             let log_state = LogState {
                 is_sync_pending: false,
+                high_watermark: None,
                 log_end: reader.log_end(),
                 log_start: reader.log_start(),
                 last_epoch: reader.latest_epoch(),
@@ -493,7 +494,7 @@ fn bytes(partition: &Partition) -> Vec<u8> {
 fn serve(leader: &Partition, follower: i32, request: &NextRequest, now: Now) -> Reply {
     match request {
         NextRequest::Fetch(request) => {
-            let (_, position) = request.partitions[0];
+            let position = request.partitions[0].1.position;
             let read = PartitionRead {
                 offset: position.offset,
                 bytes_max: 200,

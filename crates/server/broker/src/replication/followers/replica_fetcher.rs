@@ -369,6 +369,7 @@ fn log_state(
         is_sync_pending: is_sync_pending(&hosted.partition, log_end)?,
         log_start: reader.log_start(),
         last_epoch: reader.latest_epoch(),
+        high_watermark: hosted.partition.high_watermark_to_report(log_end, now.mono),
         has_quota,
         throttled: has_quota && partitions.throttles.is_follower_rate_exceeded(now),
     })

@@ -6,7 +6,7 @@ use milena_base::{Epoch, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Str};
-use milena_replica::fetcher::{FetchPosition, LeaderOffset, NextFetch};
+use milena_replica::fetcher::{LeaderOffset, NextFetch, PartitionFetch};
 
 use crate::view::View;
 
@@ -14,8 +14,8 @@ pub(super) fn fetch_request(view: &View, next: &NextFetch) -> FetchRequest {
     let settings = &view.settings;
     let partition_bytes_max = settings.replica_fetch_bytes_max;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (id, position) in &next.partitions {
-        let partition = fetch_partition(id.partition, position, partition_bytes_max);
+    for (id, fetch) in &next.partitions {
+        let partition = fetch_partition(id.partition, fetch, partition_bytes_max);
         match topics.last_mut().filter(|t| t.topic_id == id.topic_id) {
             Some(topic) => topic.partitions.push(partition),
             None => topics.push(FetchTopic {
@@ -52,7 +52,9 @@ pub(super) fn fetch_request(view: &View, next: &NextFetch) -> FetchRequest {
     }
 }
 
-fn fetch_partition(partition: i32, position: &FetchPosition, bytes_max: i32) -> FetchPartition {
+fn fetch_partition(partition: i32, fetch: &PartitionFetch, bytes_max: i32) -> FetchPartition {
+    let position = fetch.position;
+    let defaults = FetchPartition::default();
     FetchPartition {
         partition,
         current_leader_epoch: position.leader_epoch.0,
@@ -60,7 +62,10 @@ fn fetch_partition(partition: i32, position: &FetchPosition, bytes_max: i32) -> 
         last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
         log_start_offset: position.log_start.0,
         partition_max_bytes: bytes_max,
-        ..FetchPartition::default()
+        high_watermark: fetch
+            .high_watermark
+            .map_or(defaults.high_watermark, |offset| offset.0),
+        ..defaults
     }
 }
 

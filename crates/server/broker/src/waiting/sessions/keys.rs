@@ -90,6 +90,8 @@ pub struct FetchParameters {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start: i64,
+    /// The follower's high watermark, or `i64::MAX` if it reports none.
+    pub high_watermark: i64,
 }
 
 /// A partition that a fetch must read.
@@ -100,6 +102,8 @@ pub struct RequestedPartition {
     pub parameters: FetchParameters,
     /// Its change count before the read.
     pub(super) change_count: u64,
+    /// The high watermark that its session has sent last. `None` without a session.
+    pub sent_high_watermark: Option<i64>,
 }
 
 /// Makes the keys of a topic's partitions. They share one copy of its name.
@@ -135,6 +139,7 @@ pub(super) fn listed_partitions(
                 current_leader_epoch: partition.current_leader_epoch.max(-1),
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start: partition.log_start_offset,
+                high_watermark: partition.high_watermark,
             };
             (key(partition.partition), parameters)
         })
@@ -151,6 +156,7 @@ pub(super) fn requested_partitions(
         key: ResolvedKey::new(key, 0),
         parameters,
         change_count: 0,
+        sent_high_watermark: None,
     });
     without_duplicates(all.collect())
 }

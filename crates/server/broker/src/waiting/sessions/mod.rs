@@ -146,9 +146,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub enum PartitionChange {
     /// Only the log end offset, which consumers do not see.
     LogEnd,
-    /// Only the high watermark. A follower receives it with its next response, but it completes no follower's fetch.
+    /// Only the high watermark. A follower receives it with its next response, but is woken only if it waits for it.
     HighWatermark,
     Any,
+}
+
+/// The client of a session, which determines the changes of a partition that wake its fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Watcher {
+    Consumer,
+    Follower,
+    /// A follower whose consumers wait for a high watermark above this one.
+    FollowerWithConsumers {
+        high_watermark: i64,
+    },
 }
 
 /// A subscription of a session to a partition, until a change wakes the session. It is stale once the session is closed
@@ -156,7 +167,7 @@ pub enum PartitionChange {
 #[derive(Clone)]
 struct SessionWatch {
     session_id: i32,
-    is_follower: bool,
+    watcher: Watcher,
     session: Weak<Mutex<Session>>,
     key: Weak<ResolvedKey>,
 }
@@ -168,8 +179,8 @@ impl SessionWatch {
 
     fn is_woken_by(&self, change: PartitionChange) -> bool {
         match change {
-            PartitionChange::LogEnd => self.is_follower,
-            PartitionChange::HighWatermark => !self.is_follower,
+            PartitionChange::LogEnd => self.watcher != Watcher::Consumer,
+            PartitionChange::HighWatermark => self.watcher != Watcher::Follower,
             PartitionChange::Any => true,
         }
     }
@@ -190,7 +201,7 @@ impl WatchTable {
         let before = watches.len();
         watches.retain(SessionWatch::is_live);
         match watches.iter_mut().find(|w| w.key.ptr_eq(&watch.key)) {
-            Some(existing) => existing.is_follower = watch.is_follower,
+            Some(existing) => existing.watcher = watch.watcher,
             None => watches.push(watch),
         }
         self.count = self.count + watches.len() - before;
@@ -255,7 +266,7 @@ impl FetchSessions {
     pub fn watch(
         &self,
         context: &FetchContext,
-        is_follower: bool,
+        watcher: Watcher,
         requested: &RequestedPartition,
         id: TopicIdPartition,
     ) {
@@ -264,7 +275,7 @@ impl FetchSessions {
         };
         let watch = SessionWatch {
             session_id: *session_id,
-            is_follower,
+            watcher,
             session: Arc::downgrade(session),
             key: Arc::downgrade(&requested.key),
         };

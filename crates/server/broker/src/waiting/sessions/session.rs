@@ -127,6 +127,7 @@ impl CachedPartition {
             key: self.key.clone(),
             parameters: self.parameters,
             change_count: self.change_count,
+            sent_high_watermark: Some(self.sent_offsets.high_watermark),
         }
     }
 }
@@ -180,6 +181,9 @@ impl Session {
         if let Some(index) = self.indexes.get(&key) {
             let entry = &mut self.partitions[*index];
             entry.parameters = parameters;
+            // A follower ignores the high watermark of some responses, such as one that makes it truncate.
+            let sent = &mut entry.sent_offsets.high_watermark;
+            *sent = parameters.high_watermark.min(*sent);
             return self.queues.mark_changed(entry);
         }
         let index = self.partitions.len();

@@ -51,8 +51,13 @@ fn watch_all(
     is_follower: bool,
     partitions: &[RequestedPartition],
 ) {
+    let watcher = if is_follower {
+        Watcher::Follower
+    } else {
+        Watcher::Consumer
+    };
     for requested in partitions {
-        sessions.watch(context, is_follower, requested, id(requested.key.partition));
+        sessions.watch(context, watcher, requested, id(requested.key.partition));
     }
 }
 

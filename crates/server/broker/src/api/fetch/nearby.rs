@@ -1,0 +1,134 @@
+//! Lets consumers read from a replica in their own rack (KIP-392), and sends such a follower new high watermarks
+//! without waiting for records (KIP-1166).
+
+use std::time::Duration;
+
+use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use milena_protocol::Str;
+use milena_protocol::fetch_response::PartitionData;
+
+use super::{Fetch, HostedPartition, PartitionReader};
+use crate::partitions::hosted::Hosted;
+use crate::view::View;
+use crate::waiting::sessions::{PartitionChange, RequestedPartition, Watcher};
+use crate::waiting::wakeups::Wakeups;
+
+/// How long a follower's fetch waits for records before a high watermark alone completes it. After any response, new
+/// records wait a round trip for the next fetch. An immediate one would thus double the latency of a producer that
+/// sends a record when the previous one is acknowledged. This exceeds the 5 ms of Java's default `linger.ms`.
+pub(super) const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
+
+/// Whether a follower waits for the high watermark of any partition that an attempt has read.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum HighWatermarkWait {
+    #[default]
+    None,
+    Pending,
+    /// The response would let its consumers read further.
+    Advanced,
+}
+
+impl HighWatermarkWait {
+    pub fn add(&mut self, watcher: Option<Watcher>, data: &PartitionData) {
+        let Some(Watcher::FollowerWithConsumers { high_watermark }) = watcher else {
+            return;
+        };
+        let wait = if data.high_watermark > high_watermark {
+            HighWatermarkWait::Advanced
+        } else {
+            HighWatermarkWait::Pending
+        };
+        *self = wait.max(*self);
+    }
+}
+
+impl Fetch {
+    /// Determines which changes of a partition wake this fetch. Only a fetch with a session needs `hosted`.
+    pub(super) fn watcher(
+        &self,
+        requested: &RequestedPartition,
+        hosted: Option<&Hosted>,
+    ) -> Watcher {
+        if !self.client.is_follower() {
+            return Watcher::Consumer;
+        }
+        let reported = requested.parameters.high_watermark;
+        let now = self.caller.now.mono;
+        let expects_consumer = hosted.is_some_and(|it| it.partition.has_recent_redirect(now));
+        let known = match requested.sent_high_watermark {
+            Some(sent) if expects_consumer => sent,
+            // The session keeps the reported value until the follower lists the partition again.
+            Some(sent) => sent.max(reported),
+            None => reported,
+        };
+        let high_watermark = known.max(0);
+        // A follower caps its high watermark at its log end, so a throttled one would never reach the leader's.
+        if high_watermark < requested.parameters.offset {
+            Watcher::FollowerWithConsumers { high_watermark }
+        } else {
+            Watcher::Follower
+        }
+    }
+}
+
+impl PartitionReader<'_> {
+    /// Returns the replica to redirect a consumer in `rack` to, or `None` if it reads from this one.
+    pub(super) fn select_replica(
+        &self,
+        found: &HostedPartition<'_>,
+        rack: &Str,
+        listener: usize,
+        wakeups: &mut Wakeups,
+    ) -> Result<Option<BrokerId>, ErrorCode> {
+        let view = &self.waiting.partitions.view;
+        let hosted = &*found.hosted;
+        let partition = &hosted.partition;
+        let now = self.fetch.caller.now.mono;
+        if view.is_stale_follower(found.id, hosted.rules().min_isr) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if !partition.role().is_leader {
+            partition.record_follower_read(now);
+            return Ok(None);
+        }
+        let offset = Offset(self.parameters.offset);
+        let Some(replica) = preferred_replica(view, found.id, hosted, rack, listener, offset)
+        else {
+            return Ok(None);
+        };
+        partition.leader_for(self.parameters.current_leader_epoch)?;
+        if partition.record_redirect(now) {
+            // The follower cannot add its high watermark to a fetch that is parked. This change wakes only followers.
+            self.waiting
+                .record_change(found.id, PartitionChange::LogEnd, wakeups);
+        }
+        Ok(Some(replica))
+    }
+}
+
+/// Selects the preferred read replica: one that is in sync, alive, not demoted, in the reader's rack, and has the offset. If several
+/// qualify, the most caught-up one wins (Kafka's `RackAwareReplicaSelector`).
+fn preferred_replica(
+    view: &View,
+    id: TopicIdPartition,
+    hosted: &Hosted,
+    rack: &Str,
+    listener: usize,
+    offset: Offset,
+) -> Option<BrokerId> {
+    let image = view.borrow_image();
+    let if_in_rack = |id: BrokerId| {
+        let broker = image.cluster.broker(id)?;
+        let reachable = broker.listeners.contains_key(view.listener_name(listener));
+        let is_in_rack = broker.rack.as_ref() == Some(rack);
+        (!broker.fenced && reachable && is_in_rack).then_some(id)
+    };
+    if_in_rack(view.node()).is_none().then_some(())?;
+    let partition = image.topics.partition(id.topic_id, id.partition)?;
+    let readable = hosted.partition.readable_at(offset).into_iter();
+    let candidates =
+        readable.filter(|(id, _)| if_in_rack(*id).is_some() && !view.is_demoted(*id, partition));
+    candidates
+        .max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
+        .map(|(id, _)| id)
+}

@@ -1,0 +1,65 @@
+//! Tracks whether consumers read a partition from a follower (KIP-392). Only then is a new high watermark worth a fetch
+//! response of its own.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use milena_base::{Instant, Offset};
+
+use crate::Partition;
+
+/// How long a consumer may process its records before the follower assumes that it has left.
+const CONSUMER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a redirected consumer may take to connect to the follower.
+const REDIRECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct FollowerReads {
+    consumer_until: AtomicU64,
+    /// The high watermark at a consumer's last read. Until it changes, a waiting consumer causes no further read.
+    read_high_watermark: AtomicI64,
+    redirect_until: AtomicU64,
+}
+
+impl Default for FollowerReads {
+    fn default() -> FollowerReads {
+        FollowerReads {
+            consumer_until: AtomicU64::new(Instant::ZERO.0),
+            read_high_watermark: AtomicI64::new(Offset::NONE.0),
+            redirect_until: AtomicU64::new(Instant::ZERO.0),
+        }
+    }
+}
+
+impl Partition {
+    /// Records that a consumer is about to read from this follower.
+    pub fn record_follower_read(&self, now: Instant) {
+        let reads = &self.follower_reads;
+        let until = now + CONSUMER_TIMEOUT;
+        reads.consumer_until.fetch_max(until.0, Ordering::Relaxed);
+        reads
+            .read_high_watermark
+            .store(self.high_watermark().0, Ordering::Relaxed);
+    }
+
+    /// This follower's high watermark, if it hides records below `log_end` from consumers. A lagging or throttled
+    /// follower has no such records, so no leader has a reason to complete its fetches early.
+    pub fn high_watermark_to_report(&self, log_end: Offset, now: Instant) -> Option<Offset> {
+        let reads = &self.follower_reads;
+        let high_watermark = self.high_watermark();
+        let has_consumers = now.0 < reads.consumer_until.load(Ordering::Relaxed)
+            || high_watermark.0 == reads.read_high_watermark.load(Ordering::Relaxed);
+        (has_consumers && high_watermark < log_end).then_some(high_watermark)
+    }
+
+    /// Records that this leader redirects a consumer to a follower. Returns false if it has also done so recently.
+    pub fn record_redirect(&self, now: Instant) -> bool {
+        let until = now + REDIRECT_TIMEOUT;
+        let stored = &self.follower_reads.redirect_until;
+        stored.fetch_max(until.0, Ordering::Relaxed) <= now.0
+    }
+
+    /// Whether a redirected consumer may not have reached its follower yet.
+    pub fn has_recent_redirect(&self, now: Instant) -> bool {
+        now.0 < self.follower_reads.redirect_until.load(Ordering::Relaxed)
+    }
+}
