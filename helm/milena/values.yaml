@@ -56,6 +56,8 @@ rack:
   # The label of the Kubernetes nodes that pods are spread over, and that becomes broker.rack. Reading it needs a
   # ClusterRole. An empty label disables both.
   label: topology.kubernetes.io/zone
+  # Lets a consumer that sets client.rack read from a replica in its own zone.
+  followerFetching: false
 
 tls:
   # Encrypts all Kafka listeners, the console and the schema registry. This cannot change after the installation.

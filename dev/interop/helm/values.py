@@ -20,6 +20,7 @@ EVERYTHING = {
     },
     "global": {"imageRegistry": "mirror.test", "imagePullSecrets": [{"name": "mirror"}]},
     "image": {"repository": "registry.test:5000/team/milena", "digest": DIGEST},
+    "rack": {"followerFetching": True},
     "commonLabels": {"team": "data"},
     "service": {"annotations": {"a": "client"}, "headlessAnnotations": {"a": "headless"}},
     "networkPolicy": {"enabled": True, "clients": [{"podSelector": {}}]},
@@ -46,6 +47,7 @@ RENDERED = [
     "log.cleaner.min.cleanable.ratio=0.25",
     "min.insync.replicas=1",
     "balancer.mode=off",
+    "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
     "log.flush.interval.ms=9223372036854775807",
     f'image: "mirror.test/team/milena@{DIGEST}"',
     '- name: "mirror"',
@@ -82,6 +84,8 @@ MISTAKES = {
     r"config.controller\.quorum\.voters=1@a:9093": "controller.quorum.voters",
     "config.log.retention.ms=1": "config",
     r"config.broker\.rack=a": "rack.label",
+    "rack.followerFetching=true,rack.label=": "rack.label",
+    r"rack.followerFetching=true,config.replica\.selector\.class=a": "replica.selector.class",
     "auth.users[0].name=a": "secretName",
     "auth.users[0].name=a,auth.users[0].secretName=a": "tls.enabled",
     r"config.listener\.security\.protocol\.map=CLIENT:PLAINTEXT": "listener.security.protocol.map",
@@ -150,6 +154,7 @@ def check(helm: Path, home: Path) -> None:
     assert rendered.count('tolerations: [{"key":"controllers"}]') == 1
     assert all(re.search('"team": ?"data"', resource) for resource in rendered.split("\n---\n"))
     assert run(*template, "--values", everything) == rendered, "GitOps needs the same output each time"
+    assert "replica.selector.class" not in run(*template)
     check_mirror(template, everything)
     for replicas, voters in [(1, "0"), (2, "0"), (4, "0,1,2"), (9, "0,1,2")]:
         assert f'milena/voters: "{voters}"' in run(*template, "--set", f"replicas={replicas}")

@@ -106,6 +106,9 @@ remote.storage.backup.interval.ms: {{ include "milena.scalar" (list "tieredStora
 {{- define "milena.brokerKeys" -}}
 {{- $scheme := ternary "https://" "" .Values.tls.enabled }}
 {{ include "milena.nodeKeys" . }}
+{{- if .Values.rack.followerFetching }}
+replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
+{{- end }}
 {{- if .Values.auth.users }}
 sasl.enabled.mechanisms: SCRAM-SHA-512,SCRAM-SHA-256
 {{- range $listener := ternary (list "client") (list "client" "external") (empty .Values.external.type) }}

@@ -88,6 +88,12 @@
 {{- if and $values.rack.label (hasKey $values.config "broker.rack") }}
 {{- fail "broker.rack in config requires an empty rack.label" }}
 {{- end }}
+{{- if and $values.rack.followerFetching (not $values.rack.label) (not (hasKey $values.config "broker.rack")) }}
+{{- fail "rack.followerFetching requires rack.label" }}
+{{- end }}
+{{- if and $values.rack.followerFetching (hasKey $values.config "replica.selector.class") }}
+{{- fail "rack.followerFetching sets replica.selector.class; remove that key from config" }}
+{{- end }}
 {{- with $values.controllers }}
 {{- if and (not .separate) (or .nodeSelector .tolerations .affinity .priorityClassName) }}
 {{- fail "the scheduling values below controllers require controllers.separate" }}
