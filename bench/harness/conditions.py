@@ -37,11 +37,18 @@ class Proxy:
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         self._set_round_trip(0)
 
-    def _set_round_trip(self, round_trip_ms: float) -> None:
+    def _call(self, line: str) -> str:
         assert self.process.stdin and self.process.stdout
-        self.process.stdin.write(f"{round_trip_ms}ms\n")
-        if not self.process.stdout.readline():
+        self.process.stdin.write(f"{line}\n")
+        if not (response := self.process.stdout.readline()):
             raise BenchError("the proxy has exited")
+        return response
+
+    def _set_round_trip(self, round_trip_ms: float) -> None:
+        self._call(f"{round_trip_ms}ms")
+
+    def forwarded_bytes(self) -> int:
+        return int(self._call("bytes"))
 
     @contextlib.contextmanager
     def delaying(self, round_trip_ms: float) -> Iterator[None]:

@@ -24,6 +24,7 @@ const (
 var (
 	routes       = flag.String("routes", "", "proxy: pairs LISTEN_ADDRESS=TARGET_ADDRESS, separated by commas")
 	oneWayDelay  atomic.Int64
+	proxiedBytes atomic.Int64
 	chunkBuffers = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
 )
 
@@ -34,6 +35,7 @@ type delayedChunk struct {
 }
 
 // proxy serves -routes until its input ends. Each input line is a new round-trip time, which it echoes once it applies.
+// For the line "bytes", it prints the number of bytes that it has received.
 func proxy() map[string]any {
 	for route := range strings.SplitSeq(*routes, ",") {
 		address, target, _ := strings.Cut(route, "=")
@@ -42,6 +44,10 @@ func proxy() map[string]any {
 		go acceptConnections(listener, target)
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		if lines.Text() == "bytes" {
+			fmt.Println(proxiedBytes.Load())
+			continue
+		}
 		roundTrip, err := time.ParseDuration(lines.Text())
 		die(err)
 		oneWayDelay.Store(int64(roundTrip / 2))
@@ -86,6 +92,7 @@ func readChunks(source net.Conn, queue chan<- delayedChunk) {
 		if err != nil {
 			return
 		}
+		proxiedBytes.Add(int64(length))
 		queue <- delayedChunk{buffer, length, time.Now().Add(time.Duration(oneWayDelay.Load()))}
 	}
 }

@@ -72,6 +72,7 @@ SUITES = {
         minutes=16,
         rows=tuple(f"distant-{load}-{ms}ms" for load in ("transactions", "acks", "share-groups") for ms in (2, 50)),
     ),
+    "zones": Suite(minutes=8, rows=("zones-0ms", "zones-2ms", "zones-50ms", "zones-bytes")),
     "sustained": Suite(minutes=11, rows=("sustained-none", "sustained-lz4"), warm_up_s=45),
     "coordinators": Suite(minutes=4, rows=("transactions-10x1000", "commits-5k", "handshakes-tls")),
     "synced": Suite(minutes=5, rows=("synced", "synced-2ms")),
