@@ -12,7 +12,8 @@ import org.apache.kafka.common.serialization.*;
 /**
  * Apache Kafka's own clients at work, all in this process: an idempotent producer, a transactional one of which every
  * seventh transaction is aborted, and two members of a group that read what is committed. Arguments: bootstrap servers,
- * a topic for each producer, records a second. Standard input: "progress", "mixed" or "end". Standard output: a line for each.
+ * a topic for each producer, records a second, and optionally a file with properties for all clients.
+ * Standard input: "progress", "mixed" or "end". Standard output: a line for each.
  * Every value is sent once, so that a value at two offsets was appended twice.
  */
 public final class Workload {
@@ -23,6 +24,7 @@ public final class Workload {
 
     static String bootstrap, plain, transactional;
     static int perSecond;
+    static final Properties common = new Properties();
     static volatile boolean ends, closes;
     /** Whether the cluster has Apache Kafka nodes. Just after losing its partition, their coordinator can fail a commit. */
     static volatile boolean isMixed;
@@ -41,6 +43,9 @@ public final class Workload {
         plain = arguments[1];
         transactional = arguments[2];
         perSecond = Integer.parseInt(arguments[3]);
+        if (arguments.length > 4) {
+            try (InputStream file = new FileInputStream(arguments[4])) { common.load(file); }
+        }
         List<Thread> producers = List.of(start(Workload::produce), start(Workload::produceInTransactions));
         List<Thread> members = List.of(start(Workload::consume), start(Workload::consume));
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
@@ -77,6 +82,7 @@ public final class Workload {
 
     static KafkaProducer<String, String> producer(String transactionalId) {
         Properties p = new Properties();
+        p.putAll(common);
         p.put("bootstrap.servers", bootstrap);
         p.put("acks", "all");
         p.put("enable.idempotence", "true");
@@ -154,6 +160,7 @@ public final class Workload {
 
     static KafkaConsumer<String, String> consumer(String group) {
         Properties p = new Properties();
+        p.putAll(common);
         p.put("bootstrap.servers", bootstrap);
         p.put("isolation.level", "read_committed");
         p.put("enable.auto.commit", "false");

@@ -596,7 +596,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "upgrade",
-        "a rolling upgrade from the release in MILENA_PREVIOUS_BIN and the rollback, under load and with kills",
+        "an upgrade from MILENA_PREVIOUS_BIN and back, with load, kills, TLS, separate controllers and a bucket",
         upgrade::run,
     ),
 ];

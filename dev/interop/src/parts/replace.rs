@@ -97,9 +97,18 @@ impl Workload {
         load: &Load,
     ) -> Result<Workload, String> {
         let bootstrap: Vec<String> = brokers.iter().map(|id| cluster.broker(*id)).collect();
-        let bootstrap = bootstrap.join(",");
+        Workload::connect(&bootstrap.join(","), None, load)
+    }
+
+    /// `config` is the path of further properties for all clients.
+    pub(super) fn connect(
+        bootstrap: &str,
+        config: Option<&str>,
+        load: &Load,
+    ) -> Result<Workload, String> {
         let rate = load.records_per_second.to_string();
-        let args = [&*bootstrap, PLAIN, TRANSACTIONAL, &rate];
+        let mut args = vec![bootstrap, PLAIN, TRANSACTIONAL, &rate];
+        args.extend(config);
         let mut child = java::start_piped("Workload", java::KAFKA, &args)?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (stdin, stdout) = stdin.zip(stdout).ok_or("no pipes")?;

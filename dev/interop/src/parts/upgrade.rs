@@ -1,6 +1,8 @@
 //! Upgrades three nodes of the previous release one at a time and rolls them back, under load from Apache Kafka's
 //! clients. No acknowledged record may be lost or duplicated, and no client may fail or stall.
 
+mod production;
+
 use std::path::Path;
 
 use super::prerequisites;
@@ -20,9 +22,16 @@ pub fn run() -> Result<(), String> {
         )));
     };
     let previous = Path::new(&previous);
-    if version(previous)? == version(&milena()?)? {
-        return Err(format!("{PREVIOUS_BIN} names the version under test"));
+    // Until a release sets its version, both binaries report the same one.
+    let read = |path: &Path| std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()));
+    if read(previous)? == read(&milena()?)? {
+        return Err(format!("{PREVIOUS_BIN} names the binary under test"));
     }
+    prerequisites::programs(&["openssl"])?;
+    println!("  from {} to {}", version(previous)?, version(&milena()?)?);
+    println!("  with TLS, separate controllers and a bucket:");
+    production::run(previous)?;
+    println!("  with three combined nodes:");
     let nodes = NODES.map(|id| (id, Vendor::Milena, Roles::Both));
     let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
     for id in NODES {
@@ -55,7 +64,7 @@ fn roll(
     binary: Option<&Path>,
     end: End,
 ) -> Result<(), String> {
-    let version = version(binary.unwrap_or(&milena()?))?;
+    let version = release_name(binary);
     for id in NODES {
         cluster.set_binary(id, binary);
         replace::restart(cluster, id, end)?;
@@ -64,6 +73,10 @@ fn roll(
         println!("    node {id} runs {version} ({end:?}): {progress}");
     }
     Ok(())
+}
+
+fn release_name(binary: Option<&Path>) -> &'static str {
+    binary.map_or("the new release", |_| "the previous release")
 }
 
 fn version(binary: &Path) -> Result<String, String> {

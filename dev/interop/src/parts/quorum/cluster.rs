@@ -256,10 +256,16 @@ impl Cluster {
         )
     }
 
-    /// Replaces the node's directory with a newly formatted one.
-    pub fn format(&self, id: u16, voters: Voters) -> Result<(), String> {
+    /// Writes the node's properties file, and returns its path.
+    pub fn write_properties(&self, id: u16) -> Result<PathBuf, String> {
         let path = self.properties(id);
         fs::write(&path, self.text(self.node(id))).map_err(|e| e.to_string())?;
+        Ok(path)
+    }
+
+    /// Replaces the node's directory with a newly formatted one.
+    pub fn format(&self, id: u16, voters: Voters) -> Result<(), String> {
+        let path = self.write_properties(id)?;
         if self.data(id).exists() {
             fs::remove_dir_all(self.data(id)).map_err(|e| e.to_string())?;
         }

@@ -47,7 +47,7 @@ fn script() -> Command {
     Command::new(java::root().join("dev/interop/minio"))
 }
 
-fn minio(args: &[&str]) -> Result<String, String> {
+pub fn minio(args: &[&str]) -> Result<String, String> {
     let output = script().args(args).stderr(Stdio::inherit()).output();
     let output = output.map_err(|e| format!("minio: {e}"))?;
     if output.status.success() {
@@ -85,10 +85,10 @@ fn azurite() -> Result<PathBuf, String> {
 }
 
 /// A running MinIO. Dropping it kills it.
-struct Minio(Child);
+pub struct Minio(Child);
 
 impl Minio {
-    fn start(cluster: &Cluster, directory: &Path, port: u16) -> Result<Minio, String> {
+    pub fn start(cluster: &Cluster, directory: &Path, port: u16) -> Result<Minio, String> {
         let child = script()
             .arg("serve")
             .arg(directory)
