@@ -144,8 +144,9 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "soak",
-        "[--nodes 1|3] [--minutes N] [--seed N] [--rate N]  creates, closes and expires all kinds of state beside a \
-         stream of N records per second, and checks for leaks; one node must not drift, and three get faults",
+        "[--nodes 1|3] [--minutes N] [--seed N] [--rate N] [--binary FILE]  creates, closes and expires all kinds \
+         of state beside a stream of N records per second, and checks for leaks; one node must not drift, and three \
+         get faults and rolling restarts",
         soak::run,
     ),
 ];

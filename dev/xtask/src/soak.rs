@@ -41,13 +41,23 @@ fn parse(arguments: &[String]) -> Result<Vec<(&'static str, String)>, String> {
     let mut variables = Vec::new();
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
+        if word == "--binary" {
+            let name = words
+                .next()
+                .ok_or("--binary needs the path of a Milena binary")?;
+            let path = std::fs::canonicalize(name).map_err(|error| format!("{name}: {error}"))?;
+            variables.push(("MILENA_SOAK_BINARY", path.display().to_string()));
+            continue;
+        }
         let known = OPTIONS.iter().find(|(flag, _)| flag == word);
         let value = words
             .next()
             .filter(|text| text.parse::<NonZeroU32>().is_ok());
         let (Some((_, variable)), Some(value)) = (known, value) else {
             let flags = OPTIONS.map(|(flag, _)| flag).join(", ");
-            return Err(format!("{word}: it takes {flags} with a positive number"));
+            return Err(format!(
+                "{word}: it takes --binary FILE, and {flags} with a positive number"
+            ));
         };
         variables.push((*variable, value.clone()));
     }
@@ -70,6 +80,7 @@ mod tests {
             Ok(vec![("MILENA_SOAK_NODES", "3".to_owned())])
         );
         assert!(parse("--nodes").is_err() && parse("--nodes x").is_err());
+        assert!(parse("--binary").is_err() && parse("--binary missing").is_err());
         assert!(parse("--rate 0").is_err());
         assert!(parse("--hours 3").is_err());
     }

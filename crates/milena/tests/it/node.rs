@@ -49,6 +49,8 @@ pub struct NodeDir {
     /// Shared with its nodes, because a node exits if its directory is removed.
     dir: Arc<TempDir>,
     pub properties: Properties,
+    /// The program of its nodes.
+    pub binary: PathBuf,
     /// The network namespace that it runs in, or `None` for the host's.
     pub namespace: Option<String>,
     /// The environment variables of its nodes.
@@ -74,6 +76,7 @@ impl NodeDir {
         NodeDir {
             dir,
             properties,
+            binary: env!("CARGO_BIN_EXE_milena").into(),
             namespace: None,
             variables: Vec::new(),
             format_count: AtomicU64::new(0),
@@ -140,10 +143,10 @@ impl NodeDir {
             .open(self.dir.path().join("stderr"))
             .expect("a file for the log");
         let mut command = match &self.namespace {
-            None => Command::new(env!("CARGO_BIN_EXE_milena")),
+            None => Command::new(&self.binary),
             Some(namespace) => {
                 let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_milena")]);
+                command.args(["netns", "exec", namespace]).arg(&self.binary);
                 command
             }
         };

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use milena_base::Prng;
 use milena_base::collections::BTreeMap;
 
+use super::archive;
 use super::stream::{Stream, TOPIC};
 use crate::cluster::until;
 use crate::replication::cluster::{Client, Cluster};
@@ -41,13 +42,16 @@ pub struct Faults {
     kinds: Vec<Fault>,
     counts: BTreeMap<(Fault, Target), u32>,
     slowest: Duration,
+    rolling_restarts: u32,
 }
 
 impl Faults {
     /// Injects one fault and waits for the node to return. Two times in three, it also waits for its replicas to be in
-    /// sync.
+    /// sync. A rolling restart precedes each rotation of the kinds.
     pub fn inject(&mut self, prng: &mut Prng, nodes: &mut Cluster, stream: &Stream) {
         if self.kinds.is_empty() {
+            restart_all(nodes, stream);
+            self.rolling_restarts += 1;
             self.kinds = FAULTS.to_vec();
             prng.shuffle(&mut self.kinds);
         }
@@ -61,7 +65,7 @@ impl Faults {
         apply(fault, id, prng, nodes, stream);
         self.slowest = self.slowest.max(started_at.elapsed());
         if prng.chance(2, 3) {
-            until("all in sync", || nodes.client().all_in_sync(TOPIC));
+            await_in_sync(nodes);
         }
     }
 
@@ -70,7 +74,29 @@ impl Faults {
         let counts = counts
             .map(|((fault, target), count)| format!("{count} × {fault:?} of a {target:?}"))
             .collect::<Vec<_>>();
-        format!("{}; the longest took {:?}", counts.join(", "), self.slowest)
+        format!(
+            "{} × rolling restart, {}; the longest fault took {:?}",
+            self.rolling_restarts,
+            counts.join(", "),
+            self.slowest
+        )
+    }
+}
+
+fn restart_all(nodes: &mut Cluster, stream: &Stream) {
+    println!("  a rolling restart");
+    await_in_sync(nodes);
+    for id in 1..=3 {
+        nodes.stop(id);
+        nodes.restart(id);
+        stream.await_records(RECORDS_DURING_FAULT);
+        await_in_sync(nodes);
+    }
+}
+
+fn await_in_sync(nodes: &Cluster) {
+    for topic in [TOPIC, archive::TOPIC] {
+        until("all in sync", || nodes.client().all_in_sync(topic));
     }
 }
 

@@ -2,6 +2,7 @@
 //! must not drift. Afterwards, no acknowledged record may be missing, and memory, open files and disk usage must be back
 //! at their baseline. `cargo xtask soak` runs it.
 
+mod archive;
 mod drift;
 mod faults;
 mod nodes;
@@ -60,6 +61,8 @@ const SHORT_EXPIRY_KEYS: &[(&str, &str)] = &[
     ("metadata.log.max.record.bytes.between.snapshots", "100000"),
     ("metadata.max.retention.bytes", "500000"),
     ("metadata.max.retention.ms", "60000"),
+    ("remote.log.manager.task.interval.ms", "1000"),
+    ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
 ];
 /// The time for all state to expire and for deleted files to be removed.
 const EXPIRY: Duration = Duration::from_secs(150);
@@ -74,18 +77,23 @@ const WINDOW: Duration = Duration::from_secs(10);
 fn transient_clients_leak_no_resources() {
     let count = env_number("MILENA_SOAK_NODES", 1);
     let duration = Duration::from_secs(60 * env_number("MILENA_SOAK_MINUTES", 4));
-    let mut nodes = Nodes::start(count, SHORT_EXPIRY_KEYS);
+    let bucket = milena_testkit::temp_dir();
+    let url = format!("file://{}", bucket.path().display());
+    let store = [("remote.storage.url", url.as_str())];
+    let mut nodes = Nodes::start(count, &[SHORT_EXPIRY_KEYS, &store].concat());
     let client = nodes.client();
     stream::create(&client, count);
     workloads::prepare(&client, count);
+    archive::create(&client, count);
     table::create(&client, count);
     let mut table = table::Table::default();
     let early = load(&mut nodes, duration, &mut table);
     println!("soak: the load has ended; waiting {EXPIRY:?} for all that expires");
     thread::sleep(EXPIRY);
     table.check(&client);
+    archive::check(&client, bucket.path());
     assert_nothing_is_listed(&client);
-    for topic in [stream::TOPIC, FEED, table::TOPIC] {
+    for topic in [stream::TOPIC, FEED, table::TOPIC, archive::TOPIC] {
         workloads::delete(&client, topic).expect("the topic is deleted");
     }
     thread::sleep(REMOVAL);
@@ -98,6 +106,9 @@ fn transient_clients_leak_no_resources() {
     });
     let grown: Vec<String> = grown.collect();
     assert!(grown.is_empty(), "it is not back: {grown:#?}");
+    eventually("the deleted topic leaves the bucket", || {
+        (archive::segments_in(bucket.path()) == 0).then_some(())
+    });
 }
 
 fn env_number(key: &str, default: u64) -> u64 {
@@ -122,7 +133,15 @@ fn load(nodes: &mut Nodes, duration: Duration, table: &mut table::Table) -> BTre
     thread::scope(|scope| {
         let stop = StopOnDrop(is_stopped);
         scope.spawn(move || table.write(client, is_stopped));
-        scope.spawn(move || stream.run(client, rate, is_stopped));
+        scope.spawn(move || stream.run(client, stream::TOPIC, rate, is_stopped));
+        scope.spawn(move || {
+            Stream::default().run(
+                client,
+                archive::TOPIC,
+                archive::RECORDS_PER_SECOND,
+                is_stopped,
+            )
+        });
         let threads = WORKLOADS
             .iter()
             .map(|workload| scope.spawn(move || repeat(client, workload, is_stopped)));

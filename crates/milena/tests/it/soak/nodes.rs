@@ -1,5 +1,6 @@
 //! Controls a single node or a cluster of three.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use crate::node::{Node, NodeDir};
@@ -23,8 +24,7 @@ impl Nodes {
         if count > 1 {
             return Nodes::start_three(keys);
         }
-        let with_key = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
-        let node_dir = KEYS.iter().chain(keys).fold(NodeDir::new(), with_key);
+        let node_dir = configure(NodeDir::new(), &[KEYS, keys].concat());
         let node = node_dir.start();
         Nodes::One { node_dir, node }
     }
@@ -35,7 +35,8 @@ impl Nodes {
             ("transaction.state.log.min.isr", "2"),
             ("broker.session.timeout.ms", "2000"),
         ];
-        Nodes::Three(Cluster::start_with(&[KEYS, &cluster_keys, keys].concat()))
+        let keys = [KEYS, &cluster_keys, keys].concat();
+        Nodes::Three(Cluster::start_each(|node_dir| configure(node_dir, &keys)))
     }
 
     pub fn client(&self) -> Client {
@@ -61,4 +62,26 @@ impl Nodes {
             Nodes::Three(cluster) => cluster.node(id),
         }
     }
+}
+
+/// Keeps the nodes' logs, because a failure after hours is hard to repeat.
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        for (id, node_dir) in self.node_dirs() {
+            let name = format!("soak-{}-node-{id}.log", std::process::id());
+            let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+            match std::fs::write(&path, node_dir.log()) {
+                Ok(()) => println!("soak: the log of node {id} is {}", path.display()),
+                Err(error) => println!("soak: {}: {error}", path.display()),
+            }
+        }
+    }
+}
+
+fn configure(mut node_dir: NodeDir, keys: &[(&str, &str)]) -> NodeDir {
+    if let Some(binary) = std::env::var_os("MILENA_SOAK_BINARY") {
+        node_dir.binary = binary.into();
+    }
+    keys.iter()
+        .fold(node_dir, |node_dir, (key, value)| node_dir.with(key, value))
 }

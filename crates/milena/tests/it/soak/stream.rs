@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use milena_base::Timestamp;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::{FetchRequest, InitProducerIdResponse};
+use milena_protocol::{FetchRequest, InitProducerIdResponse, Str};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use super::workloads;
@@ -40,22 +40,22 @@ pub struct Stream {
 
 impl Stream {
     /// One record is in flight at a time, so a slow node lowers the rate.
-    pub fn run(&self, client: &Client, per_second: u32, is_stopped: &AtomicBool) {
+    pub fn run(&self, client: &Client, topic: &str, per_second: u32, is_stopped: &AtomicBool) {
         let producer = client.producer_id();
         let interval = Duration::from_secs(1) / per_second;
         let mut connection = None;
         for number in (0..).take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
             let started_at = Instant::now();
-            let value = format!("{number:0VALUE_BYTES$}");
+            let value = value(number);
             let batch = batch(&producer, number, &value);
             connection = Some(until("a delivered record", || {
-                let mut wire = connection.take().or_else(|| connect(client))?;
+                let mut wire = connection.take().or_else(|| connect(client, topic))?;
                 assert_eq!(
-                    write(&mut wire, &batch)?,
+                    write(&mut wire, topic, &batch)?,
                     number,
                     "a record is lost or duplicated"
                 );
-                assert_eq!(read(&mut wire, number)?, value);
+                assert_eq!(read(&mut wire, topic, number)?, value);
                 Some(wire)
             }));
             let latency = started_at.elapsed();
@@ -89,8 +89,12 @@ impl Stream {
     }
 }
 
-fn connect(client: &Client) -> Option<Wire> {
-    let (_, address) = client.leader(TOPIC, 0)?;
+pub fn value(number: i64) -> String {
+    format!("{number:0VALUE_BYTES$}")
+}
+
+pub fn connect(client: &Client, topic: &str) -> Option<Wire> {
+    let (_, address) = client.leader(topic, 0)?;
     Some(Wire::try_connect(&address)?.with_timeout(TIMEOUT))
 }
 
@@ -110,13 +114,13 @@ fn batch(producer: &InitProducerIdResponse, number: i64, value: &str) -> Bytes {
     builder.build().to_bytes()
 }
 
-fn write(wire: &mut Wire, batch: &Bytes) -> Option<i64> {
-    let response = wire.try_call(&produce(TOPIC, batch.clone(), -1), 9)?;
+fn write(wire: &mut Wire, topic: &str, batch: &Bytes) -> Option<i64> {
+    let response = wire.try_call(&produce(topic, batch.clone(), -1), 9)?;
     let partition = &response.responses[0].partition_responses[0];
     (partition.error_code == 0).then_some(partition.base_offset)
 }
 
-fn read(wire: &mut Wire, offset: i64) -> Option<String> {
+pub fn read(wire: &mut Wire, topic: &str, offset: i64) -> Option<String> {
     let partition = FetchPartition {
         fetch_offset: offset,
         partition_max_bytes: 1,
@@ -124,7 +128,7 @@ fn read(wire: &mut Wire, offset: i64) -> Option<String> {
     };
     let request = FetchRequest {
         topics: vec![FetchTopic {
-            topic: TOPIC.into(),
+            topic: Str::copy(topic),
             partitions: vec![partition],
             ..Default::default()
         }],

@@ -20,6 +20,7 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
+use super::archive;
 use crate::cluster::until;
 use crate::replication::cluster::{CLIENT_TIMEOUT, Client};
 use crate::transactional::{batch, init_request, now_ms};
@@ -59,6 +60,7 @@ pub const WORKLOADS: &[Workload] = &[
     workload("offsets of a group without members", 100, offsets),
     workload("a transaction", 200, transaction),
     workload("a batch of an unknown transaction", 50, unknown_transaction),
+    workload("a read from the bucket", 500, archive::read_remote),
     workload("a fetch session", 100, session),
     workload("a fetch that waits for ever", 100, waiting_fetch),
     workload("a half request", 100, partial_request),
