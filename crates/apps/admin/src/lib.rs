@@ -17,6 +17,7 @@ pub mod reassignments;
 pub mod snapshot;
 pub mod throttles;
 pub mod topic_policy;
+pub mod unread_deletions;
 mod wording;
 
 use milena_base::BrokerId;

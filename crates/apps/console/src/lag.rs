@@ -1,5 +1,5 @@
-//! The lag of groups, for all pages. Transaction markers, aborted records and deleted records occupy offsets, but a
-//! group is not behind because of them, so the next record after each committed offset is read.
+//! The lag of groups, for all pages. Transaction markers and aborted records occupy offsets, but a group is not behind
+//! because of them, so the next record after each committed offset is read. Records that were deleted unread do count.
 //!
 //! In a partition without a committed offset, a group starts where its `auto.offset.reset` says, which only its members
 //! know. All records of such a partition are counted, and the lag is shown as an upper bound.
@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use maud::{Markup, Render, html};
+use milena_admin::unread_deletions::deleted_unread;
 use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::Fetched;
 use milena_client::share::{self, Backlog, BacklogRecords};
@@ -64,6 +65,8 @@ impl GroupOffsets {
 pub struct Lag {
     /// The records after committed offsets.
     pub records: i64,
+    /// The part of `records` that is before the start of the log.
+    pub deleted_records: i64,
     /// The records in partitions without a committed offset, and the number of those partitions that have any.
     pub uncommitted_records: i64,
     pub uncommitted_partitions: usize,
@@ -79,6 +82,7 @@ impl Lag {
     fn plus(self, other: Lag) -> Lag {
         Lag {
             records: self.records.saturating_add(other.records),
+            deleted_records: self.deleted_records.saturating_add(other.deleted_records),
             uncommitted_records: self
                 .uncommitted_records
                 .saturating_add(other.uncommitted_records),
@@ -143,6 +147,7 @@ impl Render for Lag {
             @if self.is_known() { (qualifier) (format_count(records)) }
             @else if self.partitions_beyond_end == 0 { "–" }
             @if self.partitions_beyond_end > 0 { " " span.badge.bad { "offset beyond the end" } }
+            @if self.deleted_records > 0 { " " span.badge.warn { "offset before the start" } }
             @if self.uncommitted_partitions > 0 {
                 " " span.badge.warn { (pluralize(self.uncommitted_partitions, "partition")) " without a commit" }
             }
@@ -154,7 +159,6 @@ impl Render for Lag {
 #[derive(Debug, Default)]
 pub struct LagLookup {
     pub end_offsets: BTreeMap<TopicPartition, i64>,
-    /// Only for the topics in `unread_topics`.
     start_offsets: BTreeMap<TopicPartition, i64>,
     partition_counts: BTreeMap<Str, usize>,
     /// For each topic in which some group lacks an offset, the lag of a group that has none.
@@ -225,13 +229,9 @@ impl LagLookup {
                 |topic: &&Str| group.committed_in(topic).count() < self.partition_count(topic);
             partly_committed.extend(group.topics.iter().filter(lacks_offsets));
         }
-        let partitions = partly_committed
-            .iter()
-            .flat_map(|topic| self.partitions(topic));
-        let partitions = Vec::from_iter(partitions);
+        let partitions = Vec::from_iter(topics.iter().flat_map(|topic| self.partitions(topic)));
         let starts = queries::offsets(client, &partitions, OffsetSpec::Beginning).await;
         self.start_offsets = starts.unwrap_or_default();
-        let partitions = Vec::from_iter(topics.iter().flat_map(|topic| self.partitions(topic)));
         self.end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
         for topic in partly_committed {
             let lags = self
@@ -255,12 +255,8 @@ impl LagLookup {
     }
 
     async fn find_next_records(&mut self, client: &mut Client, positions: Vec<PartitionOffset>) {
-        let partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
-        let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
-            .await
-            .unwrap_or_default();
         let start = |(partition, committed): PartitionOffset| {
-            let log_start = start_offsets.get(&partition).copied().unwrap_or(0);
+            let log_start = self.start_offsets.get(&partition).copied().unwrap_or(0);
             let search = NextRecordSearch {
                 offset: committed.max(log_start),
                 is_read_committed: true,
@@ -316,12 +312,26 @@ impl LagLookup {
                     .get(&(partition.clone(), offset))
                     .copied();
                 lag.known_partitions = 1;
-                lag.records = if next == Some(None) { 0 } else { end - offset };
+                lag.deleted_records = self.deleted_records(partition, offset).unwrap_or(0);
+                let has_read_all = next == Some(None) && lag.deleted_records == 0;
+                lag.records = if has_read_all { 0 } else { end - offset };
                 let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
                 lag.age_ms = timestamp.map(|timestamp| (now_millis() - timestamp).max(0));
             }
         }
         lag
+    }
+
+    /// `None` if the start of the log is unknown.
+    fn deleted_records(&self, partition: &TopicPartition, offset: i64) -> Option<i64> {
+        let start = self.start_offsets.get(partition)?;
+        Some(deleted_unread(offset, *start))
+    }
+
+    /// Whether one of the group's offsets is before the start of its log, or could not be compared with it.
+    pub fn may_be_before_start(&self, group: &GroupOffsets) -> bool {
+        let mut committed = group.committed.iter();
+        committed.any(|(partition, offset)| self.deleted_records(partition, *offset) != Some(0))
     }
 
     pub fn for_uncommitted_partition(&self, partition: &TopicPartition) -> Lag {

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::health::{self, Level, Report, VoterStatus};
 use milena_admin::snapshot::{Quorum, ReplicaState};
+use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::BrokerId;
 use milena_client::{Client, Error, groups};
 use tokio::time::timeout;
@@ -39,6 +40,7 @@ struct LargestLags {
     omitted_groups: usize,
     /// One for each group with an offset beyond the end.
     warnings: Vec<String>,
+    unread_deletions: UnreadDeletions,
 }
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -61,8 +63,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             "Stop its members, and reset its offsets on its page.",
         );
     }
-    if let Err(error) = &lags {
-        report.not_checked("consumer lag", error);
+    match &lags {
+        Ok(lags) => lags.unread_deletions.report(&mut report),
+        Err(error) => report.not_checked("consumer lag", error),
     }
     let details = match &snapshot {
         Ok(snapshot) => {
@@ -106,7 +109,14 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     let complete_lags = totals().filter(|(_, lag)| !lag.is_partial());
     let mut known = Vec::from_iter(complete_lags);
     known.sort_by_key(|(_, lag)| Reverse(lag.records_max()));
+    let is_suspect = |id: &String| {
+        offsets
+            .get(id)
+            .is_some_and(|it| fetched.may_be_before_start(it))
+    };
+    let suspects = Vec::from_iter(all.iter().filter(|group| is_suspect(&group.id)).cloned());
     let mut lags = LargestLags {
+        unread_deletions: UnreadDeletions::find_among(client, &suspects).await,
         largest: Vec::new(),
         omitted_groups: all.len().saturating_sub(known.len()),
         warnings: totals()

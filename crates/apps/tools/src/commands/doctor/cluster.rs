@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
+use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
@@ -41,6 +42,7 @@ pub struct Cluster {
     /// The quorums that other addresses of this cluster report.
     pub other_quorums: Vec<(Address, Quorum)>,
     pub enforcement: shared_cluster::Enforcement,
+    pub unread_deletions: UnreadDeletions,
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<BrokerId, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
@@ -118,10 +120,14 @@ pub async fn describe_transactions(
 /// Takes a snapshot through the first bootstrap address that responds, and returns that address too.
 pub async fn snapshot(settings: &Settings) -> Result<(Address, Snapshot), Error> {
     let bootstrap = first_responding(&settings.config, Instant::now() + TIMEOUT).await?;
+    let snapshot = Snapshot::take(&mut client_via(&bootstrap, settings), TIMEOUT).await?;
+    Ok((bootstrap, snapshot))
+}
+
+fn client_via(bootstrap: &Address, settings: &Settings) -> Client {
     let mut config = settings.config.clone();
     config.bootstrap = vec![bootstrap.clone()];
-    let snapshot = Snapshot::take(&mut Client::new(config, connect::seed()), TIMEOUT).await?;
-    Ok((bootstrap, snapshot))
+    Client::new(config, connect::seed())
 }
 
 /// Takes a snapshot and probes all brokers concurrently.
@@ -142,11 +148,13 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
             deadline,
         ));
     }
-    let (probes, enforcement, bootstrap_ips, other_quorums) = tokio::join!(
+    let mut client = client_via(&bootstrap, &settings);
+    let (probes, enforcement, bootstrap_ips, other_quorums, unread_deletions) = tokio::join!(
         tasks.join_all(),
         shared_cluster::fetch(&snapshot, &bootstrap, &settings.config, deadline),
         resolve(&bootstrap, deadline),
-        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
+        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline),
+        UnreadDeletions::find(&mut client, TIMEOUT)
     );
     let probes: BTreeMap<BrokerId, Probe> = probes.into_iter().collect();
     let deadline = Instant::now() + PROBE_TIMEOUT;
@@ -162,6 +170,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         snapshot,
         other_quorums,
         enforcement,
+        unread_deletions,
         probes,
         hanging,
         stuck_transactions,
@@ -249,6 +258,7 @@ impl Cluster {
             snapshot,
             other_quorums: Vec::new(),
             enforcement: Default::default(),
+            unread_deletions: Default::default(),
             probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
             hanging: Ok(Vec::new()),
             stuck_transactions: Ok(Vec::new()),

@@ -38,6 +38,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
     long_transactions::check(cluster, command, report);
     stuck_transactions::check(cluster, command, report);
     timestamps::check(cluster, report);
+    cluster.unread_deletions.report(report);
     files::check(cluster, report);
     groups::check(cluster, report);
     overridden::check(cluster, command, report);

@@ -1,0 +1,181 @@
+//! Finds groups whose committed offset is before the start of a log: records were deleted before the group read them.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use milena_base::collections::{BTreeMap, BTreeSet};
+use milena_client::consumer::list_offsets;
+use milena_client::group_batches::{Coordinators, committed_offsets};
+use milena_client::groups::{self, GroupListing};
+use milena_client::{Client, Error};
+use milena_protocol::TopicPartition;
+
+use crate::health::Report;
+use crate::wording::{abbreviated, pluralize};
+
+const CHECK: &str = "unread records";
+const REMEDY: &str = "If the consumers are too slow, raise the topic's retention.ms or retention.bytes. With \
+    auto.offset.reset=latest, they also skip the remaining records. To prevent that, stop them and run \
+    kafka-consumer-groups.sh with --reset-offsets --all-topics --shift-by 0 --execute. If the group is no \
+    longer used, delete it.";
+const GROUPS_PER_REQUEST: usize = 1000;
+/// Further groups share one finding.
+const FINDINGS_MAX: usize = 3;
+const EARLIEST_TIMESTAMP: i64 = -2;
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The number of deleted offsets that a group has not committed. A group that has read a whole transaction commits the
+/// offset of its marker. A deleted marker cannot be distinguished from a record, so a single offset counts as none.
+pub fn deleted_unread(committed: i64, log_start: i64) -> i64 {
+    let gap = log_start.saturating_sub(committed);
+    if gap > 1 { gap } else { 0 }
+}
+
+#[derive(Debug)]
+struct AffectedGroup {
+    id: String,
+    /// The number of partitions, and the names of the first ones.
+    partitions: String,
+    records: i64,
+}
+
+#[derive(Debug, Default)]
+pub struct UnreadDeletions {
+    affected: Vec<AffectedGroup>,
+    /// The groups whose offsets are unknown, or that read a partition without a leader.
+    unchecked: BTreeSet<String>,
+    /// Why the search ended early.
+    failure: Option<String>,
+}
+
+impl UnreadDeletions {
+    /// Checks all groups that the client may list. The results so far remain after an error or the timeout.
+    pub async fn find(client: &mut Client, timeout: Duration) -> UnreadDeletions {
+        let mut found = UnreadDeletions::default();
+        let search = async {
+            let mut all = groups::list_all(client).await?;
+            all.retain(|group| group.group_type != "Share");
+            for chunk in all.chunks(GROUPS_PER_REQUEST) {
+                found.add(client, chunk).await?;
+            }
+            Ok::<(), Error>(())
+        };
+        found.failure = match tokio::time::timeout(timeout, search).await {
+            Ok(result) => result.err().map(|error| error.to_string()),
+            Err(_) => Some("the brokers did not return the offsets of all groups in time".into()),
+        };
+        found
+    }
+
+    /// Checks these groups with one set of requests.
+    pub async fn find_among(client: &mut Client, groups: &[GroupListing]) -> UnreadDeletions {
+        let mut found = UnreadDeletions::default();
+        let result = found.add(client, groups).await;
+        found.failure = result.err().map(|error| error.to_string());
+        found
+    }
+
+    async fn add(&mut self, client: &mut Client, groups: &[GroupListing]) -> Result<(), Error> {
+        let coordinators = Coordinators::find(client, groups).await?;
+        let committed = committed_offsets(client, groups, &coordinators).await?;
+        let partitions = committed.values().flat_map(Offsets::keys).collect();
+        let starts = start_offsets(client, partitions).await?;
+        let mut suspects = Vec::new();
+        for group in groups {
+            let offsets = committed.get(&group.id);
+            if offsets.is_none_or(|it| it.keys().any(|partition| !starts.contains_key(partition))) {
+                self.unchecked.insert(group.id.clone());
+            }
+            if offsets.is_some_and(|it| compare(&group.id, it, &starts).is_some()) {
+                suspects.push(group.clone());
+            }
+        }
+        // Kafka Streams deletes records right after committing them, so only an offset that was read later is proof.
+        let committed = committed_offsets(client, &suspects, &coordinators).await?;
+        for group in suspects {
+            match committed.get(&group.id) {
+                Some(offsets) => self.affected.extend(compare(&group.id, offsets, &starts)),
+                None => self.unchecked.extend([group.id]),
+            }
+        }
+        self.affected.sort_by_key(|group| Reverse(group.records));
+        Ok(())
+    }
+
+    /// The findings are advice, because an abandoned group or an emptied topic has the same effect.
+    pub fn report(&self, report: &mut Report) {
+        for group in self.affected.iter().take(FINDINGS_MAX) {
+            let message = format!(
+                "Group {} has an offset before the start of {}: up to {} records were deleted before it read them.",
+                group.id.escape_debug(),
+                group.partitions,
+                group.records
+            );
+            report.advice(CHECK, message, REMEDY);
+        }
+        if self.affected.len() > FINDINGS_MAX {
+            let others = self.affected[FINDINGS_MAX..].iter();
+            let names = abbreviated(others.map(|group| group.id.escape_debug()));
+            let message =
+                format!("Further groups with an offset before the start of a partition: {names}.");
+            report.advice(
+                CHECK,
+                message,
+                "The console's list of groups marks all of them.",
+            );
+        }
+        if !self.unchecked.is_empty() {
+            let names = abbreviated(self.unchecked.iter().map(|id| id.escape_debug()));
+            let reason = format!(
+                "group {names}: DESCRIBE on the group is missing, or its coordinator or a partition is unavailable"
+            );
+            report.not_checked(CHECK, reason);
+        }
+        if let Some(reason) = &self.failure {
+            report.not_checked(CHECK, reason);
+        }
+    }
+}
+
+/// Partitions without a leader are omitted.
+async fn start_offsets(
+    client: &mut Client,
+    mut partitions: BTreeSet<&TopicPartition>,
+) -> Result<Offsets, Error> {
+    if partitions.is_empty() {
+        return Ok(Offsets::new());
+    }
+    let mut topics = Vec::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
+    topics.dedup();
+    client.metadata_once(Some(&topics), false).await?;
+    partitions.retain(|(topic, index)| client.leader(topic, *index).is_ok());
+    let requested = partitions
+        .into_iter()
+        .map(|partition| (partition.clone(), EARLIEST_TIMESTAMP));
+    let found = list_offsets(client, &requested.collect(), false).await?;
+    let starts = found
+        .into_iter()
+        .map(|(partition, (offset, _))| (partition, offset));
+    Ok(starts.collect())
+}
+
+fn compare(id: &str, committed: &Offsets, starts: &Offsets) -> Option<AffectedGroup> {
+    let mut names = Vec::new();
+    let mut records = 0_i64;
+    for (partition, offset) in committed {
+        let deleted = starts
+            .get(partition)
+            .map_or(0, |start| deleted_unread(*offset, *start));
+        if deleted > 0 {
+            names.push(format!("{}-{}", partition.0, partition.1));
+            records = records.saturating_add(deleted);
+        }
+    }
+    let count = pluralize(names.len(), "partition", "partitions");
+    (records > 0).then(|| AffectedGroup {
+        id: id.to_owned(),
+        partitions: format!("{count} ({})", abbreviated(names)),
+        records,
+    })
+}
