@@ -157,9 +157,12 @@ function keepFresh(part) {
 
 document.addEventListener("input", (event) => event.target.form && follow(event.target.form));
 document.addEventListener("submit", (event) => event.target.querySelectorAll("input[name=at]:not([type=hidden])").forEach(addZone));
+// A double click must not send such a form twice.
+document.addEventListener("submit", (event) => event.target.querySelector(".once button")?.setAttribute("disabled", ""));
+window.addEventListener("pageshow", () => document.querySelector(".once button")?.removeAttribute("disabled"));
 // The whole line of a record expands it, unless the user is selecting text.
 document.addEventListener("click", (event) => {
-  const details = event.target.closest("details") ? null : event.target.closest(".records tr")?.querySelector("details");
+  const details = event.target.closest("details, a") ? null : event.target.closest(".records tr")?.querySelector("details");
   if (details && document.getSelection().isCollapsed) details.open = !details.open;
 });
 new MutationObserver((changes) => {

@@ -14,6 +14,28 @@ pub fn contains_text(bytes: &[u8], text: &str) -> bool {
             .any(|part| part.eq_ignore_ascii_case(text))
 }
 
+/// Whether the bytes contain exactly this sequence.
+pub fn contains_bytes(bytes: &[u8], sequence: &[u8]) -> bool {
+    sequence.is_empty() || bytes.windows(sequence.len()).any(|part| part == sequence)
+}
+
+/// Removes the whitespace around JSON's punctuation, and reduces other whitespace to one space. Quotation marks are not
+/// considered, because the text of a search can begin inside a string.
+pub fn without_layout(bytes: &[u8]) -> Vec<u8> {
+    let is_punctuation = |byte: u8| matches!(byte, b'{' | b'}' | b'[' | b']' | b',' | b':');
+    let mut compact: Vec<u8> = Vec::with_capacity(bytes.len());
+    for word in bytes.split(u8::is_ascii_whitespace) {
+        if let Some((last, next)) = compact.last().zip(word.first())
+            && !is_punctuation(*last)
+            && !is_punctuation(*next)
+        {
+            compact.push(b' ');
+        }
+        compact.extend_from_slice(word);
+    }
+    compact
+}
+
 /// ASCII and characters that are invisible or reorder text stay escaped, so the result is equivalent JSON.
 pub fn unescaped(json: &str) -> String {
     let mut text = String::with_capacity(json.len());

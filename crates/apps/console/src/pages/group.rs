@@ -8,6 +8,7 @@ use milena_client::{Client, Error};
 use milena_web::path;
 
 use super::brokers;
+use super::group_next_record::next_record_path;
 use crate::lag::{CommittedOffsets, GroupOffsets, Lag, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
@@ -132,6 +133,14 @@ fn lag_summary(id: &str, total: &Lag) -> Markup {
             @if total.age_ms.is_some() { " (" (total.time_lag_cell()) ")" }
             "."
         }
+        @if total.deleted_records > 0 {
+            p.caution {
+                "Up to " (pluralize(total.deleted_records as usize, "record")) " were deleted before the group read them. "
+                "Check the topic's " code { "retention.ms" } " and " code { "retention.bytes" } ". With "
+                code { "auto.offset.reset=latest" } ", a consumer also skips the remaining records. To prevent that, "
+                a href={ (path(&["groups", id, "offsets"])) "?to=shift&at=0" } { "continue at the oldest record" } "."
+            }
+        }
         @if total.uncommitted_partitions > 0 {
             p.caution {
                 "The group has no committed offset in " (pluralize(total.uncommitted_partitions, "partition"))
@@ -178,7 +187,11 @@ fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> M
         vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (index) },
-            html! { (offset.map_or("none".into(), format_count)) },
+            html! {
+                @let text = offset.map_or("none".into(), format_count);
+                @if lag.records > 0 { a href=(next_record_path(&group.id, partition)) { (text) } }
+                @else { (text) }
+            },
             number(lags.end_offsets.get(partition).copied()),
             html! { (lag) },
             lag.time_lag_cell(),
@@ -194,7 +207,10 @@ fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> M
         text_column("Time lag"),
         text_column("Consumer"),
     ];
-    table(&columns, all.iter().map(row))
+    html! {
+        (table(&columns, all.iter().map(row)))
+        @if lags.total(offsets).records > 0 { p.soft { "Click a committed offset to see or skip the next record." } }
+    }
 }
 
 fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Markup {

@@ -1,6 +1,7 @@
 //! Resets a group's offsets after showing a preview.
 
 use maud::{Markup, html};
+use milena_base::ErrorCode;
 use milena_base::collections::BTreeMap;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, groups, now_millis};
@@ -8,7 +9,7 @@ use milena_protocol::Str;
 use milena_web::{Pairs, path};
 
 use super::group::tabs;
-use super::records::filter::parse_time;
+use super::records::filter::{parse_partition, parse_time};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -97,6 +98,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     topics.dedup();
     let fields = html! {
         (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
+        (field("Partition", "partition", ctx.field("partition"), "all"))
         (dropdown("Reset to", "to", &RESET_TARGETS, &target))
         (field("Time, offset or shift", "at", ctx.field("at"), "2h, 2026-12-24 18:00, 1700, -10"))
     };
@@ -121,11 +123,10 @@ async fn plan_reset(
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ResetPlan, PageError> {
-    let topic = ctx.field("topic").to_owned();
     let reset_value = ctx.field("at").to_owned();
     let previewed = previewed_offsets(ctx)?;
+    let mut partitions = selected_partitions(ctx, committed).await?;
     let client = &mut ctx.client;
-    let mut partitions = partitions_to_reset(client, &topic, committed).await?;
     partitions.retain(|partition| target != "shift" || committed.contains_key(partition));
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
@@ -186,6 +187,25 @@ async fn plan_reset(
     })
 }
 
+/// The partitions that the form names.
+async fn selected_partitions(
+    ctx: &mut PageContext,
+    committed: &BTreeMap<TopicPartition, i64>,
+) -> Result<Vec<TopicPartition>, PageError> {
+    let topic = Str::copy(ctx.field("topic"));
+    let all = partitions_to_reset(&mut ctx.client, &topic, committed).await?;
+    match parse_partition(ctx.field("partition"))? {
+        None => Ok(all),
+        Some(_) if topic.is_empty() => {
+            Err(PageError::bad_request("Enter the topic of the partition."))
+        }
+        Some(index) if all.contains(&(topic.clone(), index)) => Ok(vec![(topic, index)]),
+        Some(index) => Err(PageError::not_found(format!(
+            "The topic {topic} has no partition {index}."
+        ))),
+    }
+}
+
 /// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
 async fn partitions_to_reset(
     client: &mut Client,
@@ -230,6 +250,7 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
         number_column("Change"),
     ];
     let topic = ctx.field("topic");
+    let partition = ctx.field("partition");
     let target = ctx.field("to");
     let reset_value = ctx.field("at");
     let flag = match target {
@@ -240,7 +261,7 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
         _ => "--shift-by {at}",
     };
     let arguments = format!(
-        "--reset-offsets --group {{group}}[ --topic {{topic}}][!topic  --all-topics] {flag} --execute"
+        "--reset-offsets --group {{group}}[ --topic {{topic}}][:{{partition}}][!topic  --all-topics] {flag} --execute"
     );
     let time = parse_time(reset_value, now_millis()).ok();
     let time = time.filter(|_| target == "time");
@@ -251,15 +272,17 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
         &[
             ("group", group),
             ("topic", topic),
+            ("partition", partition),
             ("at", formatted_value.trim_end_matches('Z')),
         ],
     );
     let fields = html! {
         (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value))
-        (hidden_field("previewed", &plan.encode()))
+        (hidden_field("partition", partition)) (hidden_field("previewed", &plan.encode()))
     };
     // After an error, the query shows the same preview again.
-    let query = ["topic", "to", "at"].map(|name| (name.to_owned(), ctx.field(name).to_owned()));
+    let query = ["topic", "partition", "to", "at"]
+        .map(|name| (name.to_owned(), ctx.field(name).to_owned()));
     let action = format!(
         "{}?{}",
         path(&["groups", group, TAB]),
@@ -274,25 +297,39 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     }
 }
 
+/// Commits offsets for a group without members. Otherwise, it explains the broker's error code.
+pub async fn commit_if_stopped(
+    client: &mut Client,
+    group: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), PageError> {
+    let refusal = |members: &str| {
+        PageError::bad_request(format!(
+            "The offsets were not reset because the group has {members}. Stop them first."
+        ))
+    };
+    if let Ok(described) = groups::describe(client, group).await
+        && !described.members.is_empty()
+    {
+        return Err(refusal(&pluralize(described.members.len(), "member")));
+    }
+    match groups::commit(client, group, offsets).await {
+        // A member has just joined, or the group is of a kind that cannot be described.
+        Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => Err(refusal("members")),
+        result => Ok(result?),
+    }
+}
+
 async fn apply_reset(
     ctx: &mut PageContext,
     group: &str,
     plan: &ResetPlan,
 ) -> Result<PageResponse, PageError> {
-    // For a group with members, the broker would return an unhelpful error code.
-    if let Ok(described) = groups::describe(&mut ctx.client, group).await
-        && !described.members.is_empty()
-    {
-        let members = pluralize(described.members.len(), "member");
-        return Err(PageError::bad_request(format!(
-            "The offsets were not reset because the group has {members}. Stop them first."
-        )));
-    }
     let offsets = plan
         .offsets
         .iter()
         .map(|(partition, (_, after))| (partition.clone(), *after));
-    groups::commit(&mut ctx.client, group, &offsets.collect()).await?;
+    commit_if_stopped(&mut ctx.client, group, &offsets.collect()).await?;
     let notice = format!(
         "The offsets of {} were reset.",
         pluralize(plan.offsets.len(), "partition")

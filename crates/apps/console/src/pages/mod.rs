@@ -6,6 +6,7 @@ mod broker;
 mod brokers;
 mod dashboard;
 mod group;
+mod group_next_record;
 mod group_offsets;
 mod groups;
 pub mod login;
@@ -37,6 +38,7 @@ pub const PAGES: &[&Page] = &[
     &new_topic::PAGE,
     &topic::PAGE,
     &records::PAGE,
+    &records::single::PAGE,
     &records::file::PAGE,
     &records::produce::PAGE,
     &topic_configuration::PAGE,
@@ -48,6 +50,7 @@ pub const PAGES: &[&Page] = &[
     &schemas::register::NEW_VERSION_PAGE,
     &groups::PAGE,
     &group::PAGE,
+    &group_next_record::PAGE,
     &group_offsets::PAGE,
     &queues::PAGE,
     &queue::PAGE,

@@ -169,6 +169,14 @@ impl Browser {
         }
     }
 
+    /// Submits the hidden fields of a page, and the entered ones.
+    pub fn submit_page(&self, path: &str, page: &Response, entered: &[(&str, &str)]) -> Response {
+        let mut fields = page.hidden_fields();
+        fields.retain(|(name, _)| *name != "form-token");
+        fields.extend_from_slice(entered);
+        self.submit_with_token(path, &fields)
+    }
+
     /// Like `submit`, with the session's form token.
     pub fn submit_with_token(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let token = self.form_token();

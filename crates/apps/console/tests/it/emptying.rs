@@ -27,10 +27,7 @@ fn create_and_preview(browser: &Browser) -> Response {
 }
 
 fn confirm(browser: &Browser, preview: &Response, name: &str) -> Response {
-    let mut fields = preview.hidden_fields();
-    fields.retain(|(name, _)| *name != "form-token");
-    fields.push(("confirm", name));
-    browser.submit_with_token(PAGE, &fields)
+    browser.submit_page(PAGE, preview, &[("confirm", name)])
 }
 
 fn record_count(browser: &Browser) -> usize {

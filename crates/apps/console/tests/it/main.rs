@@ -3,12 +3,15 @@
 mod access;
 mod browser;
 mod dashboard;
+mod dead_letters;
 mod emptying;
 mod forms;
 mod live;
 mod node;
 mod paging;
 mod schemas;
+mod search;
+mod stuck_groups;
 mod values;
 
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::browser::{Browser, link_target};
 use crate::node::Node;
 use crate::values::{client, properties};
 
-fn produce(node: &Node, records: Vec<Record>) {
+pub fn produce(node: &Node, records: Vec<Record>) {
     milena_client::run(async {
         let mut producer = Producer::new(client(node), ProducerConfig::new(&properties(node))?);
         for record in records {

@@ -8,7 +8,7 @@ use milena_client::{Client, ClientConfig, Producer, groups};
 use crate::browser::{Browser, link_target};
 use crate::node::Node;
 
-const INTERNAL_TOPIC_CONFIGS: [(&str, &str); 5] = [
+pub const INTERNAL_TOPIC_CONFIGS: [(&str, &str); 5] = [
     ("offsets.topic.replication.factor", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.replication.factor", "1"),
@@ -24,13 +24,13 @@ pub fn client(node: &Node) -> Client {
     Client::new(ClientConfig::new(&properties(node)).unwrap(), Prng::new(1))
 }
 
-fn commit(node: &Node, group: &str, topic: &'static str, offset: i64) {
+pub fn commit(node: &Node, group: &str, topic: &'static str, offset: i64) {
     let offsets = BTreeMap::from([((topic.into(), 0), offset)]);
     milena_client::run(groups::commit(&mut client(node), group, &offsets)).unwrap();
 }
 
 /// Writes one record to the topic `t` in a transaction, after aborting the open one.
-fn produce_in_transaction(node: &Node, value: &'static str, should_commit: bool) {
+pub fn produce_in_transaction(node: &Node, value: &'static str, should_commit: bool) {
     let mut properties = properties(node);
     properties.insert("transactional.id".into(), "writer".into());
     milena_client::run(async {

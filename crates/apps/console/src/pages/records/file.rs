@@ -1,4 +1,4 @@
-//! Downloads: the results of a search as JSON lines, or the bytes of one key or value.
+//! Downloads: the results of a search as JSON lines, or the bytes of one key, value or header.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use milena_client::consumer::ConsumerRecord;
 use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
-use super::filter::{RecordFilter, StartPosition};
+use super::filter::{RecordFilter, StartPosition, parse_number};
 use super::search::RecordSearch;
 use super::transactions::TransactionOutcome;
 use crate::page::{Page, PageContext, PageResponse};
@@ -27,11 +27,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut filter = RecordFilter::from_page(&ctx)?;
     let part = ctx.field("part").to_owned();
     if !part.is_empty() {
-        let offset = ctx.field("offset");
-        filter.start =
-            StartPosition::Offset(offset.parse().map_err(|_| {
-                PageError::bad_request(format!("{offset:?} is not a valid offset."))
-            })?);
+        filter.start = StartPosition::Offset(parse_number(ctx.field("offset"), "offset")?);
     }
     let start_position = filter.start.clone();
     let decodes_schemas = part.is_empty() && matches!(ctx.field("as"), "" | "json");
@@ -42,7 +38,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         return Err(PageError::new(503, reason));
     }
     if !part.is_empty() {
-        return download_key_or_value(&mut search, &name, &part, &start_position).await;
+        return download_part(&mut search, &name, &part, &start_position).await;
     }
     if start_position == StartPosition::Live {
         return Err(PageError::bad_request("A live view cannot be downloaded."));
@@ -65,8 +61,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )))
 }
 
-/// The key or value of the record at an offset.
-async fn download_key_or_value(
+/// A part of the record at an offset: `key`, `value`, or a header by its index, such as `header-0`.
+async fn download_part(
     search: &mut RecordSearch,
     topic: &str,
     part: &str,
@@ -84,10 +80,15 @@ async fn download_key_or_value(
         ));
     }
     let file = format!("{topic}-{}-{}-{part}", record.partition, record.offset);
-    let bytes = if part == "key" {
-        record.key
-    } else {
-        record.value
+    let bytes = match part.strip_prefix("header-") {
+        Some(index) => {
+            let header = record.headers.get(parse_number::<usize>(index, "header")?);
+            let header =
+                header.ok_or_else(|| PageError::not_found("The record has no such header."))?;
+            header.value.clone()
+        }
+        None if part == "key" => record.key,
+        None => record.value,
     };
     let response = Response::new(200, "application/octet-stream", bytes.unwrap_or_default());
     Ok(PageResponse::Raw(as_attachment(response, &file)))

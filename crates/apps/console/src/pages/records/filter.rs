@@ -1,10 +1,15 @@
 //! Parses the start position and the filters of a record search.
 
+use std::str::FromStr;
+
 use milena_base::UtcTime;
 use milena_base::collections::BTreeMap;
+use milena_client::consumer::ConsumerRecord;
 use milena_client::now_millis;
 
 use super::integers::IntegerParts;
+use super::render::Format;
+use super::search_text::SearchText;
 use crate::page::PageContext;
 use crate::page_error::PageError;
 
@@ -46,16 +51,18 @@ pub struct RecordFilter {
     /// Where a continued search resumes. A partition that had no leader so far is missing, and begins at `start`.
     pub positions: BTreeMap<i32, i64>,
     pub partition: Option<i32>,
-    pub key: String,
-    pub value: String,
-    pub header: String,
+    key: SearchText,
+    is_key_exact: bool,
+    value: SearchText,
+    header: SearchText,
     pub integers: IntegerParts,
 }
 
 impl RecordFilter {
     pub fn from_page(ctx: &PageContext) -> Result<RecordFilter, PageError> {
         let partition = parse_partition(ctx.field("partition"))?;
-        let text = |name| ctx.field(name).to_owned();
+        let format = Format::from_name(ctx.field("as"));
+        let text = |name| SearchText::new(ctx.field(name), format);
         // The positions of a continued search are no field of the form, so a new search does not inherit them.
         let positions = match ctx.field("positions") {
             "" => BTreeMap::new(),
@@ -66,10 +73,40 @@ impl RecordFilter {
             positions,
             partition,
             key: text("key"),
+            is_key_exact: !ctx.field("exact-key").is_empty(),
             value: text("value"),
-            header: text("header"),
+            header: SearchText::new(ctx.field("header"), Format::Auto),
             integers: IntegerParts::from_page(ctx),
         })
+    }
+
+    /// All records of a partition from an offset on, as they are stored.
+    pub fn starting_at(partition: i32, offset: i64) -> RecordFilter {
+        RecordFilter {
+            start: StartPosition::Offset(offset),
+            positions: BTreeMap::new(),
+            partition: Some(partition),
+            key: SearchText::default(),
+            is_key_exact: false,
+            value: SearchText::default(),
+            header: SearchText::default(),
+            integers: IntegerParts::default(),
+        }
+    }
+
+    pub fn matches(&self, record: &ConsumerRecord) -> bool {
+        let key = record.key.as_deref().unwrap_or_default();
+        let matches_key = if self.is_key_exact {
+            self.key.equals(key)
+        } else {
+            self.key.is_in(key)
+        };
+        let mut headers = record.headers.iter();
+        matches_key
+            && self
+                .value
+                .is_in(record.value.as_deref().unwrap_or_default())
+            && (self.header.is_empty() || headers.any(|it| self.header.is_in_header(it)))
     }
 
     pub fn has_search_text(&self) -> bool {
@@ -85,15 +122,17 @@ pub fn parse_partition(text: &str) -> Result<Option<i32>, PageError> {
     partition.map_err(|_| PageError::bad_request(format!("{text} is not a partition number.")))
 }
 
+pub fn parse_number<T: FromStr>(text: &str, name: &str) -> Result<T, PageError> {
+    text.parse()
+        .map_err(|_| PageError::bad_request(format!("{text:?} is not a valid {name}.")))
+}
+
 fn parse_start(from: &str, at: &str, now: i64) -> Result<StartPosition, PageError> {
     Ok(match from {
         "oldest" => StartPosition::Oldest,
         "live" => StartPosition::Live,
         "offset" if at.contains(':') => StartPosition::Offsets(parse_partition_offsets(at)?),
-        "offset" => StartPosition::Offset(
-            at.parse()
-                .map_err(|_| PageError::bad_request(format!("{at:?} is not a valid offset.")))?,
-        ),
+        "offset" => StartPosition::Offset(parse_number(at, "offset")?),
         "time" => StartPosition::Time(parse_time(at, now)?),
         _ => StartPosition::Newest,
     })

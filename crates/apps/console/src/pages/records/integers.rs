@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
+use milena_records::Header;
 
+use super::dead_letter::is_error_text;
 use crate::page::PageContext;
 use crate::parts::checkbox;
 
@@ -14,7 +16,7 @@ const FIELDS: [(&str, &str); 3] = [
 ];
 
 /// The parts of a record that hold integers. Their bytes do not reveal that.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct IntegerParts {
     keys: bool,
     values: bool,
@@ -38,7 +40,7 @@ impl IntegerParts {
     /// Replaces these parts with their decimal text. A part that has no integer's size keeps its bytes.
     pub fn decode(self, record: &mut ConsumerRecord) {
         let headers = record.headers.iter_mut();
-        let headers = headers.map(|header| (self.headers, &mut header.value));
+        let headers = headers.map(|header| (self.headers && !is_text(header), &mut header.value));
         let parts = [
             (self.keys, &mut record.key),
             (self.values, &mut record.value),
@@ -55,12 +57,23 @@ pub fn checkboxes(ctx: &PageContext) -> Markup {
     html! { @for (name, label) in FIELDS { (checkbox(label, name, !ctx.field(name).is_empty())) } }
 }
 
+/// A record has both numbers and text in its headers, and a word such as `payments` has the size of a long.
+fn is_text(header: &Header) -> bool {
+    let mut bytes = header.value.as_deref().unwrap_or_default().iter();
+    is_error_text(header) || bytes.all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte))
+}
+
 /// Reads Java's byte, short, int or long.
 fn big_endian(bytes: &[u8]) -> Option<i64> {
+    signed_big_endian(bytes).filter(|_| bytes.len().is_power_of_two())
+}
+
+/// Reads a number of one to eight bytes.
+pub fn signed_big_endian(bytes: &[u8]) -> Option<i64> {
     let (first, rest) = bytes.split_first()?;
     let append = |number: i64, byte: &u8| number << 8 | i64::from(*byte);
     let number = || rest.iter().fold(first.cast_signed().into(), append);
-    [1, 2, 4, 8].contains(&bytes.len()).then(number)
+    (bytes.len() <= size_of::<i64>()).then(number)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Browses and searches the records of a topic. Results are streamed as they are found, and the search stops when the
 //! page is closed.
 
+mod dead_letter;
 pub mod file;
 pub mod filter;
 mod integers;
@@ -10,8 +11,12 @@ mod produce_command;
 pub mod reader;
 pub mod render;
 mod search;
-mod transactions;
+mod search_text;
+mod send_again;
+pub mod single;
+pub mod transactions;
 mod window_reader;
+mod writer;
 
 use std::io;
 
@@ -23,7 +28,7 @@ use super::topic::tabs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    CommandLines, dropdown, empty_state, error_banner, field, format_bytes, format_count,
+    CommandLines, checkbox, dropdown, empty_state, error_banner, field, format_bytes, format_count,
     hidden_field, no_matches, pluralize, search_form,
 };
 use crate::queries;
@@ -114,12 +119,7 @@ async fn stream_results(
     let result = loop {
         match search.next().await {
             Ok(Ok(record)) => {
-                let row = render::row(
-                    topic,
-                    &record,
-                    search.transaction_outcome(&record).await,
-                    format,
-                );
+                let row = render::row(&record, search.transaction_outcome(&record).await, format);
                 chunks.send(row.into_string()).await?
             }
             Ok(Err(stop_reason)) => break Ok(stop_reason),
@@ -150,6 +150,7 @@ fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> 
         (field("Offset or time", "at", ctx.field("at"), "17, 15m, 2026-12-24 18:00"))
         (dropdown("Partition", "partition", &partitions, ctx.field("partition")))
         (field("Key contains", "key", ctx.field("key"), ""))
+        (checkbox("Exact key", "exact-key", !ctx.field("exact-key").is_empty()))
         (field("Value contains", "value", ctx.field("value"), ""))
         (field("Header contains", "header", ctx.field("header"), "name: value"))
         (dropdown("Format", "as", &FORMATS, ctx.field("as")))

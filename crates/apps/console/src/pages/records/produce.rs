@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 use maud::{Markup, html};
-use milena_base::collections::BTreeMap;
-use milena_client::Producer;
-use milena_client::producer::{ProducerConfig, Record};
+use milena_client::producer::Record;
 use milena_protocol::Str;
 use milena_web::{Response, path};
 
 use super::super::topic::tabs;
 use super::filter::parse_partition;
 use super::produce_command::{self, Draft};
-use crate::page::{Page, PageContext, PageResponse, new_client};
+use super::writer;
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, checkbox, dropdown, error_banner, field, form, multiline_field};
 use crate::queries;
@@ -95,7 +94,7 @@ async fn produce_form(
     html! {
         (tabs(topic, TAB))
         (message)
-        (form(ctx, &page, Button::Normal("Send"), fields, line))
+        div.once { (form(ctx, &page, Button::Normal("Send"), fields, line)) }
     }
 }
 
@@ -156,25 +155,7 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         headers: headers.collect(),
         ..Record::default()
     };
-    let properties = BTreeMap::from([
-        ("linger.ms".to_owned(), "0".to_owned()),
-        ("delivery.timeout.ms".to_owned(), "15000".to_owned()),
-        ("request.timeout.ms".to_owned(), "10000".to_owned()),
-        ("max.block.ms".to_owned(), "10000".to_owned()),
-    ]);
-    let mut producer =
-        Producer::new(new_client(&ctx.session), ProducerConfig::new(&properties)?).with_receipts();
-    producer.append(record).await?;
-    producer.flush().await?;
-    if let Some(failed) = producer.take_failed().pop() {
-        return Err(failed.error.into());
-    }
-    let written = producer.take_written();
-    let written = written
-        .first()
-        .ok_or_else(|| PageError::new(502, "The broker did not return the record's offset."))?;
-    let partition = written.partition;
-    let offset = written.base_offset;
+    let (partition, offset) = writer::write(&ctx.session, record).await?;
     ctx.redirect(
         format!("The record was written at offset {offset} of partition {partition}."),
         &path(&["topics", topic, "records"]),

@@ -7,6 +7,7 @@ use milena_client::consumer::ConsumerRecord;
 use milena_schemas::text::unescaped;
 use milena_web::{Pairs, path};
 
+use super::dead_letter;
 use super::transactions::TransactionOutcome;
 use crate::parts::{colored_json, foldable_json, format_bytes, pluralize, time_element};
 
@@ -17,15 +18,34 @@ pub const FORMATS: [(&str, &str); 4] = [
     ("hex", "hex"),
 ];
 /// Longer values are truncated, and can be downloaded in full.
-const TEXT_BYTES_MAX: usize = 8 * 1024;
+pub const TEXT_BYTES_MAX: usize = 8 * 1024;
 const HEX_BYTES_MAX: usize = 1024;
 /// More than this does not fit on a line.
 const PREVIEW_BYTES_MAX: usize = 400;
 const PREVIEW_HEX_BYTES_MAX: usize = 48;
+const HEADERS_MAX: usize = 1000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How much of a record's text is shown.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    key_or_value_bytes: usize,
+    /// For all headers together.
+    header_bytes: usize,
+}
+
+const ROW_LIMITS: Limits = Limits {
+    key_or_value_bytes: TEXT_BYTES_MAX,
+    header_bytes: 64 << 10,
+};
+pub const PAGE_LIMITS: Limits = Limits {
+    key_or_value_bytes: 64 << 10,
+    header_bytes: 1 << 20,
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
     /// Detected from the content.
+    #[default]
     Auto,
     Text,
     Json,
@@ -44,21 +64,17 @@ impl Format {
 }
 
 /// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(
-    topic: &str,
-    record: &ConsumerRecord,
-    outcome: Option<TransactionOutcome>,
-    format: Format,
-) -> Markup {
+pub fn row(record: &ConsumerRecord, outcome: Option<TransactionOutcome>, format: Format) -> Markup {
     let key = record.key.as_deref();
     let value = record.value.as_deref();
+    let page = record_path(&record.topic, record.partition, record.offset);
     html! {
         tr.aborted[outcome == Some(TransactionOutcome::Aborted)] {
             td.number data-label="Partition" { (record.partition) }
-            td.number data-label="Offset" { (record.offset) }
+            td.number data-label="Offset" { a href=(page) { (record.offset) } }
             td { (time_element(record.timestamp)) }
             @if let Some(bytes) = record.omitted_bytes {
-                td.value colspan="2" { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
+                td.value colspan="2" { (too_large(bytes)) }
             } @else {
                 td.key data-label="Key" { (preview(key, format)) }
                 td.value { details.record {
@@ -67,18 +83,82 @@ pub fn row(
                         @if !record.headers.is_empty() { span.badge { (pluralize(record.headers.len(), "header")) } " " }
                         (preview(value, format))
                     }
-                    dl {
-                        @if key.is_some() { dt { "Key" } dd { (key_or_value_block(topic, record, "key", key, format)) } }
-                        dt { "Value" } dd { (key_or_value_block(topic, record, "value", value, format)) }
-                        @for header in &record.headers {
-                            dt { code { (header.name()) } }
-                            dd { (header.value.as_deref().map_or_else(null_marker, |value| content_block(value, Format::Auto))) }
-                        }
-                        @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
+                    div.opened {
+                        a.button href=(page) { "Open or send again" }
+                        (contents(record, outcome, format, ROW_LIMITS))
                     }
                 } }
             }
         }
+    }
+}
+
+pub fn record_path(topic: &str, partition: i32, offset: i64) -> String {
+    path(&[
+        "topics",
+        topic,
+        "records",
+        &partition.to_string(),
+        &offset.to_string(),
+    ])
+}
+
+pub fn position(topic: &str, partition: i32, offset: i64) -> String {
+    format!("{topic}, partition {partition}, offset {offset}")
+}
+
+fn too_large(bytes: u32) -> Markup {
+    html! { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
+}
+
+/// The key, the value and the headers, and the origin of a dead letter.
+pub fn contents(
+    record: &ConsumerRecord,
+    outcome: Option<TransactionOutcome>,
+    format: Format,
+    limits: Limits,
+) -> Markup {
+    if let Some(bytes) = record.omitted_bytes {
+        return too_large(bytes);
+    }
+    let block =
+        |name, content| part_block(record, name, content, format, limits.key_or_value_bytes);
+    html! {
+        dl.contents {
+            @if let Some(dead_letter::Origin { topic, partition, offset }) = dead_letter::origin(record) {
+                dt { "Original record" }
+                dd { a href=(record_path(topic, partition, offset)) { (position(topic, partition, offset)) } }
+            }
+            @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
+            @if record.key.is_some() { dt { "Key" } dd { (block("key", record.key.as_deref())) } }
+            dt { "Value" } dd { (block("value", record.value.as_deref())) }
+            (header_entries(record, limits.header_bytes))
+        }
+    }
+}
+
+fn header_entries(record: &ConsumerRecord, mut remaining_bytes: usize) -> Markup {
+    let mut entries = Vec::new();
+    for (index, header) in record.headers.iter().enumerate().take(HEADERS_MAX) {
+        let number = dead_letter::header_number(header).map(|number| number.to_string());
+        let value = number
+            .as_ref()
+            .map(String::as_bytes)
+            .or(header.value.as_deref());
+        let is_error = dead_letter::is_error_text(header);
+        let format = if is_error { Format::Text } else { Format::Auto };
+        let bytes_max = remaining_bytes.max(PREVIEW_BYTES_MAX);
+        let length = value.map_or(0, <[u8]>::len);
+        remaining_bytes = remaining_bytes.saturating_sub(length);
+        entries.push(html! {
+            dt { code { (header.name()) } }
+            dd.trace[is_error && length > PREVIEW_BYTES_MAX] { (part_block(record, &format!("header-{index}"), value, format, bytes_max)) }
+        });
+    }
+    let omitted = record.headers.len() - entries.len();
+    html! {
+        @for entry in entries { (entry) }
+        @if omitted > 0 { dt { "…" } dd { "The download of the list has " (pluralize(omitted, "more header")) "." } }
     }
 }
 
@@ -124,29 +204,29 @@ fn starts_like_json(text: &str) -> bool {
 }
 
 /// The lines of a hex dump must not wrap.
-fn content_block(content: &[u8], format: Format) -> Markup {
+fn content_block(content: &[u8], format: Format, bytes_max: usize) -> Markup {
     if is_hex(content, format) {
         return html! { pre.hex { (hex_dump(content)) } };
     }
     if format != Format::Text
-        && let Some(json) = pretty_json_within(content, TEXT_BYTES_MAX)
+        && let Some(json) = pretty_json_within(content, bytes_max.min(TEXT_BYTES_MAX))
     {
         return foldable_json(&unescaped(&json));
     }
-    let text = String::from_utf8_lossy(&content[..content.len().min(TEXT_BYTES_MAX)]);
+    let text = String::from_utf8_lossy(&content[..content.len().min(bytes_max)]);
     let text = unescape_if_json(&text, format);
-    let is_truncated_json =
+    let is_long_json =
         content.len() > TEXT_BYTES_MAX && format != Format::Text && starts_like_json(&text);
-    html! { pre { @if is_truncated_json { (colored_json(&text)) } @else { (text) } } }
+    html! { pre { @if is_long_json { (colored_json(&text)) } @else { (text) } } }
 }
 
-/// A key or value, with a download link if it is truncated.
-fn key_or_value_block(
-    topic: &str,
+/// A key, value or header, with a download link if it is truncated.
+fn part_block(
     record: &ConsumerRecord,
     name: &str,
     content: Option<&[u8]>,
     format: Format,
+    bytes_max: usize,
 ) -> Markup {
     let Some(content) = content else {
         return null_marker();
@@ -155,17 +235,18 @@ fn key_or_value_block(
         > if is_hex(content, format) {
             HEX_BYTES_MAX
         } else {
-            TEXT_BYTES_MAX
+            bytes_max
         };
     html! {
-        (content_block(content, format))
+        (content_block(content, format, bytes_max))
         @if is_truncated {
             @let query = Pairs(vec![
                 ("partition".into(), record.partition.to_string()),
                 ("offset".into(), record.offset.to_string()),
                 ("part".into(), name.into()),
             ]);
-            a href={ (path(&["topics", topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (format_bytes(content.len() as i64)) }
+            span.soft { "… truncated. " }
+            a href={ (path(&["topics", &record.topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (format_bytes(content.len() as i64)) }
         }
     }
 }
@@ -179,7 +260,7 @@ fn unescape_if_json(text: &str, format: Format) -> String {
     }
 }
 
-fn is_hex(content: &[u8], format: Format) -> bool {
+pub fn is_hex(content: &[u8], format: Format) -> bool {
     let prefix = &content[..content.len().min(TEXT_BYTES_MAX)];
     format == Format::Hex
         || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
@@ -283,12 +364,13 @@ mod tests {
 
     #[test]
     fn the_format_is_detected_from_the_content() {
-        let auto_format = |content: &[u8]| content_block(content, Format::Auto).into_string();
+        let auto_format =
+            |content: &[u8]| content_block(content, Format::Auto, TEXT_BYTES_MAX).into_string();
         assert_eq!(auto_format(b"a\tb"), "<pre>a\tb</pre>");
         let json = br#"{"a" : [1.10,{ },[ ]] , "b\"{,":12345678901234567890123}"#;
         let lines = "{\n  \"a\": [\n    1.10,\n    {},\n    []\n  ],\n  \"b\\\"{,\": 12345678901234567890123\n}";
         assert_eq!(auto_format(json), foldable_json(lines).into_string());
-        let as_text = content_block(json, Format::Text).into_string();
+        let as_text = content_block(json, Format::Text, TEXT_BYTES_MAX).into_string();
         assert_eq!(
             as_text.replace("&quot;", "\"").as_bytes(),
             [b"<pre>", &json[..], b"</pre>"].concat()

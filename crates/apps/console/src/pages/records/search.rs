@@ -11,7 +11,6 @@ use milena_client::consumer::ConsumerRecord;
 use milena_protocol::TopicPartition;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_registry::resolver::Resolver;
-use milena_schemas::text::contains_text;
 use tokio::time::Instant;
 
 use super::filter::{RecordFilter, StartPosition};
@@ -323,18 +322,6 @@ impl RecordSearch {
         if self.scanned.records.is_multiple_of(YIELD_INTERVAL) {
             tokio::task::yield_now().await;
         }
-        let matches_headers = || {
-            let mut headers = record.headers.iter();
-            headers.any(|header| {
-                let value = header.value.as_deref().unwrap_or_default();
-                contains_text(
-                    &[&header.key[..], b": ", value].concat(),
-                    &self.filter.header,
-                )
-            })
-        };
-        contains_text(key.unwrap_or_default(), &self.filter.key)
-            && contains_text(value.unwrap_or_default(), &self.filter.value)
-            && (self.filter.header.is_empty() || matches_headers())
+        self.filter.matches(record)
     }
 }

@@ -1,0 +1,109 @@
+//! Writes a copy of a stored record. Its bytes are read from the log and never pass through the browser.
+
+use maud::{Markup, html};
+use milena_client::consumer::ConsumerRecord;
+use milena_client::producer::Record;
+use milena_config::topic_policy::TopicPolicy;
+use milena_protocol::Str;
+
+use super::render::record_path;
+use super::single::StoredRecord;
+use super::transactions::TransactionOutcome;
+use super::{dead_letter, writer};
+use crate::page::{PageContext, PageResponse};
+use crate::page_error::PageError;
+use crate::parts::{Button, field, form};
+use crate::queries;
+
+pub fn section(ctx: &PageContext, stored: &StoredRecord) -> Markup {
+    let record = &stored.record;
+    if record.omitted_bytes.is_some() {
+        return html! {};
+    }
+    let origin = dead_letter::origin(record);
+    let suggested = origin.map_or(record.topic.as_str(), |origin| origin.topic);
+    let fields = html! {
+        (stored.identity_field())
+        div.wide { (field("To topic", "target", ctx.entered("target", suggested), "")) }
+    };
+    let action = record_path(&record.topic, record.partition, record.offset);
+    let effect = html! { span.soft.effect { "Writes the same key, value and headers. Every group that reads the topic receives the copy." } };
+    html! {
+        @if stored.outcome.is_some_and(|outcome| outcome != TransactionOutcome::Committed) {
+            p.caution { "This record is not part of a committed transaction, but all consumers would receive a copy." }
+        }
+        @if let Some(warning) = null_value_warning(record) { p.caution { (warning) } }
+        div.once { (form(ctx, &action, Button::Normal("Send again"), fields, effect)) }
+    }
+}
+
+fn null_value_warning(record: &ConsumerRecord) -> Option<&'static str> {
+    match (&record.key, &record.value) {
+        (_, Some(_)) => None,
+        (Some(_), None) => Some("This record is a tombstone. In a compacted topic, a copy deletes the key's current value."),
+        // By default, a share group writes only the headers.
+        (None, None) => dead_letter::origin(record).map(|_| "This dead letter has no key or value. To repeat its contents, open the original record and send that."),
+    }
+}
+
+pub async fn send(ctx: &mut PageContext, stored: &StoredRecord) -> Result<PageResponse, PageError> {
+    if !stored.is_confirmed(ctx) {
+        return Err(refusal(
+            409,
+            "this offset now has another record than the page showed",
+        ));
+    }
+    let target = ctx.field("target").to_owned();
+    if target.is_empty() {
+        return Err(refusal(400, "no topic was entered"));
+    }
+    // Any producer can write the header that suggests the topic.
+    if TopicPolicy::default().is_exempt(&target) {
+        return Err(refusal(400, "the topic is internal"));
+    }
+    // The producer would create a misspelled topic.
+    let topic = queries::topic_metadata(&mut ctx.client, &target).await?;
+    let record = &stored.record;
+    let mut copy = copy_of(record, &target)?;
+    copy.partition = former_partition(record, &target)
+        .filter(|index| (*index as usize) < topic.partitions.len());
+    let (partition, offset) = writer::write(&ctx.session, copy).await?;
+    // The user may lack the permission to read the copy.
+    ctx.redirect(
+        format!("A copy was written to {target}, at offset {offset} of partition {partition}."),
+        &record_path(&record.topic, record.partition, record.offset),
+    )
+}
+
+/// The copy gets a new timestamp, because retention could delete an old one at once.
+fn copy_of(record: &ConsumerRecord, target: &str) -> Result<Record, PageError> {
+    if record.omitted_bytes.is_some() {
+        return Err(refusal(400, "the record is too large for the console"));
+    }
+    let mut headers = Vec::new();
+    for header in &record.headers {
+        let name = std::str::from_utf8(&header.key)
+            .map_err(|_| refusal(400, "the name of a header is not valid UTF-8"))?;
+        headers.push((Str::copy(name), header.value.clone()));
+    }
+    Ok(Record {
+        topic: Str::copy(target),
+        key: record.key.clone(),
+        value: record.value.clone(),
+        headers,
+        ..Record::default()
+    })
+}
+
+/// Clients hash keys differently, so only its former partition keeps a record with the others of its key.
+fn former_partition(record: &ConsumerRecord, target: &str) -> Option<i32> {
+    if record.topic == target {
+        return Some(record.partition);
+    }
+    let origin = dead_letter::origin(record)?;
+    (origin.topic == target).then_some(origin.partition)
+}
+
+fn refusal(status: u16, reason: &str) -> PageError {
+    PageError::new(status, format!("Nothing was sent, because {reason}."))
+}
