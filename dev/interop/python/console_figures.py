@@ -13,6 +13,7 @@ import urllib.request
 from confluent_kafka import Consumer, Producer
 from console import Chromium, reloads_until
 from console_cluster import TIMEOUT_S, Cluster, wait
+from console_repair import repair
 
 ORDERS = (40, 30, 20)
 HOUR_MS = 3_600_000
@@ -299,7 +300,7 @@ def uncommitted(cluster, browser):
 def refresh(cluster, browser):
     """A refresh keeps the keyboard focus. A selection pauses it, and the page says so."""
     Page(browser, "/groups/partial", "group-uncommitted").has_text("Lag: up to 55 records")
-    links = "document.querySelectorAll('#now tbody a')"
+    links = "document.querySelectorAll('#now tbody th a')"
     browser.run(f"{links}[1].focus()")
     cluster.commit("partial", "orders", (35, 30, 20))
     browser.sees("Lag: 5 records")
@@ -385,7 +386,10 @@ def main():
             browser.look(width=WIDTH, height=HEIGHT)
             for step in (topics, records, groups, brokers):
                 with_retry(step, cluster, browser)
-            for step in (schemas, security, uncommitted, refresh, emptying, moves):
+            for step in (schemas, security, uncommitted, refresh):
+                step(cluster, browser)
+            repair(cluster, browser, screenshot)
+            for step in (emptying, moves):
                 step(cluster, browser)
             browser.check()
             for count in additional_topics:
