@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use milena_base::{Prng, Uuid};
 use milena_config::Properties;
 use milena_tools::shell_word;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -145,6 +145,8 @@ pub struct Cluster {
     pub children: Vec<Child>,
     events: UnboundedSender<Event>,
     is_temporary: bool,
+    /// The id of the only node, if an override has chosen it.
+    chosen_id: Option<i32>,
 }
 
 impl Cluster {
@@ -176,6 +178,7 @@ impl Cluster {
             children: Vec::new(),
             events,
             is_temporary: options.is_temporary,
+            chosen_id: None,
         })
     }
 
@@ -188,6 +191,7 @@ impl Cluster {
     ) -> Result<(), String> {
         let started = Instant::now();
         let overrides = self.settings(options, overrides);
+        self.chosen_id = cluster_files::chosen_id(&overrides)?;
         let warnings = self.dir.prepare(nodes, &self.addresses, &overrides)?;
         let mut result = (1..=nodes).try_for_each(|node| self.spawn(node));
         if result.is_ok() && options.is_json {
@@ -339,7 +343,29 @@ impl Cluster {
         ));
     }
 
-    pub fn child(&mut self, node: u16) -> &mut Child {
+    /// The `node.id` of the node at this position. Positions start at 1.
+    pub fn id(&self, node: u16) -> i32 {
+        self.chosen_id.unwrap_or(node.into())
+    }
+
+    /// Does nothing if the node has exited. After SIGSTOP, it returns when all threads of the node have stopped.
+    pub fn signal(&mut self, node: u16, signal: Signal) -> Result<(), String> {
+        let id = self.id(node);
+        let failed = |error| format!("cannot signal node {id}: {error}");
+        let child = self.child(node);
+        if !matches!(child.try_wait(), Ok(None)) {
+            return Ok(());
+        }
+        let pid = Pid::from_child(child);
+        kill_process(pid, signal).map_err(failed)?;
+        if signal == Signal::STOP {
+            let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), changes)).map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    fn child(&mut self, node: u16) -> &mut Child {
         &mut self.children[usize::from(node) - 1]
     }
 
@@ -350,19 +376,17 @@ impl Cluster {
 
     pub fn start_failure(&self, node: u16, status: ExitStatus) -> String {
         let log = self.end_of_log(node);
-        format!("node {node} exited during the start ({status}). {log}")
+        let id = self.id(node);
+        format!("node {id} exited during the start ({status}). {log}")
     }
 
     pub fn end_of_log(&self, node: u16) -> String {
-        let path = self.dir.log(node);
-        let log = fs::read_to_string(&path).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
         if self.is_temporary {
-            let last = &lines[lines.len().saturating_sub(TEMPORARY_LOG_LINES_MAX)..];
-            return format!("Its log ends with:\n{}", last.join("\n"));
+            let last = self.dir.log_tail(node, TEMPORARY_LOG_LINES_MAX);
+            return format!("Its log ends with:\n{last}");
         }
-        let last = lines.last().unwrap_or(&"");
-        format!("{} ends with: {last}", path.display())
+        let last = self.dir.log_tail(node, 1);
+        format!("{} ends with: {last}", self.dir.log(node).display())
     }
 
     /// Stops all nodes, including those that a user restarted. Another signal kills the child processes.
@@ -370,6 +394,10 @@ impl Cluster {
         if self.is_temporary {
             // The data is about to be deleted, so a clean shutdown would only cost time.
             self.kill_all();
+        }
+        for node in (1..).take(self.children.len()) {
+            // A paused node could not shut down.
+            self.signal(node, Signal::CONT)?;
         }
         self.lock.unlock().map_err(with_path(&self.dir.0))?;
         let deadline = Instant::now() + STOP_TIMEOUT;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -35,6 +35,10 @@ const PER_NODE_KEYS: [&str; 12] = [
     "zookeeper.connect",
 ];
 
+/// The only node of a temporary cluster can have another id than 1.
+const ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
+const LOG_TAIL_BYTES_MAX: u64 = 64 << 10;
+
 /// The absolute path of a local cluster's directory.
 pub struct ClusterDir(pub PathBuf);
 
@@ -53,12 +57,18 @@ pub fn with_path(path: &Path) -> impl Fn(io::Error) -> String {
 
 /// Refuses overrides that cannot apply to all nodes.
 pub fn check_overrides(overrides: &Properties, options: &Options) -> Result<(), String> {
-    let mut keys = PER_NODE_KEYS.iter();
+    let may_choose_id =
+        options.is_json && options.is_temporary && options.cluster_size() == Some(1);
+    let mut keys = PER_NODE_KEYS
+        .iter()
+        .filter(|key| !(may_choose_id && ID_KEYS.contains(key)));
     let Some(key) = keys.find(|key| overrides.get(key).is_some()) else {
         return Ok(());
     };
     // The test packages pass --json. They have options instead of flags, and none for the directory.
-    let remedy = if options.is_json {
+    let remedy = if options.is_json && ID_KEYS.contains(key) {
+        "Remove the override, or start a temporary cluster of one node"
+    } else if options.is_json {
         "Remove the override. For a fixed client port, set the option `port`"
     } else {
         "Remove the override, and use --port and --data"
@@ -66,6 +76,16 @@ pub fn check_overrides(overrides: &Properties, options: &Options) -> Result<(), 
     Err(format!(
         "{key} cannot be overridden, because each node gets its own value. {remedy}"
     ))
+}
+
+/// The id that the overrides give to the only node.
+pub fn chosen_id(overrides: &Properties) -> Result<Option<i32>, String> {
+    let Some((key, text)) = overrides.iter().find(|(key, _)| ID_KEYS.contains(key)) else {
+        return Ok(None);
+    };
+    let id = text.trim().parse().ok().filter(|id| *id >= 0);
+    let invalid = || format!("{key} must be from 0 to {}, not {text}", i32::MAX);
+    id.map(Some).ok_or_else(invalid)
 }
 
 impl ClusterDir {
@@ -79,6 +99,22 @@ impl ClusterDir {
 
     pub fn log(&self, node: u16) -> PathBuf {
         self.node(node).join("server.log")
+    }
+
+    /// The last lines of a node's log, or why they cannot be read.
+    pub fn log_tail(&self, node: u16, lines_max: usize) -> String {
+        let path = self.log(node);
+        let read = || -> io::Result<String> {
+            let mut file = File::open(&path)?;
+            let start = file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES_MAX);
+            file.seek(SeekFrom::Start(start))?;
+            let mut bytes = Vec::new();
+            file.take(LOG_TAIL_BYTES_MAX).read_to_end(&mut bytes)?;
+            let text = String::from_utf8_lossy(&bytes);
+            let lines = Vec::from_iter(text.lines());
+            Ok(lines[lines.len().saturating_sub(lines_max)..].join("\n"))
+        };
+        read().unwrap_or_else(with_path(&path))
     }
 
     /// Opens the file that the supervisor locks exclusively while the cluster runs.
@@ -180,11 +216,14 @@ impl ClusterDir {
             properties.set("process.roles", "broker,controller");
             properties.set("default.replication.factor", replicas.to_string());
         }
-        properties.set("node.id", node.to_string());
+        let chosen_id = chosen_id(overrides)?;
+        let id = |node: u16| chosen_id.unwrap_or(node.into());
+        properties.set("node.id", id(node).to_string());
         properties.set("advertised.listeners", &listeners);
         properties.set("listeners", listeners);
         // A static quorum stores no addresses in the metadata log, so `--port` may change between starts.
-        let voters = (1..=controllers).map(|id| format!("{id}@{}", addresses.node(id).controller));
+        let voters =
+            (1..=controllers).map(|it| format!("{}@{}", id(it), addresses.node(it).controller));
         properties.set(
             "controller.quorum.voters",
             voters.collect::<Vec<_>>().join(","),
@@ -198,20 +237,7 @@ impl ClusterDir {
         );
         properties.set("metrics.listener", &own.metrics);
         properties.set("balancer.mode", "on-join");
-        for prefix in [
-            "offsets.topic",
-            "transaction.state.log",
-            "share.coordinator.state.topic",
-        ] {
-            properties.set(format!("{prefix}.replication.factor"), replicas.to_string());
-        }
-        for key in [
-            "min.insync.replicas",
-            "transaction.state.log.min.isr",
-            "share.coordinator.state.topic.min.isr",
-        ] {
-            properties.set(key, (replicas - 1).max(1).to_string());
-        }
+        set_replication(&mut properties, replicas);
         if node == 1 {
             properties.set("console.listener", &addresses.console);
         }
@@ -258,6 +284,23 @@ impl ClusterDir {
         );
         let path = self.0.join(MANIFEST);
         milena_disk::replace(&OsDisk, &path, text.as_bytes()).map_err(|error| error.to_string())
+    }
+}
+
+fn set_replication(properties: &mut Properties, replicas: u16) {
+    for prefix in [
+        "offsets.topic",
+        "transaction.state.log",
+        "share.coordinator.state.topic",
+    ] {
+        properties.set(format!("{prefix}.replication.factor"), replicas.to_string());
+    }
+    for key in [
+        "min.insync.replicas",
+        "transaction.state.log.min.isr",
+        "share.coordinator.state.topic.min.isr",
+    ] {
+        properties.set(key, (replicas - 1).max(1).to_string());
     }
 }
 

@@ -4,6 +4,9 @@ mod addresses;
 pub mod cluster;
 mod cluster_files;
 pub mod cluster_node;
+mod group_state;
+mod groups;
+mod json_command;
 mod json_session;
 pub mod parent;
 mod ports;
@@ -26,7 +29,7 @@ Without a properties file: [--port PORT] [--data DIR] [--nodes N]
 For tests. The first three start a local cluster, by default of one node.
   --port 0               selects free loopback ports for all listeners
   --temporary            keeps the data in a new temporary directory, and deletes it at the end
-  --json                 prints the ready message as JSON, and reads `kill ID…` and `restart ID…` from standard input
+  --json                 prints the ready message as JSON, and reads commands such as `kill ID…` from standard input
   --client-port PORT     with --port 0: node 1 serves clients on localhost:PORT, and further nodes on the next ports
   --topic NAME[:COUNT]   with --json: creates a topic with COUNT partitions before the ready message; may be repeated
   --exit-on-stdin-close  stops when standard input is closed, as it is when the parent process exits";

@@ -1,21 +1,16 @@
-//! `--topic`: the topics that a local cluster has when it reports that it is ready.
+//! Creates the topics of `--topic` and of the command `create-topic`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Prng};
 use milena_client::{Client, ClientConfig, Error, Target, metadata_request, topics};
-use milena_config::NodeConfig;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_tools::settings;
 
-use crate::balancer::inter_broker_properties;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Selects the cluster's default for the partitions or the replication factor.
-const DEFAULT: i8 = -1;
+pub const DEFAULT: i8 = -1;
 
 /// Parses `NAME` or `NAME:PARTITIONS`. The controller validates the name.
 pub fn parse(text: &str) -> Result<CreatableTopic, String> {
@@ -28,41 +23,53 @@ pub fn parse(text: &str) -> Result<CreatableTopic, String> {
     Ok(topics::new_topic(name, partitions, DEFAULT.into(), &[]))
 }
 
-/// Creates the topics that do not exist, and waits until each node knows their leaders. It logs in as the node whose
-/// properties file is given.
+/// What happens if a topic exists already.
+#[derive(Clone, Copy)]
+pub enum IfExists {
+    Keep,
+    Fail,
+}
+
+/// Creates topics, and waits until each of `nodes` knows their leaders.
 pub async fn create(
+    config: ClientConfig,
     topics: &[CreatableTopic],
-    properties_file: &Path,
-    bootstrap_servers: String,
-    nodes: u16,
+    if_exists: IfExists,
+    nodes: Vec<BrokerId>,
+    timeout: Duration,
 ) -> Result<(), String> {
-    let mut properties = settings::read(properties_file)?;
-    settings::resolve(&mut properties)?;
-    let (node, _) = NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
-    let mut properties = inter_broker_properties(&node);
-    properties.insert("bootstrap.servers".into(), bootstrap_servers);
-    properties.insert("client.id".into(), "milena-local-cluster".into());
     let work = async {
-        let mut client = Client::new(ClientConfig::new(&properties)?, Prng::new(0));
-        request_creation(&mut client, topics).await?;
-        client.metadata("describeCluster", Some(&[])).await?;
-        for node in 1..=nodes {
+        let mut client = Client::new(config, Prng::new(0));
+        request_creation(&mut client, topics, if_exists).await?;
+        for node in nodes {
             while !has_leaders(&mut client, node, topics).await? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok::<(), Error>(())
     };
-    match tokio::time::timeout(TIMEOUT, work).await {
-        Ok(result) => result.map_err(|error| format!("cannot create the topics: {error}")),
-        Err(_) => Err(format!("the topics have no leaders after {TIMEOUT:?}")),
+    match tokio::time::timeout(timeout, work).await {
+        Ok(result) => result.map_err(|error| format!("cannot create a topic: {error}")),
+        Err(_) => Err(format!(
+            "a new topic has no leaders after {timeout:?}. A majority of the controllers must run"
+        )),
     }
 }
 
-async fn request_creation(client: &mut Client, topics: &[CreatableTopic]) -> Result<(), Error> {
+async fn request_creation(
+    client: &mut Client,
+    topics: &[CreatableTopic],
+    if_exists: IfExists,
+) -> Result<(), Error> {
+    let timeout_ms = client.request_timeout_ms();
+    if matches!(if_exists, IfExists::Fail) {
+        for topic in topics {
+            topics::create(client, topic, timeout_ms).await?;
+        }
+        return Ok(());
+    }
     let create = async |client: &mut Client| {
-        let results =
-            topics::create_once(client, topics, TIMEOUT.as_millis() as i32, false).await?;
+        let results = topics::create_once(client, topics, timeout_ms, false).await?;
         results
             .iter()
             .filter(|topic| topic.error_code != ErrorCode::TopicAlreadyExists.code())
@@ -73,12 +80,17 @@ async fn request_creation(client: &mut Client, topics: &[CreatableTopic]) -> Res
 
 async fn has_leaders(
     client: &mut Client,
-    node: u16,
+    node: BrokerId,
     topics: &[CreatableTopic],
 ) -> Result<bool, Error> {
+    // A node that was just resumed may still be fenced.
+    if !client.nodes().contains_key(&node) {
+        client.metadata("describeCluster", Some(&[])).await?;
+        return Ok(false);
+    }
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let request = metadata_request(Some(&names));
-    let target = Target::Node(BrokerId(node.into()));
+    let target = Target::Node(node);
     let response = client.call("describeTopics", target, &request).await?;
     let has_leader = |topic: &MetadataResponseTopic| {
         !topic.partitions.is_empty() && topic.partitions.iter().all(|it| it.leader_id >= 0)

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::until;
@@ -57,6 +57,25 @@ impl Session {
         self.response()
     }
 
+    fn succeed(&mut self, command: impl ToString) {
+        assert_eq!(self.request(&command.to_string()), json!({"event": "done"}));
+    }
+
+    fn fail(&mut self, command: impl ToString, reason: &str) {
+        let response = self.request(&command.to_string());
+        let message = response["message"].as_str().unwrap_or_default();
+        assert!(message.contains(reason), "{response}");
+    }
+
+    /// A short wait can expire before its first check has ended, so it is repeated until it has the reason.
+    fn time_out(&mut self, mut command: Value, reason: &str) {
+        command["timeout_ms"] = 200.into();
+        until(reason, || {
+            let response = self.request(&command.to_string());
+            response["message"].as_str().expect(reason).find(reason)
+        });
+    }
+
     /// Closes the pipe, and returns the exit status. The temporary directory must then be empty.
     fn close(&mut self) -> Option<i32> {
         self.child.stdin = None;
@@ -65,6 +84,30 @@ impl Session {
         let left: Vec<PathBuf> = left.map(|entry| entry.unwrap().path()).collect();
         assert!(left.is_empty(), "{left:?}");
         status.code()
+    }
+}
+
+fn tool(ready: &Value, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let servers = ready["bootstrap_servers"].as_str().unwrap();
+    command
+        .args(line.split(' '))
+        .args(["--bootstrap-server", servers]);
+    command
+}
+
+fn run_tool(ready: &Value, line: &str) -> String {
+    let output = tool(ready, line).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// A console consumer that is killed when it is dropped.
+struct Consumer(Child);
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
@@ -83,7 +126,7 @@ fn a_node_restarts_on_its_ports_and_ends_with_the_pipe() {
     let first = session.response();
     assert!(accepts(&first["bootstrap_servers"]) && accepts(&first["console_url"]));
     assert_eq!(first["schema_registry_url"], Value::Null);
-    for command in ["kill 2", "kill", "stop 1", ""] {
+    for command in ["kill 2", "kill", "halt 1", ""] {
         assert_eq!(session.request(command)["event"], "error", "{command}");
     }
     assert_eq!(session.request("kill 1")["event"], "killed");
@@ -139,6 +182,8 @@ fn a_failed_start_reports_the_reason_and_leaves_nothing() {
         ("--override=schema.registry.listener=no-port", "schema"),
         ("--data=kept", "--data"),
         ("--topic=a/b", "a/b"),
+        ("--override=node.id=-1", "node.id must be"),
+        ("--override=node.id=0 --nodes=2", "of one node"),
     ] {
         let mut session = Session::start(&format!("{FLAGS} {argument}"));
         let response = session.response();
@@ -191,4 +236,98 @@ fn an_unusable_temporary_directory_is_reported_with_its_variable() {
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success());
     assert!(message.contains("choose another with TMPDIR"), "{message}");
+}
+
+#[test]
+fn a_node_with_a_chosen_id_creates_topics_and_is_paused_and_stopped() {
+    let mut session = Session::start(&format!("{FLAGS} --override=node.id=0"));
+    let ready = session.response();
+    assert_eq!(ready["nodes"][0]["id"], 0);
+    let create = json!({"command": "create-topic", "name": "a", "partitions": 2, "configs": {"retention.ms": 5}});
+    session.succeed("pause 0");
+    let pid = ready["nodes"][0]["pid"].to_string();
+    let state = Command::new("ps")
+        .args(["-o", "state=", "-p", &pid])
+        .output();
+    assert!(state.unwrap().stdout.starts_with(b"T"));
+    session.fail(&create, "down or paused");
+    session.succeed("resume 0");
+    session.succeed(&create);
+    let described = run_tool(&ready, "kafka-topics --describe --topic a");
+    for part in ["PartitionCount: 2", "retention.ms=5", "Leader: 0"] {
+        assert!(described.contains(part), "{described}");
+    }
+    session.fail(&create, "already exists");
+    for (key, value, reason) in [
+        ("partitions", json!(0), "partitions must be"),
+        ("partition", json!(1), "has no field"),
+        ("configs", json!({"retention": 1}), "retention"),
+        ("configs", json!({"retention.ms": null}), "not null"),
+        ("replication_factor", json!(2), "replication factor"),
+    ] {
+        session.fail(
+            json!({"command": "create-topic", "name": "b", key: value}),
+            reason,
+        );
+    }
+    let wait = json!({"command": "wait-until-assigned", "group": "absent"});
+    session.fail(format!("{wait}\ncancel"), "cancelled");
+    session.fail("{", "invalid JSON");
+    session.fail("stop 1", "there is no node 1, only 0");
+    session.succeed("pause 0");
+    session.succeed("stop 0");
+    let dir = PathBuf::from(ready["directory"].as_str().unwrap());
+    assert!(dir.join("node-1/data/.kafka_cleanshutdown").exists());
+    session.fail("resume 0", "restart it");
+    let log = session.request(r#"{"command": "log"}"#).to_string();
+    assert!(
+        log.contains("node 0 ends with") && log.contains("INFO"),
+        "{log}"
+    );
+    assert_eq!(session.close(), Some(0));
+}
+
+#[test]
+fn a_cluster_that_keeps_its_data_stops_cleanly_with_a_paused_node() {
+    let mut session = Session::start("--port 0 --json --exit-on-stdin-close");
+    session.response();
+    session.succeed("pause 1");
+    assert_eq!(session.close(), Some(0));
+}
+
+#[test]
+fn waits_end_when_a_group_is_assigned_and_has_caught_up() {
+    let heartbeats = "--override=group.share.heartbeat.interval.ms=100 \
+                      --override=group.share.min.heartbeat.interval.ms=100";
+    let mut session = Session::start(&format!("{FLAGS} --topic=a:2 {heartbeats}"));
+    let ready = session.response();
+    let produce = "kafka-verifiable-producer --topic a --max-messages 3";
+    run_tool(&ready, produce);
+    let earliest =
+        "kafka-configs --alter --group share --add-config share.auto.offset.reset=earliest";
+    run_tool(&ready, earliest);
+    let consumer =
+        "kafka-console-consumer --from-beginning --command-property auto.commit.interval.ms=50";
+    let new_protocol = format!("{consumer} --command-property group.protocol=consumer");
+    for (group, line) in [
+        ("classic", consumer),
+        ("consumer", &new_protocol),
+        ("share", "kafka-console-share-consumer"),
+    ] {
+        let mut assigned = json!({"command": "wait-until-assigned", "group": group});
+        let mut caught_up = json!({"command": "wait-until-caught-up", "group": group});
+        session.time_out(caught_up.clone(), "it does not exist");
+        let mut command = tool(&ready, &format!("{line} --topic a --group {group}"));
+        let consumer = Consumer(command.stdout(Stdio::null()).spawn().unwrap());
+        session.succeed(&assigned);
+        assigned["members"] = 2.into();
+        session.time_out(assigned, "it has 1 of 2 members");
+        session.succeed(&caught_up);
+        drop(consumer);
+        run_tool(&ready, produce);
+        session.time_out(caught_up.clone(), "has a record at offset");
+        caught_up["topics"] = json!(["b"]);
+        session.time_out(caught_up, "the topic b does not exist");
+    }
+    assert_eq!(session.close(), Some(0));
 }
