@@ -79,27 +79,40 @@ class Supervisor {
   /**
    * Returns the response to a command, or to the start.
    * @param {string} [command]
-   * @returns {Promise<Ready>}
    */
-  request(command) {
-    const response = this.#lastRequest.then(() => this.#exchange(command));
+  request(command, timeoutMs = this.#timeoutMs) {
+    const response = this.#lastRequest.then(() => this.#exchange(command, timeoutMs));
     this.#lastRequest = response.catch(() => {});
     return this.#keepAlive(response);
   }
 
-  /** @param {string} [command] */
-  async #exchange(command) {
+  /**
+   * Sends a command that the process ends after the timeout, so that the cluster survives it.
+   * @param {string} command
+   * @param {object} fields
+   */
+  async wait(command, fields, timeoutMs = this.#timeoutMs) {
+    const limit = Math.min(Math.ceil(timeoutMs), TIMER_MS_MAX - STOP_TIMEOUT_MS);
+    if (!(limit > 0)) throw new MilenaError(`timeoutMs must be positive, not ${timeoutMs}`);
+    await this.request(JSON.stringify({ command, ...fields, timeout_ms: limit }), limit + STOP_TIMEOUT_MS);
+  }
+
+  /**
+   * @param {string | undefined} command
+   * @param {number} timeoutMs
+   */
+  async #exchange(command, timeoutMs) {
     if (this.#child.killed) throw new MilenaError("the cluster is stopped");
     let timedOut = false;
     const timer = setTimeout(() => {
       timedOut = true;
       void this.stop();
-    }, this.#timeoutMs);
+    }, timeoutMs);
     if (command) this.#child.stdin.write(`${command}\n`);
     const response = await this.#read().finally(() => clearTimeout(timer));
     if (timedOut) {
       await this.stop();
-      throw new MilenaError(`timed out after ${this.#timeoutMs} ms: ${response.message ?? "the cluster is stopped"}`);
+      throw new MilenaError(`timed out after ${timeoutMs} ms: ${response.message ?? "the cluster is stopped"}`);
     }
     if (response.event === "error") throw new MilenaError(response.message);
     return response;
@@ -167,9 +180,26 @@ class Cluster {
   }
 
   /** @param {number[]} nodes */
-  async kill(...nodes) {
-    const ids = nodeIds(nodes);
-    await this.#supervisor.request(`kill ${ids.join(" ")}`);
+  #ids(nodes) {
+    return nodes.length > 0 ? nodes.map(Number) : [this.#ready.nodes[0].id];
+  }
+
+  /** @param {number[]} nodes */
+  kill(...nodes) {
+    return this.#end("kill", this.#ids(nodes));
+  }
+
+  /** @param {number[]} nodes */
+  stopNode(...nodes) {
+    return this.#end("stop", this.#ids(nodes));
+  }
+
+  /**
+   * @param {string} verb
+   * @param {number[]} ids
+   */
+  async #end(verb, ids) {
+    await this.#supervisor.request(`${verb} ${ids.join(" ")}`);
     for (const node of this.#ready.nodes) {
       if (ids.includes(node.id)) node.pid = null;
     }
@@ -177,7 +207,40 @@ class Cluster {
 
   /** @param {number[]} nodes */
   async restart(...nodes) {
-    this.#ready = await this.#supervisor.request(`restart ${nodeIds(nodes).join(" ")}`);
+    this.#ready = await this.#supervisor.request(`restart ${this.#ids(nodes).join(" ")}`);
+  }
+
+  /** @param {number[]} nodes */
+  async pause(...nodes) {
+    await this.#supervisor.request(`pause ${this.#ids(nodes).join(" ")}`);
+  }
+
+  /** @param {number[]} nodes */
+  async resume(...nodes) {
+    await this.#supervisor.request(`resume ${this.#ids(nodes).join(" ")}`);
+  }
+
+  /** @type {ClusterInterface["createTopic"]} */
+  async createTopic(name, options) {
+    const { replicationFactor, ...fields } = optionsOf(options);
+    await this.#supervisor.wait("create-topic", { name, replication_factor: replicationFactor, ...fields });
+  }
+
+  /** @type {ClusterInterface["waitUntilAssigned"]} */
+  async waitUntilAssigned(group, options) {
+    const { timeoutMs, ...fields } = optionsOf(options);
+    await this.#supervisor.wait("wait-until-assigned", { group, ...fields }, timeoutMs);
+  }
+
+  /** @type {ClusterInterface["waitUntilCaughtUp"]} */
+  async waitUntilCaughtUp(group, options) {
+    const { timeoutMs, ...fields } = optionsOf(options);
+    await this.#supervisor.wait("wait-until-caught-up", { group, ...fields }, timeoutMs);
+  }
+
+  async log() {
+    const response = await this.#supervisor.request(JSON.stringify({ command: "log" }));
+    return String(response.text);
   }
 
   async stop() {
@@ -186,9 +249,17 @@ class Cluster {
   }
 }
 
-/** @param {number[]} nodes */
-function nodeIds(nodes) {
-  return nodes.length > 0 ? nodes.map(Number) : [1];
+/**
+ * Destructuring would ignore a number, as in `createTopic("orders", 3)`.
+ * @template {object} T
+ * @param {T | undefined} options
+ * @returns {Partial<T>}
+ */
+function optionsOf(options) {
+  if (options !== undefined && typeof options !== "object") {
+    throw new MilenaError(`the options must be an object, not ${options}`);
+  }
+  return options ?? {};
 }
 
 /**
@@ -226,5 +297,20 @@ async function start({ nodes = 1, topics = [], port = 0, overrides = {}, timeout
   }
 }
 
+/** @type {typeof import("./types").withCluster} */
+async function withCluster(options, body) {
+  const cluster = await start(options);
+  try {
+    return await body(cluster);
+  } catch (failure) {
+    const log = await cluster.log().catch((error) => `Milena's log is not available: ${error.message}`);
+    process.stderr.write(`${log}\n`);
+    throw failure;
+  } finally {
+    await cluster.stop();
+  }
+}
+
 exports.MilenaError = MilenaError;
 exports.start = start;
+exports.withCluster = withCluster;

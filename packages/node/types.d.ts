@@ -9,7 +9,7 @@ export interface StartOptions {
   port?: number;
   /** Broker properties, such as `{ "num.partitions": 3 }`. */
   overrides?: Record<string, string | number | boolean>;
-  /** Limits the start and each restart. A timeout stops the cluster. The default is 60,000. */
+  /** Limits the start and each method of the cluster. The default is 60,000. */
   timeoutMs?: number;
 }
 
@@ -17,10 +17,17 @@ export interface StartOptions {
 export interface ClusterNode {
   readonly id: number;
   readonly address: string;
-  /** Is `null` after `kill`. */
+  /** Is `null` while the node is down. */
   readonly pid: number | null;
   readonly metricsUrl: string;
   readonly logFile: string;
+}
+
+/** The defaults are the cluster's. */
+export interface TopicOptions {
+  partitions?: number;
+  replicationFactor?: number;
+  configs?: Record<string, string | number | boolean>;
 }
 
 export interface Cluster {
@@ -34,15 +41,29 @@ export interface Cluster {
   readonly consoleUrl: string;
   /** The temporary directory with the nodes' data and logs. */
   readonly directory: string;
-  /** The nodes in the order of their ids, which start at 1. */
+  /** The nodes in the order of their ids, which start at 1. A single node takes the override `node.id`. */
   readonly nodes: ClusterNode[];
-  /** Kills nodes, by default node 1, with SIGKILL, and waits until they have exited. Their data and ports are kept. */
+  /** Kills nodes, by default the first, with SIGKILL, and waits until they have exited. Their data and ports are kept. */
   kill(...nodes: number[]): Promise<void>;
   /**
-   * Starts nodes again, by default node 1, and waits until they serve clients. A node that is running is killed first.
+   * Starts nodes again, by default the first, and waits until they serve clients. A node that is running is killed first.
    * A node serves clients only while a majority of the controllers runs, so restart such nodes in one call.
    */
   restart(...nodes: number[]): Promise<void>;
+  /** Like `kill`, but with a controlled shutdown, which first moves the leaders to other nodes. */
+  stopNode(...nodes: number[]): Promise<void>;
+  /** Freezes nodes, by default the first, with SIGSTOP. Their connections stay open, but they do not respond. */
+  pause(...nodes: number[]): Promise<void>;
+  /** Lets paused nodes continue, by default the first. */
+  resume(...nodes: number[]): Promise<void>;
+  /** Creates a topic, and waits until all serving nodes know its leaders. Rejects if the topic exists. */
+  createTopic(name: string, options?: TopicOptions): Promise<void>;
+  /** Waits until a group is stable, has partitions, and has at least `members` members, by default one. */
+  waitUntilAssigned(group: string, options?: { members?: number; timeoutMs?: number }): Promise<void>;
+  /** Waits until a group has committed all records of these topics, by default of all its topics. */
+  waitUntilCaughtUp(group: string, options?: { topics?: string[]; timeoutMs?: number }): Promise<void>;
+  /** The last 100 lines of each node's log. */
+  log(): Promise<string>;
   /** Stops all nodes and deletes the directory. A second call does nothing. */
   stop(): Promise<void>;
 }
@@ -56,3 +77,6 @@ export class MilenaError extends Error {}
  * Rejects with a `MilenaError` that has the broker's message.
  */
 export function start(options?: StartOptions): Promise<Cluster>;
+
+/** Runs `body` with a new cluster, and stops the cluster. If `body` fails, the nodes' logs go to standard error. */
+export function withCluster<T>(options: StartOptions, body: (cluster: Cluster) => T | Promise<T>): Promise<T>;

@@ -10,7 +10,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Kafka, logLevel } from "kafkajs";
-import { MilenaError, start } from "milena";
+import { MilenaError, start, withCluster } from "milena";
 
 const TIMEOUT = { timeout: 120_000 };
 const COMMONJS_PARENT = `require("milena").start({ nodes: 3 }).then((cluster) => {
@@ -113,6 +113,39 @@ test("a killed node returns with its port and its records", TIMEOUT, async (t) =
   assert.equal(cluster.nodes[1].address, before.address);
   assert(isRunning(cluster.nodes[1].pid));
   assert.deepEqual(await consume(cluster, 1), ["a"]);
+});
+
+test("the helpers follow a group, and control a node with a chosen id", TIMEOUT, async (t) => {
+  const cluster = await startFor(t, { overrides: { "node.id": 0 } });
+  await assert.rejects(cluster.createTopic("events", 2), /must be an object/);
+  await assert.rejects(cluster.createTopic("events", { replicationFactor: 2 }), /replication factor/);
+  await assert.rejects(cluster.createTopic("events", { configs: { "retention.ms": "long" } }), /retention.ms/);
+  await cluster.createTopic("events", { partitions: 2 });
+  await assert.rejects(cluster.waitUntilAssigned("test", { timeoutMs: 50 }), /test is not assigned/);
+  const consumer = client(cluster).consumer({ groupId: "test", maxWaitTimeInMs: 20 });
+  const values = [];
+  await consumer.subscribe({ topic: "events", fromBeginning: true });
+  void consumer.run({ eachMessage: async ({ message }) => void values.push(await sleep(200, `${message.value}`)) });
+  await cluster.waitUntilAssigned("test", { timeoutMs: Infinity });
+  await produce(cluster, "a");
+  await cluster.waitUntilCaughtUp("test", { topics: ["events"] });
+  assert.deepEqual(values, ["a"]);
+  await consumer.disconnect();
+  await cluster.pause();
+  await assert.rejects(cluster.waitUntilCaughtUp("test"), /paused/);
+  await cluster.resume();
+  await cluster.waitUntilCaughtUp("test");
+  await cluster.stopNode();
+  assert.equal(cluster.nodes[0].pid, null);
+});
+
+test("withCluster stops its cluster, and prints the log only after a failure", TIMEOUT, async (t) => {
+  const write = t.mock.method(process.stderr, "write", () => true);
+  const logs = () => write.mock.calls.filter((call) => /node 1 ends with:\n.*INFO/s.test(call.arguments[0]));
+  assert(!existsSync(await withCluster({}, (cluster) => cluster.directory)));
+  assert.equal(logs().length, 0);
+  await assert.rejects(withCluster({}, () => assert.fail("on purpose")), /on purpose/);
+  assert.equal(logs().length, 1);
 });
 
 test("a bad argument fails with the reason", TIMEOUT, async () => {

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import milena
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 TIMEOUT = 60
@@ -204,3 +204,68 @@ def test_the_package_is_typed_and_its_tools_are_on_the_path(milena_cluster):
     for tool in (["kafka-topics"], ["kafka-topics.sh"], ["milena", "kafka-topics"]):
         command = [*tool, "--bootstrap-server", milena_cluster.bootstrap_servers, "--list"]
         assert "events" in subprocess.check_output(command, text=True).split()
+
+
+def test_a_group_catches_up_despite_markers_and_aborted_records(milena_cluster):
+    milena_cluster.create_topic("events", 2)
+    servers = {"bootstrap.servers": milena_cluster.bootstrap_servers}
+    producer = Producer({**servers, "transactional.id": "test"})
+    producer.init_transactions(TIMEOUT)
+    for end in (producer.commit_transaction, producer.flush):
+        producer.begin_transaction()
+        producer.produce("events", "a", partition=0)
+        end(TIMEOUT)
+    consumer = Consumer({**servers, "group.id": "test"})
+    for offset, reason in enumerate(["a record at offset 0", "an open transaction"]):
+        consumer.commit(offsets=[TopicPartition("events", 0, offset)], asynchronous=False)
+        with pytest.raises(milena.MilenaError, match=f"events-0 has {reason}"):
+            milena_cluster.wait_until_caught_up("test", timeout=5)
+    consumer.close()
+    producer.abort_transaction(TIMEOUT)
+    milena_cluster.wait_until_caught_up("test", topics="events")
+
+
+@pytest.mark.milena(nodes=3)
+def test_the_helpers_work_while_a_node_is_paused_or_stopped(milena_cluster):
+    produce(milena_cluster, "a")
+    assert consume(milena_cluster, 1) == ["a"]
+    coordinator = metadata(milena_cluster).topics["__consumer_offsets"].partitions[0].leader
+    milena_cluster.pause(coordinator)
+    milena_cluster.create_topic("while-paused", 3)
+    milena_cluster.wait_until_caught_up("test")
+    milena_cluster.resume(coordinator)
+    milena_cluster.create_topic("after-resuming", configs={"cleanup.policy": "compact"})
+    milena_cluster.stop_node(1)
+    milena_cluster.create_topic("while-stopped", replication_factor=2)
+    assert sorted(metadata(milena_cluster).topics["while-stopped"].partitions[0].replicas) == [2, 3]
+    milena_cluster.stop_node(2)
+    milena_cluster.stop_node(3)
+    milena_cluster.restart(1, 2, 3)
+    milena_cluster.wait_until_caught_up("test")
+
+
+def test_a_run_shares_a_cluster_and_its_failures_show_the_log(tmp_path):
+    (tmp_path / "test_inner.py").write_text("""
+import milena, pytest, signal
+
+@pytest.fixture(scope="session")
+def milena_session_options():
+    return {"overrides": {"broker.id": 7}}
+
+def test_fails_in_a_block():
+    with milena.start(overrides={"node.id": 8}):
+        assert False
+
+def test_is_interrupted(milena_session_cluster):
+    milena_session_cluster.create_topic("shared")
+    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("timeout"))
+    signal.alarm(1)
+    milena_session_cluster.wait_until_assigned("absent", timeout=float("inf"))
+
+def test_has_the_same_cluster(milena_session_cluster):
+    with pytest.raises(milena.MilenaError, match="already exists"):
+        milena_session_cluster.create_topic("shared")
+""")
+    output = subprocess.run(["pytest", "-rP"], cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert "2 failed, 1 passed" in output
+    assert [output.count(f"Milena's node {node} ends with") for node in (7, 8)] == [1, 1]

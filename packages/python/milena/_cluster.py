@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import shutil
 import subprocess
+import sys
 import threading
 import warnings
 import weakref
@@ -22,8 +24,11 @@ BIN = Path(__file__).parent / "bin"
 FLAGS = ("--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry")
 # This is longer than the time after which the process kills its nodes.
 STOP_TIMEOUT_SECONDS = 60
+# Longer waits, such as infinite ones, would overflow a timer.
+WAIT_SECONDS_MAX = 10**9
 
 _processes: weakref.WeakSet[subprocess.Popen[str]] = weakref.WeakSet()
+_running: weakref.WeakSet[Cluster] = weakref.WeakSet()
 
 
 def _release_pipes() -> None:
@@ -48,7 +53,7 @@ class MilenaWarning(UserWarning):
 
 @dataclass(frozen=True)
 class Node:
-    """One broker. Its address stays the same across restarts, and its `pid` is `None` after `Cluster.kill`."""
+    """One broker. Its address stays the same across restarts, and its `pid` is `None` while it is down."""
 
     id: int
     address: str
@@ -58,12 +63,14 @@ class Node:
 
 
 class Cluster:
-    """A running cluster, as `start` returns it. Leaving its `with` block stops it."""
+    """A running cluster, as `start` returns it. Leaving its `with` block stops it, and an error prints its log."""
 
     def __init__(self, arguments: list[str], timeout: float) -> None:
         self._timeout = timeout
         self._owner_pid = os.getpid()
         self._lock = threading.Lock()
+        # The responses to the start and to interrupted calls, as by pytest-timeout, that have not been read.
+        self._responses_due = 1
         self._ready: dict[str, Any] = {}
         try:
             # In a session of its own, the process survives a signal to this process group and can still clean up.
@@ -86,6 +93,7 @@ class Cluster:
         except BaseException:
             self.stop()
             raise
+        _running.add(self)
 
     @property
     def bootstrap_servers(self) -> str:
@@ -109,30 +117,65 @@ class Cluster:
 
     @property
     def nodes(self) -> list[Node]:
-        """The nodes in the order of their ids, which start at 1."""
+        """The nodes in the order of their ids, which start at 1. A single node takes the override `node.id`."""
         return [
             Node(node["id"], node["address"], node["pid"], node["metrics_url"], Path(node["log_file"]))
             for node in self._ready["nodes"]
         ]
 
-    def kill(self, node: int = 1, *more: int) -> None:
-        """Kills nodes with SIGKILL, and waits until they have exited. Their data and ports are kept."""
-        self._request(_command("kill", node, *more))
-        for described in self._ready["nodes"]:
-            if described["id"] in (node, *more):
-                described["pid"] = None
+    def kill(self, node: int | None = None, *more: int) -> None:
+        """Kills nodes, by default the first, with SIGKILL, and waits for their exit. Their data and ports are kept."""
+        self._end("kill", self._ids(node, more))
 
-    def restart(self, node: int = 1, *more: int) -> None:
+    def stop_node(self, node: int | None = None, *more: int) -> None:
+        """Like `kill`, but with a controlled shutdown, which first moves the leaders to other nodes."""
+        self._end("stop", self._ids(node, more))
+
+    def restart(self, node: int | None = None, *more: int) -> None:
         """Starts nodes again, and waits until they serve clients. A node that is running is killed first.
 
         A node serves clients only while a majority of the controllers runs, so restart such nodes in one call.
         """
-        self._ready = self._request(_command("restart", node, *more))
+        self._ready = self._request(_command("restart", self._ids(node, more)))
+
+    def pause(self, node: int | None = None, *more: int) -> None:
+        """Freezes nodes with SIGSTOP. Their connections stay open, but they do not respond."""
+        self._request(_command("pause", self._ids(node, more)))
+
+    def resume(self, node: int | None = None, *more: int) -> None:
+        """Lets paused nodes continue."""
+        self._request(_command("resume", self._ids(node, more)))
+
+    def create_topic(
+        self,
+        name: str,
+        partitions: int | None = None,
+        *,
+        replication_factor: int | None = None,
+        configs: Mapping[str, str | int | float | bool] | None = None,
+    ) -> None:
+        """Creates a topic, and waits until all serving nodes know its leaders. It fails if the topic exists."""
+        fields = {"name": name, "partitions": partitions, "replication_factor": replication_factor}
+        self._await("create-topic", {**fields, "configs": dict(configs or {})}, None)
+
+    def wait_until_assigned(self, group: str, *, members: int = 1, timeout: float | None = None) -> None:
+        """Waits until a group is stable with partitions and at least `members`, which must poll on other threads."""
+        self._await("wait-until-assigned", {"group": group, "members": members}, timeout)
+
+    def wait_until_caught_up(self, group: str, *, topics: Iterable[str] = (), timeout: float | None = None) -> None:
+        """Waits until a group has committed all records of these topics, by default of all its topics."""
+        names = [topics] if isinstance(topics, str) else list(topics)
+        self._await("wait-until-caught-up", {"group": group, "topics": names}, timeout)
+
+    def log(self) -> str:
+        """The last 100 lines of each node's log."""
+        return str(self._request(json.dumps({"command": "log"}))["text"])
 
     def stop(self) -> None:
         """Stops all nodes and deletes the directory. A second call, or one in a forked child, does nothing."""
         if os.getpid() != self._owner_pid:
             return
+        _running.discard(self)
         # Closing the pipe would not be enough, because a process that native code forked may have inherited it.
         self._process.terminate()
         try:
@@ -149,18 +192,38 @@ class Cluster:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.stop()
+    def __exit__(self, _type: object, error: object, _traceback: object) -> None:
+        try:
+            if isinstance(error, Exception):
+                print(log_or_reason(self), file=sys.stderr)
+        finally:
+            self.stop()
+
+    def _ids(self, node: int | None, more: Iterable[int]) -> list[int]:
+        return [self.nodes[0].id if node is None else node, *more]
+
+    def _end(self, verb: str, ids: list[int]) -> None:
+        self._request(_command(verb, ids))
+        for described in self._ready["nodes"]:
+            if described["id"] in ids:
+                described["pid"] = None
+
+    def _await(self, command: str, fields: Mapping[str, object], timeout: float | None) -> None:
+        """Sends a command that the process ends after the timeout, so that the cluster survives it."""
+        seconds = min(self._timeout if timeout is None else timeout, WAIT_SECONDS_MAX)
+        line = json.dumps({"command": command, **fields, "timeout_ms": math.ceil(seconds * 1000)})
+        self._request(line, max(seconds, 0) + STOP_TIMEOUT_SECONDS)
 
     def _url(self, key: str) -> str:
         if self._ready[key] is None:
             raise MilenaError(f"there is no {key}, because its listener is disabled or did not start")
         return str(self._ready[key])
 
-    def _request(self, command: str | None) -> dict[str, Any]:
+    def _request(self, command: str | None, timeout: float | None = None) -> dict[str, Any]:
         """Returns the response to a command, or to the start. A timeout stops the cluster."""
         if os.getpid() != self._owner_pid:
-            raise MilenaError("only the process that started a cluster can kill or restart its nodes")
+            raise MilenaError("only the process that started a cluster can control it")
+        timeout = timeout or self._timeout
         timed_out = threading.Event()
 
         def expire() -> None:
@@ -168,20 +231,16 @@ class Cluster:
             self._process.terminate()
 
         with self._lock:
-            timer = threading.Timer(self._timeout, expire)
+            timer = threading.Timer(timeout, expire)
             timer.daemon = True
             timer.start()
             try:
                 response = self._exchange(command)
-            except BaseException:
-                # A late response would be mistaken for that of the next command.
-                self.stop()
-                raise
             finally:
                 timer.cancel()
         if timed_out.is_set():
             self.stop()
-            raise MilenaError(f"timed out after {self._timeout} s: {response.get('message', 'the cluster is stopped')}")
+            raise MilenaError(f"timed out after {timeout} s: {response.get('message', 'the cluster is stopped')}")
         if response["event"] == "error":
             raise MilenaError(response["message"])
         return response
@@ -191,18 +250,36 @@ class Cluster:
         if stdin is None or stdout is None or stdout.closed:
             raise MilenaError("the cluster is stopped")
         if command is not None:
+            # The process could otherwise continue the wait of an interrupted call for a long time.
+            lines = f"cancel\n{command}" if self._responses_due else command
+            self._responses_due += 1
             # If the process has exited, the end of its output reports that below.
             with contextlib.suppress(BrokenPipeError):
-                print(command, file=stdin, flush=True)
+                print(lines, file=stdin, flush=True)
         diagnostics = ""
         for line in stdout:
-            if line.startswith("{"):
+            if not line.startswith("{"):
+                diagnostics += line
+                continue
+            self._responses_due -= 1
+            if self._responses_due == 0:
                 return dict(json.loads(line))
-            diagnostics += line
         return {"event": "error", "message": f"milena exited with status {self._process.wait()}. {diagnostics}".strip()}
 
 
-def _command(verb: str, *nodes: int) -> str:
+def running_clusters() -> list[Cluster]:
+    return list(_running)
+
+
+def log_or_reason(cluster: Cluster) -> str:
+    """The log for the report of a failure, which another error must not hide."""
+    try:
+        return cluster.log()
+    except MilenaError as error:
+        return f"Milena's log is not available: {error}"
+
+
+def _command(verb: str, nodes: Iterable[int]) -> str:
     return " ".join([verb, *(f"{node:d}" for node in nodes)])
 
 
@@ -219,7 +296,7 @@ def start(
     `topics` are names, or a mapping from names to partition counts. `port` is the client port of node 1, after which
     those of the other nodes follow; 0 selects free ports.
 
-    `nodes` is from 1 to 9, and `overrides` are broker properties. `timeout` limits the start and each restart, in
+    `nodes` is from 1 to 9, and `overrides` are broker properties. `timeout` limits the start and each method, in
     seconds. The cluster ends with this process at the latest. Raises `MilenaError` with the broker's message.
     """
     if isinstance(topics, str):

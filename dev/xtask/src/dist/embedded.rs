@@ -19,6 +19,7 @@ const NPM_INFIX: &str = "-npm-";
 /// Starts a cluster through the installed library, and uses the installed tools on it.
 const PYTHON_CHECK: &str = r#"import milena, subprocess, urllib.request
 with milena.start(topics=["a"]) as kafka:
+    kafka.create_topic("b", configs={"retention.ms": 5})
     subprocess.run(["kafka-topics", "--bootstrap-server", kafka.bootstrap_servers, "--describe", "--topic=a"], check=True)
     urllib.request.urlopen(kafka.schema_registry_url + "/subjects").close()
 assert not kafka.directory.exists()
@@ -28,6 +29,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import assert from "node:assert";
 const kafka = await start({ topics: ["a"] });
+await kafka.createTopic("b", { configs: { "retention.ms": 5 } });
 execFileSync("kafka-topics", ["--bootstrap-server", kafka.bootstrapServers, "--describe", "--topic=a"]);
 assert((await fetch(kafka.schemaRegistryUrl + "/subjects")).ok);
 await kafka.stop();
