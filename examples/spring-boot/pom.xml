@@ -25,7 +25,12 @@
       <artifactId>spring-boot-starter-test</artifactId>
       <scope>test</scope>
     </dependency>
-    <!-- This replaces spring-kafka-test. Install it from the file: the name is not ours in any repository. -->
+    <dependency>
+      <groupId>org.springframework.kafka</groupId>
+      <artifactId>spring-kafka-test</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <!-- Install this from the file: the name is not ours in any repository. -->
     <dependency>
       <groupId>milena</groupId>
       <artifactId>milena</artifactId>

@@ -16,6 +16,7 @@ import org.apache.kafka.clients.admin.TopicDescription;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
 
 @EmbeddedMilena(topics = {"a", "b:5"}, overrides = "num.partitions=2", bootstrapServersProperty = "test.servers")
 class MilenaClusterTest {
@@ -43,6 +44,32 @@ class MilenaClusterTest {
         assertThat(describe(ofClass, "a").partitions()).hasSize(2);
         assertThat(describe(ofClass, "b").partitions()).hasSize(5);
         assertThat(URI.create(ofClass.schemaRegistryUrl() + "/subjects").toURL().openStream()).hasContent("[]");
+    }
+
+    @Test
+    void springsBrokerNeedsNoContext(EmbeddedKafkaBroker broker) {
+        assertThat(broker.getBrokersAsString()).isEqualTo(ofClass.bootstrapServers());
+        assertThat(broker.getTopics()).containsExactlyInAnyOrder("a", "b");
+        assertThat(broker.getPartitionsPerTopic()).isEqualTo(2);
+    }
+
+    @Test
+    @EmbeddedMilena(overrides = "node.id=0")
+    void theClusterSurvivesFailedHelpers(MilenaCluster kafka) throws Exception {
+        String group = "a \"b\"\\\né";
+        assertThatThrownBy(() -> kafka.waitUntilAssigned(group, 1, Duration.ofMillis(50)))
+                .hasMessageContaining(group + " is not assigned");
+        Thread.currentThread().interrupt();
+        assertThatThrownBy(() -> kafka.waitUntilCaughtUp(group, Duration.ofDays(1))).hasMessageContaining("interrupted");
+        assertThat(Thread.interrupted()).isTrue();
+        kafka.pause();
+        assertThatThrownBy(() -> kafka.createTopic("e", 1)).hasMessageContaining("paused");
+        kafka.resume();
+        assertThatThrownBy(() -> kafka.createTopic("e", 1, Map.of("retention.ms", "long"))).hasMessageContaining("long");
+        kafka.createTopic("e", 4, 1, Map.of("retention.ms", 5, "preallocate", false));
+        assertThat(describe(kafka, "e").partitions()).hasSize(4).allMatch(it -> it.leader().id() == 0);
+        kafka.stopNode();
+        assertThat(kafka.nodes().get(0).pid()).isEmpty();
     }
 
     @Nested

@@ -78,6 +78,11 @@ pub fn run_spring() -> Result<(), String> {
             "dev/interop/embedded/MilenaClusterTest.java",
             "src/test/java/example",
         ),
+        (
+            "dev/interop/embedded/SpringContextTest.java",
+            "src/test/java/example",
+        ),
+        ("dev/interop/embedded/junit-only", "."),
     ] {
         let mut copy = Command::new("cp");
         python::run(
@@ -101,7 +106,11 @@ pub fn run_spring() -> Result<(), String> {
         dir,
         dir,
         &format!("{maven} {binary_dir} -DfailIfNoTests test"),
-    )
+    )?;
+    let line = format!(
+        "{maven} {binary_dir} -Dmilena.version={version} -DfailIfNoTests -f junit-only test"
+    );
+    run_tests(dir, dir, &line)
 }
 
 /// Runs a command with its own temporary directory, and fails if a cluster's directory or process is left.

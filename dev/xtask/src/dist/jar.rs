@@ -13,7 +13,7 @@ pub const PREREQUISITES: &str = "command -v javac && command -v mvn";
 /// The directory of the binaries in the jar. Each is named after its platform.
 const BIN: &str = "milena/testing/bin";
 
-/// Starts a cluster through the library, and uses a tool on it. It needs no JUnit.
+/// Starts a cluster through the library, and uses a tool on it. It needs neither JUnit nor Spring.
 const CHECK: &str = r#"import milena.testing.MilenaCluster;
 class Check {
     public static void main(String[] arguments) throws Exception {

@@ -7,18 +7,16 @@ import static org.mockito.Mockito.times;
 import static org.mockito.Mockito.verify;
 
 import milena.testing.EmbeddedMilena;
+import milena.testing.MilenaCluster;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.KafkaTemplate;
-import org.springframework.test.annotation.DirtiesContext;
 import org.springframework.test.context.bean.override.mockito.MockitoSpyBean;
 
 @SpringBootTest
-// This was @EmbeddedKafka(topics = "orders", partitions = 3).
-@EmbeddedMilena(topics = "orders:3", bootstrapServersProperty = "spring.kafka.bootstrap-servers")
-// The cluster ends with this class, so Spring must not reuse its clients for another one.
-@DirtiesContext
+// This was @EmbeddedKafka, with the same attributes.
+@EmbeddedMilena(topics = "orders", partitions = 3)
 class OrderListenerTest {
     private static final long TIMEOUT_MS = 120_000;
 
@@ -27,6 +25,13 @@ class OrderListenerTest {
 
     @MockitoSpyBean
     Warehouse warehouse;
+
+    @Test
+    void anOrderIsShipped(MilenaCluster cluster) {
+        kafka.send("orders", "coffee").join();
+        cluster.waitUntilCaughtUp("shipping");
+        verify(warehouse).ship("coffee");
+    }
 
     @Test
     void aFailedOrderIsRetried() {

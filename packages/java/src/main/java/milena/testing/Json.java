@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Collectors;
 
 /**
  * A value in a message of {@code milena --json}. It has its own parser, so that the jar brings no library that could
@@ -12,6 +13,27 @@ import java.util.Map;
 record Json(Object value) {
     static Json parse(String line) {
         return new Parser(line).value();
+    }
+
+    /** Writes maps, lists, integers and null as such, and everything else as a string. */
+    static String write(Object value) {
+        if (value instanceof Map<?, ?> members) {
+            return members.entrySet().stream()
+                    .map(member -> write(member.getKey()) + ":" + write(member.getValue()))
+                    .collect(Collectors.joining(",", "{", "}"));
+        }
+        if (value instanceof List<?> items) {
+            return items.stream().map(Json::write).collect(Collectors.joining(",", "[", "]"));
+        }
+        if (value == null || value instanceof Integer || value instanceof Long) {
+            return String.valueOf(value);
+        }
+        return value.toString().codePoints().mapToObj(Json::escape).collect(Collectors.joining("", "\"", "\""));
+    }
+
+    private static String escape(int character) {
+        boolean isSpecial = character < ' ' || character == '"' || character == '\\';
+        return isSpecial ? String.format("\\u%04x", character) : Character.toString(character);
     }
 
     Json get(String name) {

@@ -9,6 +9,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Map;
 import java.util.OptionalLong;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -23,7 +24,7 @@ import java.util.stream.Stream;
  * }</pre>
  */
 public final class MilenaCluster implements AutoCloseable {
-    /** One broker. Its address stays the same across restarts, and it has no pid after {@link #kill}. */
+    /** One broker. Its address stays the same across restarts, and it has no pid while it is down. */
     public record Node(int id, String address, OptionalLong pid, String metricsUrl, Path logFile) {}
 
     private final Supervisor supervisor;
@@ -32,7 +33,7 @@ public final class MilenaCluster implements AutoCloseable {
 
     private MilenaCluster(Supervisor supervisor) {
         this.supervisor = supervisor;
-        update(supervisor.response());
+        update(supervisor.response(supervisor.timeout));
         warnings().forEach(warning -> System.getLogger("milena").log(System.Logger.Level.WARNING, warning));
     }
 
@@ -70,7 +71,7 @@ public final class MilenaCluster implements AutoCloseable {
         return Path.of(ready.text("directory"));
     }
 
-    /** The nodes in the order of their ids, which start at 1. */
+    /** The nodes in the order of their ids, which start at 1. A single node takes the override {@code node.id}. */
     public List<Node> nodes() {
         return nodes;
     }
@@ -80,23 +81,84 @@ public final class MilenaCluster implements AutoCloseable {
         return ready.get("warnings").items().stream().map(warning -> (String) warning.value()).toList();
     }
 
-    /** Kills nodes, by default node 1, with SIGKILL, and waits until they have exited. Their data and ports are kept. */
-    public synchronized void kill(int... ids) {
-        List<Integer> killed = orFirst(ids);
-        supervisor.request(command("kill", killed));
+    /** Kills nodes, by default the first, with SIGKILL, and waits until they have exited. Their data and ports are kept. */
+    public void kill(int... ids) {
+        end("kill", orFirst(ids));
+    }
+
+    /** Like {@link #kill}, but with a controlled shutdown, which first moves the leaders to other nodes. */
+    public void stopNode(int... ids) {
+        end("stop", orFirst(ids));
+    }
+
+    private synchronized void end(String verb, List<Integer> ids) {
+        supervisor.request(command(verb, ids));
         nodes = nodes.stream()
-                .map(node -> killed.contains(node.id)
+                .map(node -> ids.contains(node.id)
                         ? new Node(node.id, node.address, OptionalLong.empty(), node.metricsUrl, node.logFile)
                         : node)
                 .toList();
     }
 
     /**
-     * Starts nodes again, by default node 1, and waits until they serve clients. A node that is running is killed first.
+     * Starts nodes again, by default the first, and waits until they serve clients. A node that is running is killed first.
      * A node serves clients only while a majority of the controllers runs, so restart such nodes in one call.
      */
     public synchronized void restart(int... ids) {
         update(supervisor.request(command("restart", orFirst(ids))));
+    }
+
+    /** Freezes nodes, by default the first, with SIGSTOP. Their connections stay open, but they do not respond. */
+    public void pause(int... ids) {
+        supervisor.request(command("pause", orFirst(ids)));
+    }
+
+    /** Lets paused nodes continue, by default the first. */
+    public void resume(int... ids) {
+        supervisor.request(command("resume", orFirst(ids)));
+    }
+
+    /** Creates a topic, and waits until all serving nodes know its leaders. It fails if the topic exists. */
+    public void createTopic(String name, int partitions) {
+        createTopic(name, partitions, Map.of());
+    }
+
+    public void createTopic(String name, int partitions, Map<String, ?> configs) {
+        var fields = Map.of("name", name, "partitions", partitions, "configs", configs);
+        supervisor.await("create-topic", fields, supervisor.timeout);
+    }
+
+    public void createTopic(String name, int partitions, int replicas, Map<String, ?> configs) {
+        var fields = Map.of("name", name, "partitions", partitions, "replication_factor", replicas, "configs", configs);
+        supervisor.await("create-topic", fields, supervisor.timeout);
+    }
+
+    /** Waits until a group is stable and has partitions. Its consumers must poll on other threads. */
+    public void waitUntilAssigned(String group) {
+        waitUntilAssigned(group, 1);
+    }
+
+    /** Also waits until the group has at least this many members. */
+    public void waitUntilAssigned(String group, int members) {
+        waitUntilAssigned(group, members, supervisor.timeout);
+    }
+
+    public void waitUntilAssigned(String group, int members, Duration timeout) {
+        supervisor.await("wait-until-assigned", Map.of("group", group, "members", members), timeout);
+    }
+
+    /** Waits until a group has committed all records of these topics, by default of all its topics. */
+    public void waitUntilCaughtUp(String group, String... topics) {
+        waitUntilCaughtUp(group, supervisor.timeout, topics);
+    }
+
+    public void waitUntilCaughtUp(String group, Duration timeout, String... topics) {
+        supervisor.await("wait-until-caught-up", Map.of("group", group, "topics", List.of(topics)), timeout);
+    }
+
+    /** The last 100 lines of each node's log. */
+    public String log() {
+        return supervisor.request(Json.write(Map.of("command", "log"))).text("text");
     }
 
     /** Stops all nodes and deletes the directory. A second call does nothing. */
@@ -132,8 +194,8 @@ public final class MilenaCluster implements AutoCloseable {
         return url;
     }
 
-    private static List<Integer> orFirst(int[] ids) {
-        return ids.length == 0 ? List.of(1) : Arrays.stream(ids).boxed().toList();
+    private List<Integer> orFirst(int[] ids) {
+        return ids.length == 0 ? List.of(nodes.get(0).id) : Arrays.stream(ids).boxed().toList();
     }
 
     private static String command(String verb, List<Integer> ids) {
@@ -179,7 +241,7 @@ public final class MilenaCluster implements AutoCloseable {
             return this;
         }
 
-        /** Limits the start and each restart. A timeout stops the cluster. The default is one minute. */
+        /** Limits the start and each method of the cluster. The default is one minute. */
         public Builder timeout(Duration timeout) {
             this.timeout = timeout;
             return this;

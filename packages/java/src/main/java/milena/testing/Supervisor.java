@@ -6,6 +6,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
@@ -19,10 +20,13 @@ final class Supervisor {
     // This is longer than the time after which the process kills its nodes.
     private static final long STOP_TIMEOUT_SECONDS = 60;
 
+    final Duration timeout;
+
     private final Process process;
-    private final Duration timeout;
     private final BlockingQueue<Json> responses = new LinkedBlockingQueue<>();
     private volatile boolean isStopped;
+    /** The number of responses that are still due for interrupted calls. */
+    private int abandoned;
 
     Supervisor(List<String> arguments, Duration timeout) {
         List<String> command = new ArrayList<>(List.of(Binary.path().toString()));
@@ -59,37 +63,56 @@ final class Supervisor {
     }
 
     /** Returns the response to a command. */
-    synchronized Json request(String command) {
+    Json request(String command) {
+        return request(command, timeout);
+    }
+
+    /** Sends a command that the process ends after {@code limit}, so that the cluster survives its timeout. */
+    void await(String command, Map<String, ?> fields, Duration limit) {
+        long millis = TimeUnit.MILLISECONDS.convert(limit);
+        Map<String, Object> all = new HashMap<>(fields);
+        all.put("command", command);
+        all.put("timeout_ms", millis);
+        request(Json.write(all), Duration.ofMillis(Math.max(millis, 0)).plusSeconds(STOP_TIMEOUT_SECONDS));
+    }
+
+    private synchronized Json request(String command, Duration limit) {
         if (isStopped) {
             throw new MilenaException("the cluster is stopped");
         }
         try {
-            process.getOutputStream().write((command + "\n").getBytes(UTF_8));
+            // The process could otherwise continue the wait of an interrupted call for a long time.
+            String lines = (abandoned > 0 ? "cancel\n" : "") + command + "\n";
+            process.getOutputStream().write(lines.getBytes(UTF_8));
             process.getOutputStream().flush();
         } catch (IOException error) {
             throw new MilenaException("the cluster is stopped", error);
         }
-        return response();
+        return response(limit);
     }
 
-    /** A timeout or an interrupt stops the cluster, because a late response would be mistaken for the next one. */
-    Json response() {
+    /** A timeout stops the cluster. An interrupt, as by JUnit's {@code @Timeout}, leaves it to the other tests. */
+    synchronized Json response(Duration limit) {
         try {
-            Json response = responses.poll(TimeUnit.MILLISECONDS.convert(timeout), TimeUnit.MILLISECONDS);
+            Json response = responses.poll(TimeUnit.MILLISECONDS.convert(limit), TimeUnit.MILLISECONDS);
+            if (response != null && abandoned > 0 && !isStopped) {
+                abandoned--;
+                return response(limit);
+            }
             if (response == null) {
                 stop();
                 Json last = responses.poll(STOP_TIMEOUT_SECONDS, TimeUnit.SECONDS);
                 String reason = last == null || last.text("message") == null ? "it is stopped" : last.text("message");
-                throw new MilenaException("timed out after " + timeout.toMillis() + " ms: " + reason);
+                throw new MilenaException("timed out after " + limit.toMillis() + " ms: " + reason);
             }
             if (response.text("event").equals("error")) {
                 throw new MilenaException(response.text("message"));
             }
             return response;
         } catch (InterruptedException error) {
-            stop();
+            abandoned++;
             Thread.currentThread().interrupt();
-            throw new MilenaException("interrupted while waiting for the cluster, which is now stopped", error);
+            throw new MilenaException("interrupted while waiting for the cluster", error);
         }
     }
 
