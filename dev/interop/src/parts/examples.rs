@@ -34,6 +34,70 @@ pub fn run() -> Result<(), String> {
     })
 }
 
+/// Runs the commands of `examples/java/README.md` in a copy of its folder, twice.
+pub fn run_java() -> Result<(), String> {
+    let temp_dir = milena_testkit::temp_dir();
+    let dir = temp_dir.path();
+    let sources = java::root().join("examples/java/.");
+    python::run(Command::new("cp").arg("-R").arg(sources).arg(dir))?;
+    check_snippets(dir)?;
+    let mut maven = Command::new("mvn");
+    maven.args(["--quiet", "--batch-mode", "dependency:copy-dependencies"]);
+    python::run(maven.current_dir(dir)).map_err(retriable::setup)?;
+    let node_dir = NodeDir::standalone()?;
+    node_dir.format(Vendor::Milena)?;
+    let _server = node_dir.start(Vendor::Milena)?;
+    let start = |source: &str| {
+        let mut command = Command::new("java");
+        command.args([
+            "-XX:TieredStopAtLevel=1",
+            "-cp",
+            "target/dependency/*",
+            source,
+            &node_dir.bootstrap(),
+        ]);
+        command.current_dir(dir);
+        Background::start(command, &dir.join(source).with_extension("out"))
+    };
+    for last_offset in [2, 5] {
+        start("OrderProducer.java")?.expect_output(&format!("@{last_offset}\n"))?;
+        let mut consumer = start("OrderConsumer.java")?;
+        consumer.expect_output(&format!("Offset {last_offset}: table-7 ordered cocoa"))?;
+        python::run(Command::new("kill").arg(consumer.child.id().to_string()))?;
+        until("the consumer's exit", || {
+            matches!(consumer.child.try_wait(), Ok(Some(_)))
+        })?;
+        let printed = fs::read_to_string(&consumer.output_path).unwrap_or_default();
+        if printed.matches(" ordered ").count() != 3 || printed.contains("Exception") {
+            return Err(format!(
+                "the consumer should print three new orders:\n{printed}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the programs contain the Java code of their page.
+fn check_snippets(dir: &Path) -> Result<(), String> {
+    let read =
+        |name| fs::read_to_string(dir.join(name)).map_err(|error| format!("{name}: {error}"));
+    let without_spaces = |text: &str| String::from_iter(text.split_whitespace());
+    let page = read("README.md")?;
+    let mut snippets = page
+        .split("```")
+        .filter_map(|block| block.strip_prefix("java\n"));
+    for name in ["OrderProducer.java", "OrderConsumer.java"] {
+        let source = without_spaces(&read(name)?);
+        if !snippets
+            .next()
+            .is_some_and(|it| source.contains(&without_spaces(it)))
+        {
+            return Err(format!("examples/java/README.md differs from {name}"));
+        }
+    }
+    Ok(())
+}
+
 /// Returns a Python with the packages of `examples/requirements.txt`.
 pub fn python() -> Result<PathBuf, String> {
     let requirements = java::root().join("examples/requirements.txt");

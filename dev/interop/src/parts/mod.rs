@@ -337,6 +337,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         examples::run,
     ),
     (
+        "java-example",
+        "the manual's plain Java producer and consumer, which continues after a restart",
+        examples::run_java,
+    ),
+    (
         "txn",
         "transactions that survive a change of implementation; exactly-once copies by three clients under kills",
         txn::run,
