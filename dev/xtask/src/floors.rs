@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "offsets",
             "kind join",
             "record context",
-            "topics",
+            "rebalances topics",
             "config",
             "assignor",
         ],

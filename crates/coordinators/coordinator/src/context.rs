@@ -15,7 +15,8 @@ use crate::timers::Timers;
 const CONTINUATION_DELAY: Duration = Duration::from_millis(1);
 
 /// The [`ShardContext`] and the [`Write`] of a shard.
-pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
+pub type ShardContextOf<'a, S> =
+    ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task, <S as Shard>::History>;
 pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::PostWriteAction>;
 
 /// A result with the id of its reply handle.
@@ -30,18 +31,20 @@ pub(crate) enum ShardOutput<K> {
     Append(i32, Epoch, Batch),
 }
 
-/// A shard's context while it handles an operation. `T` identifies a timer; `K` is a task for the owner.
-pub struct ShardContext<'a, T, K> {
+/// A shard's context while it handles an operation. `T` identifies a timer; `K` is a task for the owner; `H` is
+/// [`Shard::History`].
+pub struct ShardContext<'a, T, K, H> {
     pub now: Now,
     pub prng: &'a mut Prng,
     pub epoch: Epoch,
+    pub history: &'a mut H,
     /// The state at the high watermark, if it differs from the current one.
     pub(crate) committed_state: Option<&'a dyn Any>,
     pub(crate) timers: &'a mut Timers<T>,
     pub(crate) outputs: &'a mut Vec<ShardOutput<K>>,
 }
 
-impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
+impl<T: Ord + Clone, K, H> ShardContext<'_, T, K, H> {
     /// The replicated state at the high watermark, for responses that are sent immediately.
     pub fn committed_state<S: Shard>(&self, shard: &S) -> S::Snapshot {
         let snapshot = self

@@ -55,6 +55,8 @@ pub trait Shard: Sized + 'static {
     type PostWriteAction: Debug + Send;
     /// A task for the owner; [`std::convert::Infallible`] if there are none.
     type Task: Debug + Send;
+    /// Recent events, for diagnosis. They affect no decision, and are lost when the shard is unloaded.
+    type History: Default + Send;
     /// The replicated state at one offset. It is cheap to create and clone.
     type Snapshot: Clone + Debug + Send + 'static;
 

@@ -71,6 +71,7 @@ struct Parked<S: Shard> {
 pub(crate) struct Slot<S: Shard> {
     shard: S,
     timers: Timers<S::Timer>,
+    history: S::History,
     timer_gate: TimerGate,
     /// The state at the high watermark, if it differs from the current one. Otherwise it is `None`: then the shard's maps are not shared and
     /// can be changed in place.
@@ -106,6 +107,7 @@ impl<S: Shard> Slot<S> {
         Slot {
             shard,
             timers: Timers::new(),
+            history: S::History::default(),
             timer_gate: TimerGate::default(),
             committed_state: None,
             snapshots: VecDeque::new(),
@@ -391,6 +393,7 @@ impl<S: Shard> Slot<S> {
             epoch: context.epoch,
             committed_state: self.committed_state.as_ref().map(|state| state as &dyn Any),
             timers: &mut self.timers,
+            history: &mut self.history,
             outputs: context.outputs,
         };
         decide(&mut self.shard, &mut shard_context)

@@ -5,7 +5,10 @@ use std::time::Duration;
 use milena_base::{Epoch, Now, TopicIdPartition};
 use milena_protocol::Str;
 
-pub(crate) type ShardContext<'a> = milena_coordinator::ShardContext<'a, Timer, StateTask>;
+use crate::rebalances::{Cause, Participant, RebalanceHistory};
+
+pub(crate) type ShardContext<'a> =
+    milena_coordinator::ShardContext<'a, Timer, StateTask, RebalanceHistory>;
 
 /// A share group's request to the share coordinator, with one operation per partition. The owner responds with
 /// [`crate::StateTaskResults`].
@@ -82,4 +85,16 @@ pub(crate) fn schedule_session(
 ) {
     let timer = Timer::Session(group_id.clone(), member_id.clone());
     schedule_after(timer, timeout_ms, context);
+}
+
+/// Logs and remembers why a group moves to the generation or group epoch `epoch`.
+pub(crate) fn record_rebalance(
+    group_id: &Str,
+    epoch: i32,
+    member: Participant<'_>,
+    cause: Cause,
+    context: &mut ShardContext<'_>,
+) {
+    let now = context.now.mono;
+    context.history.record(group_id, epoch, member, cause, now);
 }

@@ -16,6 +16,7 @@ mod context;
 mod join;
 mod kind;
 mod offsets;
+mod rebalances;
 mod record;
 mod shard;
 pub mod share;

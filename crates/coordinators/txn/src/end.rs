@@ -77,7 +77,11 @@ impl TxnShard {
             // If no new producer id is available, the next check retries.
             if let Ok(updated) = self.abort(transaction, now_ms) {
                 reached("a transaction has timed out");
-                tracing::info!(%id, "aborting a transaction that has timed out");
+                tracing::info!(
+                    id = id.as_str(),
+                    timeout_ms = transaction.timeout_ms,
+                    "aborting a transaction that has exceeded its producer's transaction.timeout.ms"
+                );
                 records.push(self.state_record(id.clone(), updated));
                 ids.push(id.clone());
             }

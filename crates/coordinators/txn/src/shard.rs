@@ -197,6 +197,7 @@ impl Shard for TxnShard {
     type Timer = Timer;
     type PostWriteAction = PostWriteAction;
     type Task = Markers;
+    type History = ();
     type Snapshot = Transactions;
 
     fn new(index: i32, shared: &TxnShared) -> TxnShard {

@@ -49,6 +49,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let offsets = GroupOffsets::new(offsets, assigned_topics.collect());
     let lags = LagLookup::fetch(&mut ctx.client, [&offsets], i64::MAX).await;
     let samples = groups::lag_history(&mut ctx.client, &id).await;
+    let rebalances = super::rebalances::section(&mut ctx.client, &id).await;
     PageResponse::page(
         id.clone(),
         html! {
@@ -65,6 +66,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 @if !group.members.is_empty() { h2 { "Members" } (members_table(&group.members)) }
                 h2 { "Offsets" }
                 (offsets_section(&group, &offsets, &lags))
+                (rebalances)
                 h2 { "Last hour" }
                 (lag_history_charts(&samples.unwrap_or_default()))
             }

@@ -16,6 +16,7 @@ mod queue;
 mod queues;
 mod quotas;
 mod reassignments;
+mod rebalances;
 mod records;
 mod schemas;
 mod topic;

@@ -19,6 +19,7 @@ pub const PAGE: Page = Page {
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
     let backlogs = backlog(&mut ctx.client, &id).await?;
+    let rebalances = super::rebalances::section(&mut ctx.client, &id).await;
     let rows = backlogs.iter().map(|((topic, partition), backlog)| {
         let mut cells = vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
@@ -50,9 +51,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             div id="now" data-fresh="5" {
                 @if backlogs.is_empty() { (empty_state("This group has not read any partition yet. Start a consumer:", consume)) }
                 @else { (table(&columns, rows)) }
-            }
-            p.soft {
-                "Ready records are available for delivery, and locked records are acquired by a member. Delayed records are not due yet. Dead records were rejected or reached the delivery limit."
+                p.soft {
+                    "Ready records are available for delivery, and locked records are acquired by a member. Delayed records are not due yet. Dead records were rejected or reached the delivery limit."
+                }
+                (rebalances)
             }
             (line)
         },

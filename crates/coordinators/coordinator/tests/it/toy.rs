@@ -125,6 +125,7 @@ impl Shard for Toy {
     type Timer = &'static str;
     type PostWriteAction = String;
     type Task = Infallible;
+    type History = ();
     type Snapshot = BTreeMap<String, i64>;
 
     fn new(_: i32, (): &()) -> Toy {

@@ -21,8 +21,18 @@ impl Request<GroupShard> for ListGroupsRequest {
         _: RequestContext,
         now: Now,
     ) {
-        let shards = dispatcher.candidate_shards().into_iter();
-        let operations = shards.map(|shard| (shard, ListShardGroups)).collect();
+        let shards: Vec<i32> = match &self.only_group {
+            Some(id) => vec![dispatcher.shard_of(id)],
+            None => dispatcher.candidate_shards(),
+        };
+        let operation = ListShardGroups {
+            only_group: self.only_group.clone(),
+            include_rebalances: self.include_rebalances,
+        };
+        let operations = shards
+            .into_iter()
+            .map(|shard| (shard, operation.clone()))
+            .collect();
         dispatcher.dispatch_each_offloaded(
             reply_to,
             operations,
@@ -77,7 +87,11 @@ fn filter_groups(
 }
 
 /// Lists the committed groups of one shard.
-struct ListShardGroups;
+#[derive(Clone)]
+struct ListShardGroups {
+    only_group: Option<Str>,
+    include_rebalances: bool,
+}
 
 impl ShardOperation<GroupShard> for ListShardGroups {
     type Output = Result<Vec<ListedGroup>, ErrorCode>;
@@ -89,13 +103,20 @@ impl ShardOperation<GroupShard> for ListShardGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed_state(shard);
-        let listed = shard.groups.keys().filter_map(|id| {
+        let mut rebalances = self
+            .include_rebalances
+            .then(|| context.history.by_group(context.now.mono));
+        let is_requested = |id: &&Str| self.only_group.as_ref().is_none_or(|only| only == *id);
+        let listed = shard.groups.keys().filter(is_requested).filter_map(|id| {
             let group = shard.committed_group(id, &committed)?;
             Some(ListedGroup {
                 group_id: id.clone(),
                 protocol_type: group.protocol_type(),
                 group_state: group.state_name().into(),
                 group_type: group.type_name().into(),
+                rebalances: rebalances
+                    .as_mut()
+                    .map(|all| all.remove(id).unwrap_or_default()),
             })
         });
         context.reply(reply_handle, Ok(listed.collect()));

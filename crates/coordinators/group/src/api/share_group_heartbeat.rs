@@ -11,6 +11,7 @@ use super::GroupCoordinator;
 use super::member_request::{self, MemberRequest, is_blank, is_present_but_blank};
 use crate::context::ShardContext;
 use crate::kind::unknown_member_error;
+use crate::rebalances::Cause;
 use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH, ShareGroup};
 use crate::topics::Topics;
@@ -93,11 +94,13 @@ fn leave(
     let Some(member) = group.members.get(id) else {
         return unknown_member_error(id, &group.id);
     };
-    tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
     let response = ShareGroupHeartbeatResponse {
         member_id: Some(id.clone()),
         member_epoch: LEAVE_EPOCH,
         ..Default::default()
     };
-    Ok((shard.remove_share_member(group, member, context), response))
+    Ok((
+        shard.remove_share_member(group, member, Cause::Left, context),
+        response,
+    ))
 }

@@ -10,6 +10,7 @@ use crate::classic::member::{Member, copy_protocols, generate_member_id};
 use crate::config::GroupConfig;
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
+use crate::rebalances::Cause;
 
 impl ClassicGroup {
     pub(crate) fn join(
@@ -119,6 +120,12 @@ impl ClassicGroup {
                 self.respond_with_current_generation(attempt, context)
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => {
+                self.record_cause(
+                    member_id,
+                    Cause::Rejoined,
+                    request.reason.as_deref(),
+                    context,
+                );
                 self.update_then_rebalance(attempt, context)
             }
             ClassicState::Empty => {
@@ -165,6 +172,12 @@ impl ClassicGroup {
             awaiting_sync: None,
             is_new: true,
         });
+        self.record_cause(
+            &member_id,
+            Cause::Joined,
+            request.reason.as_deref(),
+            context,
+        );
         // A new member has no id for heartbeats, and a disconnect is not detected while its request is parked.
         self.schedule_session(
             &member_id,

@@ -9,6 +9,7 @@ use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::config::GroupConfig;
 use crate::context::ShardContext;
+use crate::rebalances::Cause;
 
 impl ClassicGroup {
     /// Returns the error code of the response, and renews the session of a known member.
@@ -84,8 +85,12 @@ impl ClassicGroup {
             self.validate_member(&leaving.member_id, instance_id)?;
             leaving.member_id.clone()
         };
-        let reason = leaving.reason.as_deref().unwrap_or("not provided");
-        tracing::debug!(group = %self.id, member = %member_id, reason, "member leaves");
+        let cause = if leaving.member_id.is_empty() {
+            Cause::RemovedByAdmin
+        } else {
+            Cause::Left
+        };
+        self.record_cause(&member_id, cause, leaving.reason.as_deref(), context);
         self.evict_member(&member_id, context);
         Ok(())
     }

@@ -72,7 +72,7 @@ impl ClassicGroup {
             }
             PostWriteAction::BecameEmpty => {
                 if let Err(error) = result {
-                    tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \
+                    tracing::warn!(group = self.id.as_str(), %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \
                      sessions will then expire");
                 }
             }

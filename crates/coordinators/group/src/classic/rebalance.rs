@@ -6,10 +6,40 @@ use milena_protocol::Str;
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
-use crate::context::{ShardContext, Timer, schedule_after};
+use crate::context::{ShardContext, Timer, record_rebalance, schedule_after};
 use crate::join::{join_error, sync_error};
+use crate::rebalances::{Cause, Participant};
 
 impl ClassicGroup {
+    /// Records that a member causes the next generation. `reason` is the client's own.
+    pub(crate) fn record_cause(
+        &self,
+        member_id: &Str,
+        cause: Cause,
+        reason: Option<&str>,
+        context: &mut ShardContext<'_>,
+    ) {
+        let Some(member) = self.members.get(member_id) else {
+            return;
+        };
+        let member = Participant {
+            id: &member.id,
+            client_id: &member.client_id,
+            client_host: &member.client_host,
+            rebalance_timeout_ms: Some(member.rebalance_timeout_ms),
+            is_connect_worker: self.protocol_type.as_deref() == Some("connect"),
+            reason: reason.unwrap_or_default(),
+        };
+        let generation = self.generation.saturating_add(1);
+        record_rebalance(&self.id, generation, member, cause, context);
+    }
+
+    /// Records a cause of the next generation for which no member is responsible.
+    pub(crate) fn record_group_cause(&self, cause: Cause, context: &mut ShardContext<'_>) {
+        let generation = self.generation.saturating_add(1);
+        record_rebalance(&self.id, generation, Participant::default(), cause, context);
+    }
+
     pub(crate) fn rebalance_or_complete_join(
         &mut self,
         config: &GroupConfig,
@@ -114,6 +144,7 @@ impl ClassicGroup {
             absent_members.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
         let absent_members: Vec<Str> = absent_members.map(|member| member.id.clone()).collect();
         for member_id in &absent_members {
+            self.record_cause(member_id, Cause::JoinTimeout, None, context);
             self.remove_member(member_id);
             self.cancel_session(member_id, context);
         }
@@ -125,7 +156,11 @@ impl ClassicGroup {
         }
         self.init_next_generation(context);
         if self.members.is_empty() {
-            tracing::info!(group = %self.id, generation = self.generation, "group is empty");
+            tracing::info!(
+                group = self.id.as_str(),
+                generation = self.generation,
+                "group is empty"
+            );
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
             return Some(write.with_post_write_action(PostWriteAction::BecameEmpty));
@@ -160,7 +195,12 @@ impl ClassicGroup {
     }
 
     fn send_join_responses(&mut self, context: &mut ShardContext<'_>) {
-        tracing::debug!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
+        tracing::debug!(
+            group = self.id.as_str(),
+            generation = self.generation,
+            members = self.members.len(),
+            "generation begins"
+        );
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in member_ids {
             self.respond_to_join(&member_id, context, |group| group.join_response(&member_id));
@@ -191,6 +231,7 @@ impl ClassicGroup {
         }
         reached("a member does not ask for its assignment in time");
         for member_id in std::mem::take(&mut self.pending_sync) {
+            self.record_cause(&member_id, Cause::SyncTimeout, None, context);
             self.respond_to_join(&member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::UnknownMemberId)
             });
@@ -218,7 +259,8 @@ impl ClassicGroup {
         if member.has_satisfied_heartbeat() {
             return None;
         }
-        tracing::info!(group = %self.id, member = %member_id, "session timed out");
+        let cause = Cause::SessionTimeout("session.timeout.ms", member.session_timeout_ms);
+        self.record_cause(member_id, cause, None, context);
         self.evict_member(member_id, context);
         match self.state {
             ClassicState::Stable | ClassicState::CompletingRebalance => {

@@ -9,6 +9,7 @@ use crate::classic::member::Protocol;
 use crate::classic::{PostWriteAction, Write};
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, join_error, sync_error};
+use crate::rebalances::Cause;
 
 /// The first version that can make a static leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_MIN_VERSION: i16 = 9;
@@ -59,9 +60,12 @@ impl ClassicGroup {
                         .with_post_write_action(post_write_action),
                 )
             }
-            ClassicState::Stable => self.rebalance_or_complete_join(attempt.config, context),
-            // The leader may be assigning to the old id right now.
-            ClassicState::CompletingRebalance => self.prepare_rebalance(attempt.config, context),
+            // The protocol changes, or the leader may be assigning to the old id right now.
+            ClassicState::Stable | ClassicState::CompletingRebalance => {
+                let reason = attempt.request.reason.as_deref();
+                self.record_cause(new_id, Cause::Replaced, reason, context);
+                self.prepare_rebalance(attempt.config, context)
+            }
             ClassicState::PreparingRebalance | ClassicState::Empty => {
                 self.maybe_complete_join(context)
             }

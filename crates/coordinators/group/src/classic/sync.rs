@@ -11,6 +11,7 @@ use crate::classic::{PostWriteAction, Write};
 use crate::config::GroupConfig;
 use crate::context::{ShardContext, Timer};
 use crate::join::sync_error;
+use crate::rebalances::Cause;
 
 impl ClassicGroup {
     pub(crate) fn sync(
@@ -111,6 +112,7 @@ impl ClassicGroup {
         }
         if let Err(error) = result {
             self.log_assignment_write_failure(error);
+            self.record_group_cause(Cause::AssignmentNotStored, context);
             self.reset_assignment(client_error_for_append(error), context);
             return self.rebalance_or_complete_join(config, context);
         }
@@ -133,11 +135,15 @@ impl ClassicGroup {
         let members = self.members.len();
         match error {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
-                tracing::warn!(group = %self.id, members, "the members of the group are too large for one record; \
-                    raise max.message.bytes of __consumer_offsets, or use fewer members");
+                tracing::warn!(
+                    group = self.id.as_str(),
+                    members,
+                    "the members of the group are too large for one record; \
+                    raise max.message.bytes of __consumer_offsets, or use fewer members"
+                );
             }
             _ => {
-                tracing::warn!(group = %self.id, members, %error, "the assignment could not be stored; the group rebalances again");
+                tracing::warn!(group = self.id.as_str(), members, %error, "the assignment could not be stored; the group rebalances again");
             }
         }
     }

@@ -42,7 +42,7 @@ impl ConsumerGroups {
         let epoch = group.epoch + 1;
         change.records.push(group.epoch_record(epoch, hash));
         if group.members.len() == members.len() {
-            tracing::info!(group = %group.id, epoch, "group is empty");
+            tracing::info!(group = group.id.as_str(), epoch, "group is empty");
             // The next member to join must not wait for the assignment interval.
             let value = ConsumerGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
@@ -63,12 +63,26 @@ impl ConsumerGroups {
         member: &ConsumerMember,
         context: &mut ShardContext<'_>,
     ) {
-        let timeout_ms = match &member.classic_metadata {
-            // A record without the tagged field is read as classic metadata with a timeout of 0.
-            Some(classic) if classic.session_timeout_ms > 0 => classic.session_timeout_ms,
-            _ => self.settings_of(&group.id).session_timeout_ms,
-        };
+        let (_, timeout_ms) = self.session_timeout(group, member);
         schedule_session(&group.id, &member.id, timeout_ms, context);
+    }
+
+    /// The key and the value of a member's session timeout.
+    pub(crate) fn session_timeout(
+        &self,
+        group: &ConsumerGroup,
+        member: &ConsumerMember,
+    ) -> (&'static str, i32) {
+        match &member.classic_metadata {
+            // A record without the tagged field is read as classic metadata with a timeout of 0.
+            Some(classic) if classic.session_timeout_ms > 0 => {
+                ("session.timeout.ms", classic.session_timeout_ms)
+            }
+            _ => (
+                "consumer.session.timeout.ms",
+                self.settings_of(&group.id).session_timeout_ms,
+            ),
+        }
     }
 
     /// Restarts the timers of all members, as after the group is loaded.

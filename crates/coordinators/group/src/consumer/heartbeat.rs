@@ -14,12 +14,13 @@ use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous_after};
 use crate::consumer::{ConsumerGroups, PostWriteAction, ResolveRegexes, Write};
-use crate::context::{ShardContext, Timer, is_assignment_due, schedule_after};
+use crate::context::{ShardContext, Timer, is_assignment_due, record_rebalance, schedule_after};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
     check_group_size, check_instance_id, fenced_epoch_error, instance_in_use_error,
     instance_mismatch_error, unknown_member_error,
 };
+use crate::rebalances::{Cause, Participant};
 use crate::record::{ConsumerRecord, GroupRecord};
 
 /// A pending change of a group: its current state and the records so far.
@@ -214,7 +215,7 @@ impl ConsumerGroups {
         old: &ConsumerMember,
         new: &ConsumerMember,
         needs_epoch_bump: bool,
-        context: &ShardContext<'_>,
+        context: &mut ShardContext<'_>,
     ) -> i32 {
         let group = change.group.clone();
         if !needs_epoch_bump && !self.has_stale_metadata(&group, context.now) {
@@ -226,7 +227,14 @@ impl ConsumerGroups {
         if needs_epoch_bump || hash != group.metadata_hash {
             epoch += 1;
             change.records.push(group.epoch_record(epoch, hash));
-            tracing::debug!(group = %group.id, epoch, "bumped the group epoch");
+            let (member, cause) = if group.member(&new.id).is_none() {
+                (new.participant(), Cause::Joined)
+            } else if needs_epoch_bump {
+                (new.participant(), Cause::MemberChanged)
+            } else {
+                (Participant::default(), Cause::TopicsChanged)
+            };
+            record_rebalance(&group.id, epoch, member, cause, context);
         }
         self.mark_metadata_refreshed(&group.id, epoch, context.now);
         if group.has_partition_metadata {

@@ -12,6 +12,7 @@ use milena_protocol::{
 
 use crate::consumer::assignment::{self, OwnedPartitions, Partitions};
 pub use crate::kind::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
+use crate::rebalances::Participant;
 use crate::topics::Topics;
 
 /// A member's reconciliation state (Kafka's `MemberState`).
@@ -211,6 +212,16 @@ impl ConsumerMember {
             assignment: to_assignment(&owned),
             target_assignment: to_assignment(target),
             member_type: i8::from(!self.uses_classic_protocol()),
+        }
+    }
+
+    pub(crate) fn participant(&self) -> Participant<'_> {
+        Participant {
+            id: &self.id,
+            client_id: &self.client_id,
+            client_host: &self.client_host,
+            rebalance_timeout_ms: Some(self.rebalance_timeout_ms),
+            ..Participant::default()
         }
     }
 }

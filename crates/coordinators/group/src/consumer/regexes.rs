@@ -13,7 +13,8 @@ use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
 use crate::consumer::regex_matches::{RegexMatches, STEP_WORK_MAX};
 use crate::consumer::{ConsumerGroups, ResolveRegexes, Write, reject};
-use crate::context::{ShardContext, Timer};
+use crate::context::{ShardContext, Timer, record_rebalance};
+use crate::rebalances::{Cause, Participant};
 use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The minimum interval between two resolutions for one group.
@@ -174,6 +175,13 @@ impl ConsumerGroups {
         let hash = self.metadata_hash(&subscriptions);
         if needs_epoch_bump || hash != group.metadata_hash || self.has_unsubscribed_target(&group) {
             let epoch = group.epoch + 1;
+            record_rebalance(
+                &group_id,
+                epoch,
+                Participant::default(),
+                Cause::TopicsChanged,
+                context,
+            );
             records.push(group.epoch_record(epoch, hash));
             self.mark_metadata_refreshed(&group_id, epoch, context.now);
         }

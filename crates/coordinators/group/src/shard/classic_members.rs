@@ -24,8 +24,9 @@ use crate::consumer::heartbeat::{
     MemberChange, MemberTarget, PendingGroupChange, resolve_dynamic_member, resolve_static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
-use crate::context::{ShardContext, Timer, schedule_after};
+use crate::context::{ShardContext, Timer, record_rebalance, schedule_after};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
+use crate::rebalances::{Cause, Participant};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{GroupShard, PostWriteAction, Write};
 
@@ -259,6 +260,16 @@ impl GroupShard {
             if let Ok(member) = found
                 && seen.insert(&member.id)
             {
+                let cause = if identity.member_id.is_empty() {
+                    Cause::RemovedByAdmin
+                } else {
+                    Cause::Left
+                };
+                let participant = Participant {
+                    reason: identity.reason.as_deref().unwrap_or_default(),
+                    ..member.participant()
+                };
+                record_rebalance(&group.id, group.epoch + 1, participant, cause, context);
                 leaving.push(member.clone());
             }
         }

@@ -48,7 +48,11 @@ impl GroupShard {
             let all_expired = offsets.expire(id, group, retention_ms, wall_ms, &mut records);
             let expired = records.len() - before;
             if expired > 0 {
-                tracing::info!(group = %id, partitions = expired, "committed offsets have expired");
+                tracing::info!(
+                    group = id.as_str(),
+                    partitions = expired,
+                    "committed offsets have expired"
+                );
             }
             if all_expired && group.may_expire() {
                 reached("a group without members and offsets is forgotten");

@@ -9,7 +9,8 @@ use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRespo
 use crate::consumer::fence::after_static_leave;
 use crate::consumer::heartbeat::{resolve_dynamic_member, validate_static_member};
 use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
-use crate::context::ShardContext;
+use crate::context::{ShardContext, record_rebalance};
+use crate::rebalances::Cause;
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
 use crate::shard::{Group, GroupShard, PostWriteAction, Write};
@@ -42,7 +43,13 @@ impl GroupShard {
             change.records.push(group.record(record));
             return Ok((Write::new(change.records), response));
         }
-        tracing::debug!(group = %group.id, member = %member.id, "member leaves");
+        record_rebalance(
+            &group.id,
+            group.epoch + 1,
+            member.participant(),
+            Cause::Left,
+            context,
+        );
         Ok((
             self.fence_members(&group, vec![Arc::new(member)], context),
             response,
@@ -68,7 +75,7 @@ impl GroupShard {
             };
             match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,
-                Err(error) => tracing::warn!(group = %group.id, "why" = error.message),
+                Err(error) => tracing::warn!(group = group.id.as_str(), "why" = error.message),
             }
         }
         let write = self
@@ -98,17 +105,36 @@ impl GroupShard {
         }
     }
 
+    pub(super) fn on_consumer_session_timeout(
+        &mut self,
+        group_id: &Str,
+        member_id: &Str,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
+        let group = self.consumer_group(group_id)?;
+        let member = group.member(member_id)?;
+        let (key, timeout_ms) = self.consumer_manager.session_timeout(&group, member);
+        let cause = Cause::SessionTimeout(key, timeout_ms);
+        self.on_member_timeout(group_id, member_id, cause, context)
+    }
+
     /// Fences a member whose session, join or sync timeout has expired.
     pub(crate) fn on_member_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        reason: &str,
+        cause: Cause,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?.clone();
-        tracing::info!(group = %group_id, member = %member_id, "member is fenced: {reason}");
+        record_rebalance(
+            group_id,
+            group.epoch + 1,
+            member.participant(),
+            cause,
+            context,
+        );
         Some(self.fence_members(&group, vec![member], context))
     }
 
@@ -125,12 +151,7 @@ impl GroupShard {
             member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
         if has_unrevoked_partitions {
             reached("a member does not give back its partitions in time");
-            self.on_member_timeout(
-                group_id,
-                member_id,
-                "it did not release its revoked partitions in time",
-                context,
-            )
+            self.on_member_timeout(group_id, member_id, Cause::RevocationTimeout, context)
         } else {
             None
         }

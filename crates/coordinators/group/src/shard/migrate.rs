@@ -167,7 +167,10 @@ impl GroupShard {
         context: &mut ShardContext<'_>,
     ) {
         reached("a classic group becomes a consumer group");
-        tracing::info!(group = %group.id, "converting a classic group to a consumer group");
+        tracing::info!(
+            group = group.id.as_str(),
+            "converting a classic group to a consumer group"
+        );
         if let Some(classic) = self.classic_group_mut(&group.id) {
             classic.reject_parked_requests(ErrorCode::RebalanceInProgress, context);
         }
@@ -202,7 +205,11 @@ impl GroupShard {
         let fits_max_size = size_after <= usize::try_from(self.config.members_max).unwrap_or(0);
         let allowed = fits_max_size && self.config.consumer.migration.allows_downgrade();
         if size_after > 0 && !allowed {
-            tracing::info!(group = %group.id, after = size_after, "cannot downgrade a consumer group that has only classic members");
+            tracing::info!(
+                group = group.id.as_str(),
+                after = size_after,
+                "cannot downgrade a consumer group that has only classic members"
+            );
         }
         size_after > 0 && allowed
     }
@@ -225,7 +232,10 @@ impl GroupShard {
             return reject(ErrorCode::GroupIdNotFound, reason);
         };
         reached("a consumer group becomes a classic group");
-        tracing::info!(group = %group.id, "converting a consumer group to a classic group");
+        tracing::info!(
+            group = group.id.as_str(),
+            "converting a consumer group to a classic group"
+        );
         let leaving = plan.leaving.first();
         let renamed = plan.joining.zip(leaving);
         group.push_tombstones(

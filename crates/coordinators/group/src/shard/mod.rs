@@ -28,6 +28,7 @@ use crate::context::{ShardContext, StateTask, Timer};
 use crate::join::{join_error, sync_error};
 use crate::kind::GroupKind;
 use crate::offsets::{OffsetTable, Offsets};
+use crate::rebalances::{Cause, RebalanceHistory};
 use crate::record::{ConsumerRecord, GroupRecord, SeenVersions, ShareGroupRecord, StreamsRecord};
 use crate::share::{self, ShareGroup, ShareGroups};
 use crate::streams::{StreamsGroup, StreamsGroups};
@@ -352,6 +353,7 @@ impl Shard for GroupShard {
     type Timer = Timer;
     type PostWriteAction = PostWriteAction;
     type Task = StateTask;
+    type History = RebalanceHistory;
     type Snapshot = CommittedState;
 
     fn new(index: i32, shared: &GroupShared) -> GroupShard {
@@ -383,7 +385,7 @@ impl Shard for GroupShard {
     fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
             Timer::Session(id, member_id) if self.consumer_groups.contains_key(&id) => {
-                self.on_member_timeout(&id, &member_id, "its session timed out", context)
+                self.on_consumer_session_timeout(&id, &member_id, context)
             }
             Timer::Session(id, member_id) if self.share_groups.contains_key(&id) => {
                 self.on_share_session_timeout(&id, &member_id, context)
@@ -402,14 +404,11 @@ impl Shard for GroupShard {
                 }),
             Timer::Rebalance(id, member_id) => self.on_rebalance_timeout(&id, &member_id, context),
             Timer::ClassicJoin(id, member_id) => {
-                self.on_member_timeout(&id, &member_id, "it did not rejoin in time", context)
+                self.on_member_timeout(&id, &member_id, Cause::JoinTimeout, context)
             }
-            Timer::ClassicSync(id, member_id) => self.on_member_timeout(
-                &id,
-                &member_id,
-                "it did not send SyncGroup in time",
-                context,
-            ),
+            Timer::ClassicSync(id, member_id) => {
+                self.on_member_timeout(&id, &member_id, Cause::SyncTimeout, context)
+            }
             Timer::Session(id, member_id) => self.with_classic_group(id, |group, config| {
                 group.on_session_timeout(&member_id, config, context)
             }),
@@ -515,6 +514,7 @@ impl Shard for GroupShard {
             }
             if group.members.len() > members_max {
                 // The maximum was lowered: the members that rejoin first stay.
+                group.record_group_cause(Cause::GroupTooLarge(config.members_max), context);
                 let write = group.prepare_rebalance(&config, context);
                 debug_assert!(write.is_none(), "no member has joined yet");
             }

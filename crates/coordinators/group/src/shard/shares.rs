@@ -7,8 +7,9 @@ use milena_coordinator::ReplyHandle;
 use milena_protocol::Str;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 
-use crate::context::{ShardContext, StateOperation};
+use crate::context::{ShardContext, StateOperation, record_rebalance};
 use crate::kind::{GroupKind, reject};
+use crate::rebalances::Cause;
 use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{GroupShard, PostWriteAction, Write};
 use crate::share::{ShareGroup, ShareMember, StateCallback, partition_ids};
@@ -48,16 +49,25 @@ impl GroupShard {
     ) -> Option<Write> {
         let group = self.share_group(group_id)?;
         let member = group.members.get(member_id)?;
-        tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
-        Some(self.remove_share_member(&group, member, context))
+        let timeout_ms = self.share_manager.settings_of(group_id).session_timeout_ms;
+        let cause = Cause::SessionTimeout("share.session.timeout.ms", timeout_ms);
+        Some(self.remove_share_member(&group, member, cause, context))
     }
 
     pub(crate) fn remove_share_member(
         &mut self,
         group: &Arc<ShareGroup>,
         member: &ShareMember,
+        cause: Cause,
         context: &mut ShardContext<'_>,
     ) -> Write {
+        record_rebalance(
+            &group.id,
+            group.epoch + 1,
+            member.participant(),
+            cause,
+            context,
+        );
         let write = self.share_manager.remove_member(group, member, context);
         let write = write.map_post_write_action(PostWriteAction::Share);
         write.with_post_write_action(PostWriteAction::MembersRemoved(group.id.clone()))

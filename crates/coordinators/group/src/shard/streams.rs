@@ -38,7 +38,10 @@ impl GroupShard {
             }),
             None if is_joining => Ok(new_group(Vec::new())),
             Some(Group::Classic(group)) if is_joining && group.is_empty() => {
-                tracing::info!(group = %id, "converting an empty classic group to a streams group");
+                tracing::info!(
+                    group = id.as_str(),
+                    "converting an empty classic group to a streams group"
+                );
                 Ok(new_group(vec![GroupRecord::classic_tombstone(
                     &id.detached(),
                 )]))

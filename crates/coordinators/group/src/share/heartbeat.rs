@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use milena_base::ApiError;
 use milena_base::collections::BTreeSet;
-use milena_base::{ApiError, Now};
 use milena_coordinator::RequestContext;
 use milena_protocol::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -11,8 +11,9 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::context::{ShardContext, Timer, is_assignment_due, schedule_session};
+use crate::context::{ShardContext, Timer, is_assignment_due, record_rebalance, schedule_session};
 use crate::kind::{check_group_size, fenced_epoch_error, unknown_member_error};
+use crate::rebalances::{Cause, Participant};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topic_list};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
@@ -39,8 +40,7 @@ impl ShareGroups {
             let value = Some(Box::new(new.to_metadata_record()));
             records.push(group.record(ShareGroupRecord::Member(new.id.clone(), value)));
         }
-        let (epoch, subscriptions) =
-            self.update_epoch(group, &old, &new, context.now, &mut records);
+        let (epoch, subscriptions) = self.update_epoch(group, &old, &new, &mut records, context);
         let settings = self.settings_of(&group.id);
         let assignment_interval_ms = settings.assignment_interval_ms;
         let should_assign = group.assignment_epoch < epoch
@@ -131,9 +131,10 @@ impl ShareGroups {
         group: &ShareGroup,
         old: &ShareMember,
         new: &ShareMember,
-        now: Now,
         records: &mut Vec<GroupRecord>,
+        context: &mut ShardContext<'_>,
     ) -> (i32, Subscriptions) {
+        let now = context.now;
         let needs_assignment =
             group.assignment_epoch >= group.epoch && group.has_unassigned_partitions();
         let needs_epoch_bump = old.topics != new.topics || needs_assignment;
@@ -147,7 +148,16 @@ impl ShareGroups {
         if needs_epoch_bump || hash != group.metadata_hash {
             epoch += 1;
             records.push(group.epoch_record(epoch, hash));
-            tracing::debug!(group = %group.id, epoch, "bumped the share group epoch");
+            let (member, cause) = if !group.members.contains_key(&new.id) {
+                (new.participant(), Cause::Joined)
+            } else if old.topics != new.topics {
+                (new.participant(), Cause::MemberChanged)
+            } else if hash != group.metadata_hash {
+                (Participant::default(), Cause::TopicsChanged)
+            } else {
+                (Participant::default(), Cause::PartitionsInitialized)
+            };
+            record_rebalance(&group.id, epoch, member, cause, context);
         }
         hashes.mark_refreshed(&group.id, epoch, now);
         (epoch, subscriptions)

@@ -6,6 +6,7 @@ use milena_base::collections::BTreeSet;
 use milena_protocol::share_group_describe_response as describe;
 use milena_protocol::{ShareGroupMemberMetadataValue, Str};
 
+use crate::rebalances::Participant;
 use crate::record::ShareAssignment;
 use crate::share::LEAVE_EPOCH;
 use crate::topics::Topics;
@@ -89,6 +90,15 @@ impl ShareMember {
             assignment: describe::Assignment {
                 topic_partitions: assigned.collect(),
             },
+        }
+    }
+
+    pub(crate) fn participant(&self) -> Participant<'_> {
+        Participant {
+            id: &self.id,
+            client_id: &self.client_id,
+            client_host: &self.client_host,
+            ..Participant::default()
         }
     }
 }

@@ -74,7 +74,7 @@ impl ShareGroups {
         self.metadata.retain(exists);
     }
 
-    fn settings_of(&self, group_id: &str) -> ConsumerGroupSettings {
+    pub(crate) fn settings_of(&self, group_id: &str) -> ConsumerGroupSettings {
         let overrides = self.topics.share_settings(group_id);
         overrides.unwrap_or(self.config.share.defaults)
     }

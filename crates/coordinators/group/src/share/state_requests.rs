@@ -233,7 +233,7 @@ impl ShareGroups {
                     if let Err(error) = result {
                         let group = &group.id;
                         let reason = error.name();
-                        tracing::warn!(%group, %partition, "a share partition has no state yet: {reason}");
+                        tracing::warn!(group = group.as_str(), %partition, "a share partition has no state yet: {reason}");
                     }
                 }
                 Some(Write::new(vec![

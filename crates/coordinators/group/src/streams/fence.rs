@@ -9,7 +9,8 @@ use milena_protocol::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
-use crate::context::{ShardContext, Timer, schedule_after, schedule_session};
+use crate::context::{ShardContext, Timer, record_rebalance, schedule_after, schedule_session};
+use crate::rebalances::Cause;
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
 use crate::streams::heartbeat::{
@@ -51,17 +52,21 @@ impl StreamsGroups {
             let record = group.record(StreamsRecord::CurrentAssignment(member.id, Some(departed)));
             return Ok((Write::new(vec![record]), response));
         }
-        tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
-        Ok((self.remove_member(group, &member.id, context), response))
+        Ok((
+            self.remove_member(group, &member, Cause::Left, context),
+            response,
+        ))
     }
 
     /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
     pub(crate) fn remove_member(
         &mut self,
         group: &Arc<StreamsGroup>,
-        member_id: &Str,
+        member: &StreamsMember,
+        cause: Cause,
         context: &mut ShardContext<'_>,
     ) -> Write {
+        let member_id = &member.id;
         for timer in [Timer::Session, Timer::Rebalance] {
             context.cancel(&timer(group.id.clone(), member_id.clone()));
         }
@@ -76,6 +81,7 @@ impl StreamsGroups {
         let mut metadata = group.metadata.clone();
         metadata.epoch += 1;
         let epoch = metadata.epoch;
+        record_rebalance(&group.id, epoch, member.participant(), cause, context);
         let record = StreamsRecord::Metadata(Some(metadata));
         change.records.push(group.record(record));
         if group.members.len() == 1 {
@@ -98,8 +104,9 @@ impl StreamsGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let member = group.members.get(member_id)?.clone();
-        tracing::info!(group = %group.id, member = %member.id, "member is fenced: its session timed out");
-        Some(self.remove_member(group, member_id, context))
+        let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
+        let cause = Cause::SessionTimeout("streams.session.timeout.ms", timeout_ms);
+        Some(self.remove_member(group, &member, cause, context))
     }
 
     /// Handles a member that did not revoke its tasks in time.
@@ -114,8 +121,7 @@ impl StreamsGroups {
             return None;
         }
         reached("a member does not give back its tasks in time");
-        tracing::info!(group = %group.id, member = %member.id, "member is fenced: it did not release its revoked tasks in time");
-        Some(self.remove_member(group, member_id, context))
+        Some(self.remove_member(group, &member, Cause::RevocationTimeout, context))
     }
 
     /// Restarts all sessions after the group is loaded.

@@ -15,11 +15,14 @@ use milena_protocol::{
 };
 
 use crate::config::StreamsGroupSettings;
-use crate::context::{ShardContext, Timer, is_assignment_due, schedule_after, schedule_session};
+use crate::context::{
+    ShardContext, Timer, is_assignment_due, record_rebalance, schedule_after, schedule_session,
+};
 use crate::kind::{
     check_group_size, check_instance_id, fenced_epoch_error, instance_in_use_error,
     instance_mismatch_error, reject, unknown_member_error,
 };
+use crate::rebalances::{Cause, Participant};
 use crate::record::{StreamsRecord, TargetTasks, Task, group_by_subtopology};
 use crate::streams::configure::{ConfiguredTopology, configure};
 use crate::streams::group::StreamsGroup;
@@ -242,7 +245,8 @@ impl StreamsGroups {
             let record = StreamsRecord::Metadata(Some(metadata));
             state.change.records.push(group.record(record));
             self.metadata.mark_refreshed(&group.id, epoch, context.now);
-            tracing::debug!(group = %group.id, epoch, "bumped the streams group epoch");
+            let (member, cause) = state.rebalance_cause(configured);
+            record_rebalance(&group.id, epoch, member, cause, context);
         }
         let delay = state.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());
@@ -412,6 +416,20 @@ impl HeartbeatState<'_> {
         self.change.records.push(self.change.group.record(record));
         self.request.instance_id.is_none()
             || !self.old_member.has_same_assignment_inputs(&self.new_member)
+    }
+
+    /// Why this heartbeat has bumped the group epoch.
+    fn rebalance_cause(&self, configured: &ConfiguredTopology) -> (Participant<'_>, Cause) {
+        let group = &self.change.group;
+        if !group.members.contains_key(&self.new_member.id) {
+            (self.new_member.participant(), Cause::Joined)
+        } else if self.old_member != self.new_member {
+            (self.new_member.participant(), Cause::MemberChanged)
+        } else if configured.metadata_hash != group.metadata.metadata_hash {
+            (Participant::default(), Cause::TopicsChanged)
+        } else {
+            (Participant::default(), Cause::ConfigChanged)
+        }
     }
 
     /// The first member provides the topology. An older one is ignored, and a newer one is rejected.

@@ -7,6 +7,7 @@ use milena_coordinator::RequestContext;
 use milena_protocol::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use milena_protocol::{Str, StreamsGroupHeartbeatRequest, StreamsGroupMemberMetadataValue};
 
+use crate::rebalances::Participant;
 use crate::record::{CurrentTasks, MemberTasks};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 
@@ -216,6 +217,16 @@ impl StreamsMember {
             assigned: Arc::default(),
             pending_revocation: Arc::default(),
             ..self
+        }
+    }
+
+    pub(crate) fn participant(&self) -> Participant<'_> {
+        Participant {
+            id: &self.id,
+            client_id: &self.client_id,
+            client_host: &self.client_host,
+            rebalance_timeout_ms: Some(self.rebalance_timeout_ms),
+            ..Participant::default()
         }
     }
 }

@@ -223,6 +223,8 @@ impl Fuzzer<'_> {
                 ListGroupsRequest {
                     states_filter: self.random_list(Self::random_text),
                     types_filter: self.random_list(Self::random_text),
+                    include_rebalances: true,
+                    only_group: None,
                 }
                 .into(),
             ),

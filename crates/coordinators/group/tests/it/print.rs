@@ -240,6 +240,13 @@ fn format_list(r: &milena_protocol::ListGroupsResponse) -> String {
             " [{} {:?} {} {}]",
             g.group_id, g.protocol_type, g.group_state, g.group_type
         );
+        for it in g.rebalances.iter().flatten() {
+            let _ = write!(
+                line,
+                "\n  {} ms ago, epoch {}, client {:?}: {} [{}]",
+                it.age_ms, it.epoch, it.client_id, it.reason, it.setting
+            );
+        }
     }
     line
 }

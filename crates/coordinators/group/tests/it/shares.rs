@@ -202,6 +202,7 @@ fn parse_request(command: &Command) -> GroupRequest {
         .into(),
         "list" => ListGroupsRequest {
             types_filter: names("types"),
+            include_rebalances: command.find("rebalances").unwrap_or(false),
             ..Default::default()
         }
         .into(),

@@ -173,7 +173,11 @@ fn parse_request(command: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupR
             groups_names: vec![group_id],
         }
         .into(),
-        "list" => ListGroupsRequest::default().into(),
+        "list" => ListGroupsRequest {
+            include_rebalances: command.find("rebalances").unwrap_or(false),
+            ..Default::default()
+        }
+        .into(),
         other => panic!("no such command: {other}"),
     };
     (1, request)

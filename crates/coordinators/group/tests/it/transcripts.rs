@@ -452,6 +452,8 @@ fn admin_request(command: &Command, group: Str) -> (i16, GroupRequest) {
             ListGroupsRequest {
                 states_filter: string_list(command, "states"),
                 types_filter: string_list(command, "types"),
+                include_rebalances: command.find("rebalances").unwrap_or(false),
+                only_group: command.find::<String>("only").map(Str::from),
             }
             .into(),
         ),

@@ -240,6 +240,7 @@ impl Shard for ShareShard {
     /// Records before this offset are to be deleted.
     type PostWriteAction = Offset;
     type Task = Prune;
+    type History = ();
     type Snapshot = States;
 
     fn new(index: i32, shared: &ShareShared) -> ShareShard {

@@ -24,5 +24,16 @@ pub(super) fn handle(
                 .retain(|group| may_describe(&group.group_id));
         });
     }
+    if request.include_rebalances {
+        // They name the members, which DESCRIBE on the cluster does not reveal.
+        let caller = caller.for_parking();
+        filters.add(move |response: &mut ListGroupsResponse| {
+            for group in &mut response.groups {
+                if !caller.may(Operation::Describe, Resource::Group(&group.group_id)) {
+                    group.rebalances = None;
+                }
+            }
+        });
+    }
     to_coordinator(Action::Groups, caller, request, filters, out)
 }

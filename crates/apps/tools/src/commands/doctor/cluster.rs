@@ -12,13 +12,16 @@ use milena_cli::connect::{self, Properties};
 use milena_cli::transactions::OpenTransaction;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::describe_transactions_response::TransactionState;
+use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
 use milena_tls::Certificate;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::checks::{long_transactions, quorums, shared_cluster, stuck_transactions, transactions};
+use super::checks::{
+    long_transactions, quorums, rebalances, shared_cluster, stuck_transactions, transactions,
+};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
 use crate::shared::issuers;
@@ -45,6 +48,8 @@ pub struct Cluster {
     pub unread_deletions: UnreadDeletions,
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<BrokerId, Probe>,
+    /// Each coordinator's groups, with the causes of their latest rebalances.
+    pub rebalances: Vec<Probed<Vec<ListedGroup>>>,
     /// Transactions that have been open for too long and that no coordinator knows.
     pub hanging: Probed<Vec<OpenTransaction>>,
     /// Transactions that are decided but do not end.
@@ -163,6 +168,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         stuck_transactions::find(&snapshot, &probes, deadline),
         long_transactions::find(&snapshot, &probes, deadline)
     );
+    let rebalances = rebalances::find(&probes, Instant::now() + PROBE_TIMEOUT).await;
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
@@ -172,6 +178,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         enforcement,
         unread_deletions,
         probes,
+        rebalances,
         hanging,
         stuck_transactions,
         long_transactions,
@@ -260,6 +267,7 @@ impl Cluster {
             enforcement: Default::default(),
             unread_deletions: Default::default(),
             probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
+            rebalances: Vec::new(),
             hanging: Ok(Vec::new()),
             stuck_transactions: Ok(Vec::new()),
             long_transactions: Ok(Vec::new()),

@@ -6,7 +6,7 @@ use crate::commands::doctor::cluster::Cluster;
 use crate::commands::doctor::metrics::{BEYOND_END, REBALANCES};
 
 /// Per hour. Deploying a large group causes a few.
-const REBALANCES_MAX: f64 = 10.0;
+pub(super) const REBALANCES_MAX: f64 = 10.0;
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     for (_, metrics) in cluster.metrics() {

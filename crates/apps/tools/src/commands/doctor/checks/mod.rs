@@ -12,6 +12,7 @@ pub mod overridden;
 pub mod ports;
 pub mod properties;
 pub mod quorums;
+pub mod rebalances;
 pub mod remote_storage;
 pub mod services;
 pub mod shared_cluster;
@@ -41,6 +42,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
     cluster.unread_deletions.report(report);
     files::check(cluster, report);
     groups::check(cluster, report);
+    rebalances::check(cluster, report);
     overridden::check(cluster, command, report);
     properties::check_ineffective_dynamic_configs(cluster, command, report);
     shared_cluster::check(cluster, command, report);
