@@ -33,7 +33,7 @@ pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};
 pub use invariant::{invariant_violations, report_violation};
-pub use log_limit::{LogLimit, WhenFull};
+pub use log_limit::{LogCause, LogLimit, WhenFull};
 pub use mirror::MirrorState;
 pub use murmur2::murmur2;
 pub use plant::{Plant, plant, planted};

@@ -4,10 +4,12 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::Instant;
 use crate::collections::BTreeMap;
+use crate::{Digest, Instant};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The causes of one source that are logged separately within an interval. Further ones share a line.
+const CAUSES_MAX: usize = 8;
 
 /// The policy for a new key when the table of recent keys is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,9 +71,62 @@ impl<K: Ord> LogLimit<K> {
     }
 }
 
+/// Distinguishes the lines about one source, such as the different mistakes of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogCause(u64);
+
+impl LogCause {
+    const OTHER: LogCause = LogCause(0);
+
+    /// Texts that differ in any way are different causes.
+    pub fn exact(text: &str) -> LogCause {
+        let mut digest = Digest::default();
+        digest.bytes(text.as_bytes());
+        LogCause(digest.value())
+    }
+
+    /// Ignores digits, because sizes and times vary between repetitions of one mistake.
+    pub fn of(texts: &[&str]) -> LogCause {
+        let mut digest = Digest::default();
+        let bytes = texts.iter().flat_map(|text| text.bytes());
+        for byte in bytes.filter(|byte| !byte.is_ascii_digit()) {
+            digest.word(byte.into());
+        }
+        LogCause(digest.value())
+    }
+}
+
+impl<S: Ord + Copy> LogLimit<(S, LogCause)> {
+    /// Like [`LogLimit::count`] for each cause of a source. A source with many causes cannot fill the table.
+    pub fn count_cause(&self, source: S, cause: LogCause, now: Instant) -> Option<u64> {
+        let has_own_line = self.has_capacity_for(source, cause, now);
+        let cause = if has_own_line { cause } else { LogCause::OTHER };
+        self.count((source, cause), now)
+    }
+
+    fn has_capacity_for(&self, source: S, cause: LogCause, now: Instant) -> bool {
+        let logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_recent = |logged: &Logged| now.since(logged.at) < LOG_INTERVAL;
+        let causes = logged.range((source, LogCause::OTHER)..=(source, LogCause(u64::MAX)));
+        logged.get(&(source, cause)).is_some_and(is_recent)
+            || causes.filter(|(_, logged)| is_recent(logged)).count() < CAUSES_MAX
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_cause_is_logged_and_a_flood_of_causes_hides_no_other_source() {
+        let limit = LogLimit::new(64, WhenFull::Skip);
+        let count = |source, cause| limit.count_cause(source, cause, Instant::ZERO);
+        let counts = ["size 1", "size 22", "TLS"].map(|text| count(1, LogCause::of(&[text])));
+        assert_eq!(counts, [Some(1), None, Some(1)]);
+        let flood = (0..1000).filter_map(|it| count(2, LogCause::exact(&it.to_string())));
+        assert_eq!(flood.count(), CAUSES_MAX + 1);
+        assert_eq!(count(3, LogCause::of(&["TLS"])), Some(1));
+    }
 
     #[test]
     fn a_line_is_logged_once_a_minute_and_a_flood_of_keys_fills_no_memory() {

@@ -7,7 +7,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{Instant, LogLimit, WhenFull};
 use milena_protocol::AccessControlEntryRecord;
 
-use crate::authorizer::AccessRequest;
+use crate::authorizer::{AccessRequest, Resource};
 
 /// The logger's name. Denials are logged at `INFO`, and allowed requests at `DEBUG`.
 macro_rules! logger {
@@ -84,9 +84,14 @@ impl Audit {
 
 fn line(request: &AccessRequest<'_>, verdict: &str, reason: &str) -> String {
     let (kind, name) = request.resource.kind_and_name();
+    // An idempotent producer needs WRITE on any one topic. The placeholder of that check is not a topic.
+    let (pattern, name) = match request.resource {
+        Resource::SomeTopic => ("ANY", "*"),
+        _ => ("LITERAL", name),
+    };
     let operation = AclOperation::from_code(request.operation as i8).map_or("", AclOperation::name);
     format!(
-        "Principal = {} is {verdict} operation = {operation} from host = {} on resource = {}:LITERAL:{} for request = {:?} with resourceRefCount = 1 based on rule {reason}",
+        "Principal = {} is {verdict} operation = {operation} from host = {} on resource = {}:{pattern}:{} for request = {:?} with resourceRefCount = 1 based on rule {reason}",
         escaped(request.principal.as_str()),
         request.host,
         pascal(kind.name()),
@@ -120,7 +125,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Operation, Principal, Resource};
+    use crate::{Operation, Principal};
     use milena_protocol::ApiKey;
 
     fn request<'a>(principal: &'a Principal, topic: &'a str) -> AccessRequest<'a> {
@@ -132,6 +137,16 @@ mod tests {
             api: ApiKey::Fetch,
             now: Instant::ZERO,
         }
+    }
+
+    #[test]
+    fn the_check_for_any_topic_names_no_topic() {
+        let principal = Principal::user("alice");
+        let request = AccessRequest {
+            resource: Resource::SomeTopic,
+            ..request(&principal, "")
+        };
+        assert!(line(&request, "Denied", "").contains("resource = Topic:ANY:* for"));
     }
 
     #[test]

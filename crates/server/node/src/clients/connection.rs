@@ -440,11 +440,12 @@ impl ConnectionTask {
             return debug!(%peer, "connection closed: {reason}");
         }
         let listener = self.peer.node.broker.view.listener_name(listener);
-        let Some(count) = self.peer.node.client_error_count_to_log(peer.ip()) else {
-            return debug!(%peer, listener, "connection closed: {reason}");
-        };
         let cause = self.wrong_port_cause(reason);
         let cause = cause.unwrap_or_else(|| reason.to_string());
+        let node = &self.peer.node;
+        let Some(count) = node.client_error_count_to_log(peer.ip(), &[listener, &cause]) else {
+            return debug!(%peer, listener, "connection closed: {reason}");
+        };
         warn!(%peer, listener, count, "connection closed: {cause}");
     }
 

@@ -149,7 +149,9 @@ async fn accept_tls(
     };
     node.connections.record_failed_login(listener);
     audit_handshake(node, listener, address, Err(&reason));
-    if let Some(count) = node.client_error_count_to_log(address.ip()) {
+    if let Some(count) =
+        node.client_error_count_to_log(address.ip(), &[view.listener_name(listener), &reason])
+    {
         let listener = node.broker.view.listener_name(listener);
         let reason = reason.escape_debug();
         warn!(peer = %address, listener, count, "connection refused: {reason}");
@@ -226,7 +228,7 @@ fn reject_after_delay(delay: Duration, stream: TcpStream, peer: SocketAddr, node
 }
 
 fn log_address_limit(peer: SocketAddr, node: &NodeContext) {
-    if let Some(count) = node.client_error_count_to_log(peer.ip()) {
+    if let Some(count) = node.client_error_count_to_log(peer.ip(), &["address limit"]) {
         warn!(%peer, count, "connection refused: its address already has max.connections.per.ip connections");
     }
 }

@@ -19,7 +19,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use milena_base::{BrokerId, LogLimit, TopicIdPartition, WhenFull};
+use milena_base::{BrokerId, LogCause, LogLimit, TopicIdPartition, WhenFull};
 use milena_broker::Broker;
 use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::{DiskUse, RequestKind};
@@ -97,8 +97,8 @@ const INLINE_APPENDS_MAX: usize = 100;
 /// A queued request may be dropped after this time, if its client has closed the connection.
 const ABANDONED_AFTER: Duration = Duration::from_secs(1);
 
-/// The maximum number of client addresses logged per minute.
-const LOGGED_ADDRESSES_MAX: usize = 64;
+/// The maximum number of lines about rejected clients per minute.
+const CLIENT_ERROR_LINES_MAX: usize = 128;
 
 /// Process-wide resources created before the node starts.
 pub struct ProcessResources {
@@ -118,8 +118,8 @@ pub struct NodeContext {
     pub host_names: HostNames,
     /// Rate-limits log lines about failed accepts.
     pub accept_error_log_limit: LogLimit<()>,
-    /// Rate-limits log lines about rejected clients to one per minute per address.
-    pub client_error_log_limit: LogLimit<IpAddr>,
+    /// Rate-limits log lines about rejected clients to one per minute for each address and cause.
+    pub client_error_log_limit: LogLimit<(IpAddr, LogCause)>,
     pub certificates: Certificates,
     pub memory: MemoryPools,
     pub senders: Senders,
@@ -166,7 +166,7 @@ impl NodeContext {
             host_names: HostNames::default(),
             app_metrics: app_metrics::AppMetrics::default(),
             accept_error_log_limit: LogLimit::new(1, WhenFull::Skip),
-            client_error_log_limit: LogLimit::new(LOGGED_ADDRESSES_MAX, WhenFull::Skip),
+            client_error_log_limit: LogLimit::new(CLIENT_ERROR_LINES_MAX, WhenFull::Skip),
             certificates,
             senders,
             offload: OffloadThreads::default(),
@@ -326,10 +326,10 @@ impl NodeContext {
     }
 
     /// If a rejected client should be logged now, returns the number of rejections since the last line about its
-    /// address.
-    pub fn client_error_count_to_log(&self, address: IpAddr) -> Option<u64> {
+    /// address with this cause.
+    pub fn client_error_count_to_log(&self, address: IpAddr, cause: &[&str]) -> Option<u64> {
         self.client_error_log_limit
-            .count(address, self.clock.mono())
+            .count_cause(address, LogCause::of(cause), self.clock.mono())
     }
 
     /// Delivers a reply to its connection.

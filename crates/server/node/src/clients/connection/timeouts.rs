@@ -59,7 +59,7 @@ impl ConnectionTask {
         }
         let peer = self.peer.address();
         let node = &self.peer.node;
-        if let Some(count) = node.client_error_count_to_log(peer.ip()) {
+        if let Some(count) = node.client_error_count_to_log(peer.ip(), &["login timeout"]) {
             let listener = node.broker.view.listener_name(self.peer.client.listener);
             let seconds = LOGIN_TIMEOUT.as_secs();
             warn!(%peer, listener, count, "connection closed: the client did not authenticate within {seconds} s");
