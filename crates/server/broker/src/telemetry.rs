@@ -40,6 +40,22 @@ impl Telemetry {
         }
     }
 
+    /// Whether ApiVersions lists the telemetry APIs for this client software. librdkafka then prints a notice, which
+    /// users take for a problem, and which Apache Kafka causes only with a metrics plugin. Other clients always get the
+    /// APIs, so that the first subscription reaches them without a restart.
+    pub(crate) fn is_offered_to(&self, software: &str, image: &Image) -> bool {
+        let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
+        if !is_librdkafka {
+            return true;
+        }
+        self.update_subscriptions(image);
+        let subscribed = self
+            .subscribed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        !subscribed.resources.is_empty()
+    }
+
     /// Updates the subscriptions from this metadata. It is nearly free if no config has changed.
     pub(crate) fn update_subscriptions(&self, image: &Image) {
         let mut subscribed = { self.subscribed.lock() }.unwrap_or_else(PoisonError::into_inner);

@@ -132,6 +132,7 @@ const DIFFERENCES: &str = "\
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |
+| ApiVersions without a client metrics plugin | omits the telemetry APIs | omits them only for librdkafka, and only while there is no subscription |
 | A batch larger than all windows of a consumer's quota | is never returned | is returned, and the consumer is throttled afterwards |
 | The offset deltas of a batch's records are not consecutive, for example all 0 | stores an uncompressed batch, whose records then share an offset | returns INVALID_RECORD |
 | An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591) | appends it if the partition has no state of the producer, which loses the earlier one | returns NOT_LEADER_OR_FOLLOWER once; a recreated or emptied partition still accepts any first sequence number |

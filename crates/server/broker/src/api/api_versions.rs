@@ -44,8 +44,14 @@ pub(super) fn handle(
         broker.view.record_probe(caller.listener, client_id);
     }
     let image = broker.view.image();
+    let mut api_keys = served_versions(&broker.view, caller.listener);
+    let software = &request.client_software_name;
+    if !broker.telemetry.is_offered_to(software, &image) {
+        let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::code);
+        api_keys.retain(|api| !hidden.contains(&api.api_key));
+    }
     let response = ApiVersionsResponse {
-        api_keys: served_versions(&broker.view, caller.listener),
+        api_keys,
         supported_features: supported_features(caller.version()),
         finalized_features_epoch: image.provenance.offset.0,
         finalized_features: finalized_features(&image.features, broker.view.kraft_version()),
