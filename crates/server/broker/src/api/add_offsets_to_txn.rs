@@ -1,13 +1,12 @@
 //! AddOffsetsToTxn: adds a group's offsets to a transaction. v2: PRODUCER_FENCED. v4: TRANSACTION_ABORTABLE.
 
-use milena_protocol::AddOffsetsToTxnRequest;
+use milena_protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::{
-    Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
-};
+use super::fenced_producers::{self, is_fenced};
+use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, to_coordinator};
 
 pub(super) fn handle(
-    _: &Broker,
+    broker: &Broker,
     caller: &Caller,
     request: AddOffsetsToTxnRequest,
     out: &mut Outbox,
@@ -19,11 +18,7 @@ pub(super) fn handle(
     if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.reject(&request, code);
     }
-    to_coordinator(
-        Action::Transactions,
-        caller,
-        request,
-        ResponseFilters::default(),
-        out,
-    )
+    let is_rejected = |response: &AddOffsetsToTxnResponse| is_fenced(response.error_code);
+    let filters = fenced_producers::log_if(broker, caller, &request.transactional_id, is_rejected);
+    to_coordinator(Action::Transactions, caller, request, filters, out)
 }

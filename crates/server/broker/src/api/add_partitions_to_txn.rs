@@ -8,6 +8,7 @@ use milena_protocol::add_partitions_to_txn_response::{
 };
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
+use super::fenced_producers::{self, is_fenced};
 use super::to_coordinator;
 use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use crate::view::View;
@@ -32,11 +33,21 @@ pub(super) fn handle(
     let mut filters = ResponseFilters::default();
     if caller.version() >= 4 {
         filters.add(|response: &mut AddPartitionsToTxnResponse| response.is_pipelined = true);
+    } else {
+        let id = &request.v3_and_below_transactional_id;
+        filters = fenced_producers::log_if(broker, caller, id, has_fenced_partition);
     }
     match result {
         Ok(()) => to_coordinator(Action::Transactions, caller, request, filters, out),
         Err(result) => caller.respond(&result),
     }
+}
+
+fn has_fenced_partition(response: &AddPartitionsToTxnResponse) -> bool {
+    let topics = response.results_by_topic_v3_and_below.iter();
+    topics
+        .flat_map(|topic| &topic.results_by_partition)
+        .any(|partition| is_fenced(partition.partition_error_code))
 }
 
 /// Either all topics are added or none. If one is unauthorized or unknown, the others are not attempted.

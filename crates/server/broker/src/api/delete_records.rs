@@ -3,15 +3,28 @@
 //! With `flush.messages=1`, the leader's new log start offset is durable before the response.
 
 use milena_base::collections::BTreeMap;
-use milena_base::{ErrorCode, Offset};
+use milena_base::{ErrorCode, LogCause, Offset};
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
+use tracing::{debug, info};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::view::topics;
+
+/// Kafka Streams deletes the records that it has processed from these topics, by default every 30 seconds.
+const REPARTITION_SUFFIX: &str = "-repartition";
+const LOGGED_PARTITIONS_MAX: usize = 10;
+
+/// The result for one partition.
+struct Deletion {
+    old_start: Offset,
+    new_start: Offset,
+    /// The log directory, if the topic is flushed.
+    flushed_dir: Option<usize>,
+}
 
 pub(super) fn handle(
     broker: &Broker,
@@ -34,6 +47,7 @@ pub(super) fn handle(
     let mut to_flush: BTreeMap<usize, Vec<(usize, usize)>> = BTreeMap::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut deleted = Vec::new();
         for partition in &topic.partitions {
             let Some(before_offset) = offsets.remove(&(&topic.name, partition.partition_index))
             else {
@@ -44,12 +58,15 @@ pub(super) fn handle(
                 delete_partition_records(broker, &topic.name, index, before_offset, out)
             });
             let (low_watermark, code) = match result {
-                Ok((start, flushed_dir)) => {
-                    if let Some(dir) = flushed_dir {
+                Ok(deletion) => {
+                    if deletion.new_start > deletion.old_start {
+                        deleted.push((index, deletion.new_start));
+                    }
+                    if let Some(dir) = deletion.flushed_dir {
                         let position = (topics.len(), partitions.len());
                         to_flush.entry(dir).or_default().push(position);
                     }
-                    (start.0, ErrorCode::None)
+                    (deletion.new_start.0, ErrorCode::None)
                 }
                 Err(code) => (-1, code),
             };
@@ -59,6 +76,7 @@ pub(super) fn handle(
                 error_code: code.code(),
             });
         }
+        log_deletion(broker, caller, &topic.name, &deleted);
         if !partitions.is_empty() {
             topics.push(DeleteRecordsTopicResult {
                 name: topic.name.clone(),
@@ -66,6 +84,19 @@ pub(super) fn handle(
             });
         }
     }
+    flush_log_starts(broker, to_flush, &mut topics, out);
+    caller.respond(&DeleteRecordsResponse {
+        topics,
+        ..DeleteRecordsResponse::default()
+    })
+}
+
+fn flush_log_starts(
+    broker: &Broker,
+    to_flush: BTreeMap<usize, Vec<(usize, usize)>>,
+    topics: &mut [DeleteRecordsTopicResult],
+    out: &mut Outbox,
+) {
     for (dir, positions) in to_flush {
         if let Err(fault) = broker.partitions.write_log_starts_now(dir) {
             broker.partitions.on_fault(fault, out);
@@ -76,10 +107,32 @@ pub(super) fn handle(
             }
         }
     }
-    caller.respond(&DeleteRecordsResponse {
-        topics,
-        ..DeleteRecordsResponse::default()
-    })
+}
+
+/// `deleted` has the partitions whose log start offset has risen, with the new one.
+fn log_deletion(broker: &Broker, caller: &Caller, topic: &str, deleted: &[(i32, Offset)]) {
+    if deleted.is_empty() {
+        return;
+    }
+    let listed = deleted.iter().take(LOGGED_PARTITIONS_MAX);
+    let listed: Vec<String> = listed
+        .map(|(index, start)| format!("{topic}-{index} before offset {start}"))
+        .collect();
+    let line = format!(
+        "records were deleted by {}: {}",
+        caller.description(),
+        listed.join(", ")
+    );
+    let partitions = deleted.len();
+    let limit = &broker.view.log_limits.deleted_records;
+    if !topic.ends_with(REPARTITION_SUFFIX)
+        && let Some(id) = broker.view.topic_id(topic)
+        && let Some(count) = limit.count_cause(id, LogCause::exact(&line), caller.now.mono)
+    {
+        info!(partitions, count, "{line}");
+    } else {
+        debug!(partitions, "{line}");
+    }
 }
 
 /// The response lists each topic once.
@@ -103,14 +156,13 @@ fn authorize(caller: &Caller, policy: &TopicPolicy, topic: &str) -> Result<(), E
     Ok(())
 }
 
-/// Returns the log start offset, and the log directory if the topic is flushed.
 fn delete_partition_records(
     broker: &Broker,
     topic: &Str,
     index: i32,
     before_offset: Offset,
     out: &mut Outbox,
-) -> Result<(Offset, Option<usize>), ErrorCode> {
+) -> Result<Deletion, ErrorCode> {
     let (id, hosted) = broker.partitions.find_by_name(topic, index)?;
     if topics::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
@@ -119,9 +171,14 @@ fn delete_partition_records(
         return Err(ErrorCode::PolicyViolation);
     }
     broker.partitions.check_leader(&hosted)?;
+    let old_start = hosted.partition.offsets().log_start;
     let deleted = hosted.partition.delete_records(before_offset);
     // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
-    let start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
-    Ok((start, hosted.flushes_each_append().then(|| hosted.dir())))
+    let new_start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
+    Ok(Deletion {
+        old_start,
+        new_start,
+        flushed_dir: hosted.flushes_each_append().then(|| hosted.dir()),
+    })
 }

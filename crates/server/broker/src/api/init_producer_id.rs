@@ -1,10 +1,11 @@
 //! InitProducerId. v3: a producer may send its previous id and epoch. v4: PRODUCER_FENCED. v6: two-phase commit.
 
 use milena_base::ErrorCode;
-use milena_protocol::InitProducerIdRequest;
+use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::fenced_producers::{self, is_fenced};
 use super::routing::client_request;
-use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
 
@@ -25,7 +26,7 @@ pub(super) fn handle(
     if !id_and_epoch_agree || transactional_id == Some("") {
         return reject(ErrorCode::InvalidRequest);
     }
-    if transactional_id.is_none() {
+    let Some(id) = transactional_id else {
         let may_write = caller.may(Operation::IdempotentWrite, Resource::Cluster)
             || caller
                 .authorize(Operation::Write, Resource::SomeTopic)
@@ -39,8 +40,10 @@ pub(super) fn handle(
             return reject(ErrorCode::ClusterAuthorizationFailed);
         }
         return Reply::Parked;
-    }
-    let request = client_request(caller, request, ResponseFilters::default());
+    };
+    let is_rejected = |response: &InitProducerIdResponse| is_fenced(response.error_code);
+    let filters = fenced_producers::log_if(broker, caller, id, is_rejected);
+    let request = client_request(caller, request, filters);
     out.post(TxnEvent::InitProducerId(request));
     Reply::Parked
 }

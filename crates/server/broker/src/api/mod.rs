@@ -52,6 +52,7 @@ mod end_quorum_epoch;
 mod end_txn;
 mod envelope;
 mod expire_delegation_token;
+mod fenced_producers;
 mod fetch;
 mod fetch_snapshot;
 mod find_coordinator;

@@ -8,6 +8,7 @@ use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
+use super::fenced_producers::{self, is_fenced};
 use super::routing::client_request;
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{authorize_topic, remove_unauthorized};
@@ -30,7 +31,7 @@ pub(super) fn handle(
     if let Err(code) = authorize(caller, &request) {
         return caller.reject(&request, code);
     }
-    let filters = remove_unauthorized_topics(&broker.view, caller, &mut request);
+    let mut filters = remove_unauthorized_topics(&broker.view, caller, &mut request);
     let unknown = UnknownPartitions::of(&broker.view, &request, caller.version());
     // An empty group id must not open a transaction. Unknown partitions keep their own error.
     if !unknown.has_known || request.group_id.is_empty() {
@@ -50,6 +51,8 @@ pub(super) fn handle(
     let transactional_id = request.transactional_id.detached();
     let producer_id = request.producer_id;
     let producer_epoch = request.producer_epoch;
+    let log = fenced_producers::log_if(broker, caller, &transactional_id, has_fenced_partition);
+    filters.extend(log);
     let commit = client_request(caller, request, filters);
     match verification {
         Ok(Verification::Required(guard)) => {
@@ -76,6 +79,11 @@ pub(super) fn handle(
         }),
     }
     Reply::Parked
+}
+
+fn has_fenced_partition(response: &TxnOffsetCommitResponse) -> bool {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| is_fenced(partition.error_code))
 }
 
 fn authorize(caller: &Caller, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {

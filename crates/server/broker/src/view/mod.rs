@@ -14,6 +14,7 @@ pub(crate) mod encoded_topics;
 pub(crate) mod group_cache;
 mod late_requests;
 mod links;
+mod log_limits;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;
@@ -76,8 +77,7 @@ pub struct View {
     /// Set if the I/O layer has a reloadable log filter.
     loggers: OnceLock<Loggers>,
     memory_budget: OnceLock<MemoryBudget>,
-    /// Limits the log lines about rejected batches, by topic id and error code.
-    pub(crate) rejection_log_limit: milena_base::LogLimit<(milena_base::Uuid, i16)>,
+    pub(crate) log_limits: log_limits::LogLimits,
     pub(crate) misrouted_batches: misrouted::MisroutedBatches,
     /// Authorizes requests against the ACLs of the published metadata.
     authorizer: Option<Arc<StandardAuthorizer>>,
@@ -126,7 +126,7 @@ impl View {
             kraft_version: AtomicI16::new(0),
             loggers: OnceLock::new(),
             memory_budget: OnceLock::new(),
-            rejection_log_limit: milena_base::LogLimit::new(64, milena_base::WhenFull::Skip),
+            log_limits: log_limits::LogLimits::default(),
             misrouted_batches: misrouted::MisroutedBatches::default(),
             certificate_check: OnceLock::new(),
             bootstrap_users: OnceLock::new(),

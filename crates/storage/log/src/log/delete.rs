@@ -32,6 +32,8 @@ pub struct RetentionResult {
     pub log_start: Offset,
     /// Why the segments were deleted: the configuration key and its limit.
     pub reasons: Vec<String>,
+    /// The newest timestamp in the segments that were deleted for their age.
+    pub newest_expired: Option<Timestamp>,
     /// A timestamp in the oldest segment that lies in the future. It is reported once for each segment.
     pub future_timestamp: Option<Timestamp>,
 }
@@ -174,8 +176,11 @@ impl Log {
             Removal::LocalCopy => self.first_arrival()?,
             Removal::Records => Timestamp::NONE,
         };
+        let deleted_before = result.segments;
+        let mut timestamps = Vec::new();
         self.drop_while(result, check, reason, |segment, next| {
             let newest = segment.age_timestamp()?;
+            timestamps.push(newest);
             let time = if newest > now.wall {
                 future_timestamp = Some((segment.base(), newest));
                 segment.written_at()?
@@ -189,6 +194,8 @@ impl Log {
             };
             Ok(now.wall.0 - time.0 > ms_max)
         })?;
+        timestamps.truncate(result.segments - deleted_before);
+        result.newest_expired = timestamps.into_iter().max();
         result.future_timestamp = future_timestamp
             .filter(|(_, time)| time.0.saturating_sub(now.wall.0) > FUTURE_TOLERANCE_MS)
             .filter(|(base, _)| self.reported_future.replace(*base) != Some(*base))

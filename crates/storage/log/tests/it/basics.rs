@@ -337,6 +337,8 @@ fn timestamps_in_the_future_do_not_stop_retention() {
     let result = retain(&mut log, 1_000_101);
     assert_eq!(result.segments, 1, "the file's time counts");
     assert_eq!(result.reasons, ["retention.ms is 100"]);
+    assert_eq!(unchanged.newest_expired, None);
+    assert_eq!(result.newest_expired, Some(Timestamp(future)));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::{BTreeMap, BTreeSet};
-use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
+use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition, UtcTime, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;
 use tracing::{debug, info, warn};
@@ -435,11 +435,33 @@ fn log_retention_result(hosted: &Hosted, retention: &RetentionResult) {
     let name = &hosted.partition.name;
     if retention.segments > 0 {
         let reason = retention.reasons.join(", ");
-        info!(partition = %name, segments = retention.segments, bytes = retention.bytes, log_start = retention.log_start.0, "retention dropped segments: {reason}");
+        let newest = retention
+            .newest_expired
+            .map(describe_newest)
+            .unwrap_or_default();
+        info!(partition = %name, segments = retention.segments, bytes = retention.bytes, log_start = retention.log_start.0, "retention dropped segments: {reason}{newest}");
     }
     if let Some(time) = retention.future_timestamp {
         warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
     }
+}
+
+/// Explains why records that have just arrived can already be expired.
+fn describe_newest(timestamp: Timestamp) -> String {
+    /// The years 2001 to 2286.
+    const PLAUSIBLE_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
+    let time = UtcTime::from_timestamp(timestamp);
+    let hint = if PLAUSIBLE_SECONDS.contains(&timestamp.0) {
+        "; the producer seems to send seconds instead of milliseconds"
+    } else {
+        ""
+    };
+    format!(
+        ", and their newest timestamp is {} ({} {} UTC){hint}",
+        timestamp.0,
+        time.date(),
+        time.clock()
+    )
 }
 
 fn due_deletions_and_flush(
