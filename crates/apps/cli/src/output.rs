@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_base::{Timestamp, UtcTime};
 use milena_client::{Error, Metric, now_millis};
@@ -99,16 +100,21 @@ pub fn version() -> String {
     format!("Milena {} (Kafka 4.4.0)", env!("CARGO_PKG_VERSION"))
 }
 
+static OUTLIVES_TERMINAL: AtomicBool = AtomicBool::new(false);
+
+/// Makes [`out`] ignore a closed terminal, so that the tool can still leave its group or send its last records.
+pub(crate) fn outlive_terminal() {
+    OUTLIVES_TERMINAL.store(std::io::stdout().is_terminal(), Ordering::Relaxed);
+}
+
 /// Writes to stdout. If the pipe is closed, the tool exits silently, as is usual in a pipeline.
 pub fn out(text: impl Display) {
     let mut stdout = std::io::stdout().lock();
     if stdout.is_terminal() {
         progress::hide();
     }
-    if write!(stdout, "{text}")
-        .and_then(|()| stdout.flush())
-        .is_err()
-    {
+    let written = write!(stdout, "{text}").and_then(|()| stdout.flush());
+    if written.is_err() && !OUTLIVES_TERMINAL.load(Ordering::Relaxed) {
         std::process::exit(1);
     }
 }

@@ -19,21 +19,16 @@ use milena_record_tools::commands as record_tools;
 use milena_zk_migration::FindOldCluster;
 
 pub use milena_cli::output::{err, out, shell_word, version};
-pub use milena_cli::settings;
+pub use milena_cli::{settings, signals};
 pub use shared::hints::command;
 use shared::old_flags;
 pub use shared::old_flags::tool_of_class;
 
-/// Blocks until the process receives SIGINT or SIGTERM.
+/// Blocks until the process receives a stop signal.
 pub fn wait_for_stop() -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
     milena_client::run(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        tokio::select! {
-            _ = interrupt.recv() => Ok(()),
-            _ = terminate.recv() => Ok(()),
-        }
+        signals::StopSignals::register()?.next().await;
+        Ok(())
     })
 }
 

@@ -12,6 +12,7 @@ use milena_base::{Prng, Uuid};
 use milena_config::Properties;
 use milena_tools::shell_word;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use milena_tools::signals::StopSignals;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -45,7 +46,7 @@ pub enum Event {
     DumpThreads,
 }
 
-/// Runs the cluster until SIGINT or SIGTERM.
+/// Runs the cluster until a stop signal.
 pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
     match milena_client::run(run(nodes, options, overrides)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -74,7 +75,7 @@ async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), 
     cluster_files::check_overrides(&overrides, options)?;
     // Signals are handled before a temporary directory exists, so that none can leave it behind.
     let (sender, mut events) = unbounded_channel();
-    forward_signals(options, &sender)?;
+    forward_signals(&sender)?;
     if options.is_json || options.exits_on_stdin_close {
         let sender = sender.clone();
         let forward = move |line| drop(sender.send(Event::Command(line)));
@@ -113,27 +114,24 @@ fn create_dir(options: &Options) -> Result<ClusterDir, String> {
     Ok(ClusterDir(path))
 }
 
-fn forward_signals(options: &Options, events: &UnboundedSender<Event>) -> Result<(), String> {
-    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-    // A closed terminal ends the parent too. Other clusters must keep ignoring this signal under `nohup`.
-    kinds.extend(options.exits_on_stdin_close.then(SignalKind::hangup));
-    for kind in kinds.into_iter().chain([SignalKind::quit()]) {
-        let mut signals =
-            signal(kind).map_err(|error| format!("cannot handle signals: {error}"))?;
-        let events = events.clone();
-        let is_quit = kind == SignalKind::quit();
-        let event = move || {
-            if is_quit {
-                Event::DumpThreads
-            } else {
-                Event::Signal
-            }
-        };
-        tokio::spawn(async move {
-            while signals.recv().await.is_some() && events.send(event()).is_ok() {}
-        });
-    }
+fn forward_signals(events: &UnboundedSender<Event>) -> Result<(), String> {
+    let failed = |error| format!("cannot handle signals: {error}");
+    let stops = StopSignals::register().map_err(failed)?;
+    tokio::spawn(forward_stops(stops, events.clone()));
+    let mut quits = signal(SignalKind::quit()).map_err(failed)?;
+    let events = events.clone();
+    tokio::spawn(async move {
+        while quits.recv().await.is_some() && events.send(Event::DumpThreads).is_ok() {}
+    });
     Ok(())
+}
+
+/// A second signal kills the nodes. SIGHUP does not count as one, because a closing terminal sends it twice.
+async fn forward_stops(mut signals: StopSignals, events: UnboundedSender<Event>) {
+    signals.next().await;
+    while events.send(Event::Signal).is_ok() {
+        while signals.next().await == SignalKind::hangup().as_raw_value() {}
+    }
 }
 
 pub struct Cluster {

@@ -157,7 +157,7 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
     written
 }
 
-/// The events that shut the tool down cleanly, even while no records arrive: Ctrl-C, SIGTERM, and a closed standard
+/// The events that shut the tool down cleanly, even while no records arrive: a stop signal, and a closed standard
 /// output (as with `head`).
 pub(crate) struct Events {
     signals: StopSignals,

@@ -24,7 +24,6 @@ use milena_config::{NodeConfig, Properties, keys};
 use milena_connection::Limits;
 use milena_disk::{OsDisk, ReadLimit};
 use milena_web::Sockets;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::info;
 
@@ -34,6 +33,7 @@ use crate::observe::strimzi_agent::StrimziAgent;
 use crate::observe::{jmx_exporter, metrics, otlp};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFileBudget;
+use crate::os::signals::listen_for_stop;
 use crate::os::socket::SocketOptions;
 use crate::os::{limits, memory, thread};
 use crate::peers::{self, CallSender};
@@ -64,7 +64,7 @@ pub struct ReadyNode {
     pub metrics: crate::context::app_metrics::AppMetrics,
 }
 
-/// Runs a node until it receives SIGTERM or SIGINT, or until `stop` fires or is dropped. `ready` is called once, when
+/// Runs a node until it receives a stop signal, or until `stop` fires or is dropped. `ready` is called once, when
 /// clients are served. `loggers` controls the process's log levels.
 pub fn run(
     config: NodeConfig,
@@ -456,12 +456,5 @@ fn stop_signal(
             "told so"
         }));
     }
-    let mut sigterm = signal(SignalKind::terminate()).map_err(ServerError::Signals)?;
-    let mut sigint = signal(SignalKind::interrupt()).map_err(ServerError::Signals)?;
-    Ok(Box::pin(async move {
-        tokio::select! {
-            _ = sigterm.recv() => "SIGTERM",
-            _ = sigint.recv() => "SIGINT",
-        }
-    }))
+    Ok(Box::pin(listen_for_stop().map_err(ServerError::Signals)?))
 }

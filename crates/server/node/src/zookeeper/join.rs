@@ -13,7 +13,6 @@ use milena_zk_migration::{
     AccessError, Addresses, ConnectError, Member, MembershipError, NodeStorage, ZooKeeperStart,
 };
 use milena_zookeeper::{Address, Tree, nodes};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::channel;
 use tracing::{info, warn};
 
@@ -22,7 +21,7 @@ use super::probe::controller_probe;
 use super::wait_log::WaitLog;
 use super::{Membership, SignalGuard};
 use crate::os::clock::Clock;
-use crate::os::{host, limits, thread};
+use crate::os::{host, limits, signals, thread};
 
 /// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,17 +37,12 @@ const CONNECT_STEP: Duration = Duration::from_millis(500);
 fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
     let listen = async move {
-        let signals = (
-            signal(SignalKind::terminate()),
-            signal(SignalKind::interrupt()),
-        );
-        let (Ok(mut sigterm), Ok(mut sigint)) = signals else {
+        let Ok(stop) = signals::listen_for_stop() else {
             return;
         };
         tokio::select! {
             _ = dropped => return,
-            _ = sigterm.recv() => {}
-            _ = sigint.recv() => {}
+            _ = stop => {}
         }
         info!("stopped before joining a cluster");
         std::process::exit(0);

@@ -32,7 +32,7 @@ const FAST_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The request timeout of a running node, and the total timeout at shutdown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ends the process on SIGTERM and SIGINT until it is dropped. The node must handle them by then, or they are lost.
+/// Ends the process on a stop signal until it is dropped. The node must handle them by then, or they are lost.
 pub(crate) type SignalGuard = tokio::sync::oneshot::Sender<()>;
 
 /// A member of a cluster, and its session.

@@ -65,7 +65,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     })
 }
 
-/// Runs the producer. On SIGINT or SIGTERM, it sends the lines that were read and exits as Kafka's does.
+/// Runs the producer. On a stop signal, it sends the lines that were read and exits as Kafka's does.
 async fn until_signal(
     producing: impl Future<Output = Result<i32, Stop>>,
     input: mpsc::WeakSender<Line>,

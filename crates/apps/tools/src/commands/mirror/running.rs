@@ -5,9 +5,9 @@ use std::io::IsTerminal;
 
 use milena_cli::output::log;
 use milena_cli::progress;
+use milena_cli::signals::StopSignals;
 use milena_mirror::replicator::State;
 use milena_mirror::{Config, Error, Event, Report};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::metrics::LatestReport;
 
@@ -16,17 +16,13 @@ const BAR_WIDTH: usize = 20;
 const LINE_INTERVAL_MS: i64 = 10_000;
 const LOGGER: &str = "milena.mirror";
 
-/// Copies until the process receives SIGINT or SIGTERM.
+/// Copies until the process receives a stop signal.
 pub(super) async fn until_stopped(config: &Config) -> Result<(), Error> {
-    let listen = |kind| {
-        signal(kind).map_err(|error| Error::Refused(format!("cannot handle signals: {error}")))
-    };
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
+    let mut signals = StopSignals::register()
+        .map_err(|error| Error::Refused(format!("cannot handle signals: {error}")))?;
     tokio::select! {
         error = milena_mirror::run(config) => return Err(error),
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
+        _ = signals.next() => {}
     }
     log(
         "INFO",
