@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use rustix::fs::{Mode, OFlags, open};
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process_group};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
@@ -20,6 +21,8 @@ const ERASE_LINE: &str = "\r\x1b[K";
 /// Both ends of a terminal.
 pub fn terminal() -> (File, OwnedFd) {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
+    // A child with a copy of this end would prevent the hangup.
+    fcntl_setfd(&master, FdFlags::CLOEXEC).expect("it is open");
     grantpt(&master).expect("it is ours");
     unlockpt(&master).expect("it is ours");
     let name = ptsname(&master, Vec::new()).expect("it has a name");
