@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use milena_base::{Prng, Uuid};
 use milena_config::Properties;
 use milena_tools::shell_word;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use milena_tools::signals::StopSignals;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
