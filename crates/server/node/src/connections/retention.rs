@@ -99,9 +99,12 @@ mod tests {
                 Poll::Ready(())
             }
         });
-        tokio::time::timeout(RETENTION_TIME, released)
-            .await
-            .unwrap();
+        // `timeout` would poll once more at its deadline, and so hide a lost wake-up.
+        tokio::select! {
+            biased;
+            () = sleep(RETENTION_TIME) => panic!("the task was not woken"),
+            () = released => {}
+        }
         assert!(busy().is_active());
     }
 }
