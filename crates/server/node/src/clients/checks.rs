@@ -11,7 +11,7 @@ use tracing::info;
 use crate::context::NodeContext;
 use crate::threads::network_threads;
 
-/// A timeout takes effect up to this much later.
+/// A timeout normally takes effect up to this much later.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 pub async fn check_connections(node: Arc<NodeContext>) {

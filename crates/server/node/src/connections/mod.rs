@@ -142,9 +142,12 @@ impl Connections {
         }
     }
 
+    /// A table that is in use is left for the next call. Its reader may be a preempted thread of low priority, and
+    /// waiting for that would block the polling thread and every later reader.
     pub fn start_due_checks(&self, now: Instant) {
-        for table in self.tables.iter() {
-            let due = write_lock(table).take_due_checks(now);
+        for mut table in self.tables.iter().flat_map(RwLock::try_write) {
+            let due = table.take_due_checks(now);
+            drop(table);
             due.iter().for_each(|connection| connection.start_check());
         }
     }
@@ -277,6 +280,9 @@ fn add_connection_traffic(totals: &mut ListenerTraffic, traffic: &Traffic) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
     use super::*;
 
     #[derive(Default)]
@@ -330,6 +336,26 @@ mod tests {
         assert_eq!([2999, 3000].map(checks_until), [999, 1000]);
         connections.open(ConnectionId(1001), counter.clone(), Instant(4000));
         assert_eq!(checks_until(4000), 1001);
+    }
+
+    #[test]
+    fn checks_do_not_wait_for_the_reader_of_a_table() {
+        let connections = Connections::default();
+        let counter = Arc::new(TestConnection::default());
+        for id in [1, 2] {
+            connections.open(ConnectionId(id), counter.clone(), Instant::ZERO);
+        }
+        let (sender, checks) = channel();
+        std::thread::scope(|scope| {
+            let _reader = read_lock(connections.tables.get(1));
+            scope.spawn(|| {
+                connections.start_due_checks(Instant::ZERO);
+                sender.send(counter.checks.get()).unwrap();
+            });
+            assert_eq!(checks.recv_timeout(Duration::from_secs(20)), Ok(1));
+        });
+        connections.start_due_checks(Instant::ZERO);
+        assert_eq!(counter.checks.get(), 2);
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub const NETWORK_THREADS: &str = "network";
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest time between two checks while requests are served. Only I/O that blocks no network thread is noticed so late.
 const BUSY_SLEEP_MAX: Duration = Duration::from_millis(250);
+/// The same after a check that saw no request, even if requests begin meanwhile.
 const IDLE_SLEEP_MAX: Duration = WATCHDOG_INTERVAL_MAX;
 /// How often the watchdog looks for stuck threads.
 const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
