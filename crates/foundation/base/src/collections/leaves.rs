@@ -32,10 +32,18 @@ pub(super) struct Root<E> {
     len: usize,
 }
 
-/// The entries in a full leaf: 4 to 8 KiB, but at least 32. It is a power of two, because a vector grows by doubling.
+/// The entries in a full leaf, unless the map is huge: 4 to 8 KiB, but at least 32. It is a power of two, because a
+/// vector grows by doubling.
 const fn leaf_capacity(entry_size: usize) -> usize {
     let fitting = 8192 / entry_size.next_power_of_two();
     if fitting < 32 { 32 } else { fitting }
+}
+
+/// Whether a leaf that has reached the usual capacity is split. A split moves the list of leaves, so they double in
+/// length whenever that would cost more than filling them. Filling a huge map would otherwise take quadratic time.
+fn should_split(len: usize, entry_size: usize, leaf_count: usize) -> bool {
+    let bytes_to_fill = len * len * entry_size / 4;
+    len.is_power_of_two() && bytes_to_fill >= leaf_count * size_of::<Vec<()>>()
 }
 
 impl<E> Leaves<E> {
@@ -111,8 +119,10 @@ impl<E> Leaves<E> {
     }
 
     pub fn insert(&mut self, mut at: Position, entry: E) -> &mut E {
-        if self.as_mut_slice()[at.leaf].len() == Self::CAPACITY {
-            at = self.split_leaf(at);
+        let leaves = self.as_slice();
+        let len = leaves[at.leaf].len();
+        if len >= Self::CAPACITY && should_split(len, size_of::<E>(), leaves.len()) {
+            at = self.split_leaf(at, len);
         }
         if let Leaves::Many(root) = self {
             root.len += 1;
@@ -120,19 +130,18 @@ impl<E> Leaves<E> {
         self.as_mut_slice()[at.leaf].insert_mut(at.index, entry)
     }
 
-    /// Makes room in a full leaf, and returns where the gap `at` is now.
+    /// Makes room in a full leaf of `len` entries, and returns where the gap `at` is now.
     #[cold]
-    fn split_leaf(&mut self, at: Position) -> Position {
+    fn split_leaf(&mut self, at: Position, len: usize) -> Position {
         // Entries that arrive in order leave full leaves behind.
         let is_append = at == self.end();
-        let kept = Self::CAPACITY / if is_append { 1 } else { 2 };
+        let kept = if is_append { len } else { len / 2 };
         let right = self.as_mut_slice()[at.leaf].split_off(kept);
         let leaf = at.leaf + 1;
         match self {
             Leaves::Many(root) => root.leaves.insert(leaf, right),
             Leaves::One(left) => {
                 let leaves = vec![mem::take(left), right];
-                let len = Self::CAPACITY;
                 *self = Leaves::Many(Box::new(Root { leaves, len }));
             }
         }
@@ -144,15 +153,14 @@ impl<E> Leaves<E> {
 
     /// Removes an entry, and moves `at` to the gap that it leaves.
     pub fn remove(&mut self, at: &mut Position) -> E {
-        let entry = self.as_mut_slice()[at.leaf].remove(at.index);
-        match self {
-            Leaves::One(leaf) => shrink_if_sparse(leaf),
-            Leaves::Many(root) => {
-                root.len -= 1;
-                root.merge_if_sparse(at);
-                if let [only] = root.leaves.as_mut_slice() {
-                    *self = Leaves::One(mem::take(only));
-                }
+        let leaf = &mut self.as_mut_slice()[at.leaf];
+        let entry = leaf.remove(at.index);
+        shrink_if_sparse(leaf);
+        if let Leaves::Many(root) = self {
+            root.len -= 1;
+            root.merge_if_sparse(at);
+            if let [only] = root.leaves.as_mut_slice() {
+                *self = Leaves::One(mem::take(only));
             }
         }
         entry

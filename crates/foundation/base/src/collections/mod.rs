@@ -2,8 +2,8 @@
 //!
 //! A generic collection is compiled again for each type of entry, and Milena has about 700 of those. The trees here
 //! have at most two levels, both of which are plain vectors. A lookup is a binary search, so no choice of keys slows it.
-//! An insertion or a removal moves a few kilobytes at most, except that splitting or merging a leaf also moves 24 bytes
-//! for each later leaf. That cost dominates beyond about ten million entries.
+//! An insertion or a removal moves a few kilobytes. Beyond tens of megabytes, that cost grows with the cube root of the
+//! size. `split_off` visits every leaf, and an iterator's `min` and `max` visit every entry.
 //!
 //! Two results differ from the standard library's: a reversed range is empty instead of a panic, and `collect` keeps
 //! the first of equal keys with the last value, as `insert` does.

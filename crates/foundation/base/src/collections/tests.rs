@@ -178,3 +178,17 @@ fn memory_follows_the_number_of_entries() {
     map.retain(|key, _| *key == 0);
     assert!(slots(&map) <= 16);
 }
+
+#[test]
+fn a_huge_map_has_longer_leaves() {
+    let keys = 0..200_000;
+    let entries = keys.clone().rev().map(|key| (key, [key; 31]));
+    let mut map: BTreeMap<u64, Value> = entries.collect();
+    assert!(map.leaves.as_slice().len() < 8000);
+    assert!(map.keys().copied().eq(keys));
+    // One long leaf remains, and is split again.
+    map.split_off(&(map.leaves.as_slice()[0].len() as u64));
+    map.extend((0..500).map(|key| (key, [key; 31])));
+    assert_eq!(map.len(), 500);
+    assert!(map.into_keys().eq(0..500));
+}
