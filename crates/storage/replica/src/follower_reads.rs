@@ -18,6 +18,7 @@ pub(crate) struct FollowerReads {
     /// The high watermark at a consumer's last read. Until it changes, a waiting consumer causes no further read.
     read_high_watermark: AtomicI64,
     redirect_until: AtomicU64,
+    committed_at: AtomicU64,
 }
 
 impl Default for FollowerReads {
@@ -26,6 +27,7 @@ impl Default for FollowerReads {
             consumer_until: AtomicU64::new(Instant::ZERO.0),
             read_high_watermark: AtomicI64::new(Offset::NONE.0),
             redirect_until: AtomicU64::new(Instant::ZERO.0),
+            committed_at: AtomicU64::new(Instant::ZERO.0),
         }
     }
 }
@@ -49,6 +51,17 @@ impl Partition {
         let has_consumers = now.0 < reads.consumer_until.load(Ordering::Relaxed)
             || high_watermark.0 == reads.read_high_watermark.load(Ordering::Relaxed);
         (has_consumers && high_watermark < log_end).then_some(high_watermark)
+    }
+
+    /// Records that a follower's fetch has advanced this leader's high watermark.
+    pub fn record_commit(&self, now: Instant) {
+        let stored = &self.follower_reads.committed_at;
+        stored.store(now.0, Ordering::Relaxed);
+    }
+
+    /// The time of the last [`Partition::record_commit`].
+    pub fn committed_at(&self) -> Instant {
+        Instant(self.follower_reads.committed_at.load(Ordering::Relaxed))
     }
 
     /// Records that this leader redirects a consumer to a follower. Returns false if it has also done so recently.

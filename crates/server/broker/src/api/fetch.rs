@@ -48,7 +48,6 @@ use crate::waiting::sessions::{
 };
 use crate::waiting::wakeups::Wakeups;
 use limited::SkippedReads;
-use nearby::HighWatermarkWait;
 use parked::ParkedFetch;
 
 /// The first version that names topics by id.
@@ -253,7 +252,8 @@ struct ReadAttempt {
     skipped: SkippedReads,
     /// Whether a partition's next batch did not fit.
     has_backlog: bool,
-    high_watermark_wait: HighWatermarkWait,
+    /// When to respond without records, because a follower's consumers wait for a high watermark in `results`.
+    high_watermark_due_at: Option<Instant>,
     /// The events for the high watermarks that a follower's positions have advanced, and for redirected consumers.
     wakeups: Wakeups,
 }
@@ -271,8 +271,8 @@ impl Fetch {
         let connection = Some(self.caller.to.connection);
         let watch_keys = self.watch_keys(&broker.view);
         let parked = ParkedFetch::new(self, &attempt, deadline);
-        let first_deadline = parked.first_deadline();
-        waiting.park(parked, connection, watch_keys, first_deadline, out);
+        let due_at = attempt.high_watermark_due_at.unwrap_or(deadline);
+        waiting.park(parked, connection, watch_keys, due_at.min(deadline), out);
         Reply::Parked
     }
 
@@ -386,6 +386,7 @@ impl Fetch {
                 Ok((PartitionReadOutcome::Local(result, next), hosted)) => {
                     next_read = next;
                     attempt.has_backlog |= next == NextRead::Backlog;
+                    attempt.schedule_high_watermark(self, watcher, &result, &hosted);
                     attempt.add_result(partition, result, hosted)
                 }
                 Ok((PartitionReadOutcome::Remote(result, read), hosted)) => {
@@ -403,7 +404,6 @@ impl Fetch {
                     error_data(partition, code)
                 }
             };
-            attempt.high_watermark_wait.add(watcher, &data);
             attempt.results.push(PartitionResult {
                 requested,
                 data,

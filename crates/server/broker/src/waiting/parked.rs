@@ -101,6 +101,13 @@ impl ParkedSlot<'_> {
         self.waiting.waiters.postpone(self.id, deadline);
     }
 
+    /// Makes the request expire at this time, unless its deadline is earlier.
+    pub fn expire_by(&self, deadline: Instant, out: &mut Outbox) {
+        if self.waiting.waiters.expire_by(self.id, deadline) {
+            out.post(Action::WaiterDeadline);
+        }
+    }
+
     /// Adds the request to the read queue of a log directory. It stays parked.
     pub fn queue_read(&self, dir: usize, out: &mut Outbox) {
         let waiter = self.id;

@@ -127,13 +127,15 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         };
         table.parked.insert(id, parked);
         stripe.publish_earliest_deadline(&table);
+        (id, self.advance_expiry_check(deadline))
+    }
+
+    /// Returns whether the expiry thread must be woken for a deadline that has just been published.
+    fn advance_expiry_check(&self, deadline: Instant) -> bool {
+        let next = &self.next_expiry_check;
         // Most deadlines are later, and a load leaves the cache line shared.
-        let must_wake = deadline.0 < self.next_expiry_check.load(Ordering::SeqCst)
-            && deadline.0
-                < self
-                    .next_expiry_check
-                    .fetch_min(deadline.0, Ordering::SeqCst);
-        (id, must_wake)
+        deadline.0 < next.load(Ordering::SeqCst)
+            && deadline.0 < next.fetch_min(deadline.0, Ordering::SeqCst)
     }
 
     /// The waiters that watch this event, to be rechecked outside the lock.
@@ -173,14 +175,32 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
 
     /// Moves the deadline of an expired waiter. Only the expiry thread calls this, so it needs no wake-up.
     pub fn postpone(&self, id: WaiterId, deadline: Instant) {
+        self.move_deadline(id, deadline, |_| true);
+    }
+
+    /// Moves a waiter's deadline to an earlier time. Returns whether the expiry thread must be woken.
+    pub fn expire_by(&self, id: WaiterId, deadline: Instant) -> bool {
+        self.move_deadline(id, deadline, |previous| deadline < previous)
+            && self.advance_expiry_check(deadline)
+    }
+
+    /// Returns false if the waiter is gone, or if `replaces` rejects its current deadline.
+    fn move_deadline(
+        &self,
+        id: WaiterId,
+        deadline: Instant,
+        replaces: impl Fn(Instant) -> bool,
+    ) -> bool {
         let stripe = self.stripe(id.0);
         let mut table = lock(&stripe.table);
-        if let Some(parked) = table.parked.get_mut(&id) {
-            let previous = std::mem::replace(&mut parked.deadline, deadline);
-            table.by_deadline.remove(&(previous, id));
-            table.by_deadline.insert((deadline, id));
-            stripe.publish_earliest_deadline(&table);
-        }
+        let Some(parked) = table.parked.get_mut(&id).filter(|it| replaces(it.deadline)) else {
+            return false;
+        };
+        let previous = std::mem::replace(&mut parked.deadline, deadline);
+        table.by_deadline.remove(&(previous, id));
+        table.by_deadline.insert((deadline, id));
+        stripe.publish_earliest_deadline(&table);
+        true
     }
 
     pub fn get(&self, id: WaiterId) -> Option<Arc<W>> {
@@ -298,6 +318,18 @@ mod tests {
         assert!(expired.iter().map(|(_, deadline)| **deadline).eq(1..=60));
         assert!(expired.iter().all(|(id, _)| waiters.take(*id)));
         assert_eq!(waiters.schedule_expiry_check(), Some(Instant(61)));
+    }
+
+    #[test]
+    fn a_shortened_wait_wakes_the_expiry_thread_and_is_never_extended() {
+        let waiters = Waiters::default();
+        let (id, _) = waiters.park(None, Arc::new(()), vec!['a'], Instant(500));
+        assert!(waiters.expire_by(id, Instant(10)));
+        assert!(!waiters.expire_by(id, Instant(20)));
+        assert_eq!(waiters.schedule_expiry_check(), Some(Instant(10)));
+        assert!(waiters.take(id));
+        assert!(!waiters.expire_by(id, Instant(5)));
+        assert!(is_empty(&waiters));
     }
 
     #[test]

@@ -146,10 +146,7 @@ fn the_fetch_of_a_slower_follower_completes_that_of_a_waiting_one() {
             fast.fetch(node, 1, 0);
             node.advance_ms(delay_ms);
             slow.fetch(node, 1, NOT_REPORTED);
-            assert_eq!(
-                fast.wait(node),
-                (LINGER_MS.saturating_sub(delay_ms), Some(1))
-            );
+            assert_eq!(fast.wait(node), (LINGER_MS, Some(1)));
         }
     }
 }
@@ -207,6 +204,7 @@ fn a_redirect_completes_the_parked_fetch_and_covers_the_time_to_connect() {
     follower.fetch(node, 1, NOT_REPORTED);
     node.advance_ms(100);
     Client::consumer(node, "b").fetch(node, 0, NOT_REPORTED);
+    node.advance_ms(1);
     assert_eq!(follower.wait(node), (0, Some(1)));
 
     follower.fetch_unchanged(node);
@@ -219,6 +217,20 @@ fn a_redirect_completes_the_parked_fetch_and_covers_the_time_to_connect() {
         assert_eq!(follower.wait(node), (wait_ms, Some(offset)));
         node.advance_ms(2000);
     }
+}
+
+#[test]
+fn a_redirect_does_not_make_a_follower_poll_if_its_session_is_refused() {
+    let keys = format!("{SELECTOR}\nmax.incremental.fetch.session.cache.slots=0");
+    let node = &mut start(&keys, &[1, 2]);
+    let mut follower = Client::follower(node, 2, true);
+    assert_eq!(follower.request.session_id, 0);
+    produce(node, "k", None);
+    follower.fetch(node, 1, 0);
+    assert_eq!(follower.wait(node), (LINGER_MS, Some(1)));
+    Client::consumer(node, "b").fetch(node, 0, NOT_REPORTED);
+    follower.fetch(node, 1, NOT_REPORTED);
+    assert_eq!(follower.wait(node), (WAIT_MS, Some(1)));
 }
 
 /// The node's only fetch from its leader.

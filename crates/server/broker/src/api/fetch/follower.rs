@@ -104,6 +104,7 @@ impl PartitionReader<'_> {
         let previous_high_watermark = partition.high_watermark();
         let outcome = self.within_limit(found, replicate);
         if partition.high_watermark() != previous_high_watermark {
+            partition.record_commit(now.mono);
             self.waiting
                 .record_change(found.id, PartitionChange::HighWatermark, wakeups);
             notify_coordinator(hosted, out);

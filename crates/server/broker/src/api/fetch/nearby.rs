@@ -5,40 +5,37 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use milena_protocol::Str;
-use milena_protocol::fetch_response::PartitionData;
+use milena_replica::ReadResult;
 
-use super::{Fetch, HostedPartition, PartitionReader};
+use super::{Fetch, HostedPartition, PartitionReader, ReadAttempt};
 use crate::partitions::hosted::Hosted;
 use crate::view::View;
 use crate::waiting::sessions::{PartitionChange, RequestedPartition, Watcher};
 use crate::waiting::wakeups::Wakeups;
 
-/// How long a follower's fetch waits for records before a high watermark alone completes it. After any response, new
+/// How long a new high watermark waits for records before it alone completes a follower's fetch. After any response, new
 /// records wait a round trip for the next fetch. An immediate one would thus double the latency of a producer that
 /// sends a record when the previous one is acknowledged. This exceeds the 5 ms of Java's default `linger.ms`.
-pub(super) const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
+const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(10);
 
-/// Whether a follower waits for the high watermark of any partition that an attempt has read.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum HighWatermarkWait {
-    #[default]
-    None,
-    Pending,
-    /// The response would let its consumers read further.
-    Advanced,
-}
-
-impl HighWatermarkWait {
-    pub fn add(&mut self, watcher: Option<Watcher>, data: &PartitionData) {
-        let Some(Watcher::FollowerWithConsumers { high_watermark }) = watcher else {
-            return;
-        };
-        let wait = if data.high_watermark > high_watermark {
-            HighWatermarkWait::Advanced
-        } else {
-            HighWatermarkWait::Pending
-        };
-        *self = wait.max(*self);
+impl ReadAttempt {
+    /// Shortens the wait of a follower's fetch if `result` would let its consumers read further.
+    pub(super) fn schedule_high_watermark(
+        &mut self,
+        fetch: &Fetch,
+        watcher: Option<Watcher>,
+        result: &ReadResult,
+        hosted: &Hosted,
+    ) {
+        if let Some(Watcher::FollowerWithConsumers { high_watermark }) = watcher
+            && result.high_watermark.0 > high_watermark
+        {
+            // The producer is acknowledged when the slowest follower fetches, which can be long after this one did.
+            let since = hosted.partition.committed_at().max(fetch.caller.now.mono);
+            let due_at = since + HIGH_WATERMARK_LINGER;
+            let earlier = self.high_watermark_due_at.unwrap_or(due_at);
+            self.high_watermark_due_at = Some(earlier.min(due_at));
+        }
     }
 }
 
@@ -55,7 +52,9 @@ impl Fetch {
         let reported = requested.parameters.high_watermark;
         let now = self.caller.now.mono;
         let expects_consumer = hosted.is_some_and(|it| it.partition.has_recent_redirect(now));
-        let known = match requested.sent_high_watermark {
+        // A session that the cache has refused remembers nothing, so each high watermark would appear to be new.
+        let has_session = self.context.session_id() != 0;
+        let known = match requested.sent_high_watermark.filter(|_| has_session) {
             Some(sent) if expects_consumer => sent,
             // The session keeps the reported value until the follower lists the partition again.
             Some(sent) => sent.max(reported),

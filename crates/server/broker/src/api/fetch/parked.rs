@@ -1,13 +1,11 @@
 //! Completes a parked fetch. The threads that recheck it also run timers and serve other clients, so they read only
 //! from memory. A fetch that needs a device waits for its turn in the read queue of that log directory.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_base::Instant;
 
-use super::nearby::{HIGH_WATERMARK_LINGER, HighWatermarkWait};
 use super::{Fetch, ReadAttempt, ReadPass};
 use crate::events::reply::Outbox;
 use crate::waiting::Waiting;
@@ -24,8 +22,6 @@ pub(super) struct ParkedFetch {
     deadline: Instant,
     /// Whether the first attempt has skipped a partition.
     needs_device: bool,
-    /// Whether [`HIGH_WATERMARK_LINGER`] applies and has not passed yet.
-    is_lingering: AtomicBool,
     queued: Mutex<Option<QueuedRead>>,
 }
 
@@ -40,34 +36,12 @@ struct QueuedRead {
 
 impl ParkedFetch {
     pub fn new(fetch: Fetch, first_attempt: &ReadAttempt, deadline: Instant) -> ParkedFetch {
-        let is_lingering = first_attempt.high_watermark_wait != HighWatermarkWait::None;
         ParkedFetch {
             fetch,
             deadline,
             needs_device: first_attempt.skipped.dir.is_some(),
-            is_lingering: AtomicBool::new(is_lingering),
             queued: Mutex::default(),
         }
-    }
-
-    /// When the timer has to recheck the fetch for the first time.
-    pub fn first_deadline(&self) -> Instant {
-        if self.is_lingering.load(Ordering::SeqCst) {
-            self.deadline
-                .min(self.fetch.caller.now.mono + HIGH_WATERMARK_LINGER)
-        } else {
-            self.deadline
-        }
-    }
-
-    fn has_expired(&self, slot: &ParkedSlot<'_>) -> bool {
-        slot.expired_at >= Some(self.deadline)
-    }
-
-    fn is_satisfied_by(&self, attempt: &ReadAttempt) -> bool {
-        let is_high_watermark_due = attempt.high_watermark_wait == HighWatermarkWait::Advanced
-            && !self.is_lingering.load(Ordering::SeqCst);
-        is_high_watermark_due || self.fetch.is_satisfied_by(attempt)
     }
 
     fn queued(&self) -> MutexGuard<'_, Option<QueuedRead>> {
@@ -108,8 +82,8 @@ impl ParkedFetch {
             return;
         }
         let has_ended_early =
-            || self.is_satisfied_by(&attempt) || self.must_fetch_now(slot.waiting);
-        if self.has_expired(slot) || !has_ended_early() {
+            || self.fetch.is_satisfied_by(&attempt) || self.must_fetch_now(slot.waiting);
+        if attempt.high_watermark_due_at.is_none() && (slot.expired || !has_ended_early()) {
             let counts = &slot.waiting.partitions.view.counts.waits;
             if attempt.waits_for_remote {
                 counts.expired_remote_fetches.increment();
@@ -130,21 +104,20 @@ impl Parked for ParkedFetch {
         if !fetch.client.is_follower() && self.await_read(None, slot, out) {
             return;
         }
-        if slot.expired {
-            // This precedes the read, which thus sees every high watermark that another thread has held back.
-            self.is_lingering.store(false, Ordering::SeqCst);
-        }
         let attempt = fetch.attempt_read(slot.waiting, ReadPass::Retry, out);
         if self.must_fetch_now(slot.waiting) {
             return self.complete(slot, attempt, out);
         }
+        if let Some(due_at) = attempt.high_watermark_due_at
+            && !fetch.is_satisfied_by(&attempt)
+        {
+            slot.expire_by(due_at, out);
+        }
         if fetch.needs_device(&attempt) && self.await_read(attempt.skipped.dir, slot, out) {
             return;
         }
-        if self.has_expired(slot) || self.is_satisfied_by(&attempt) {
+        if slot.expired || fetch.is_satisfied_by(&attempt) {
             self.complete(slot, attempt, out);
-        } else if slot.expired {
-            slot.postpone(self.deadline);
         }
     }
 
@@ -154,7 +127,7 @@ impl Parked for ParkedFetch {
             read.has_begun = true;
         }
         let attempt = fetch.attempt_read(slot.waiting, ReadPass::Device(dir), out);
-        if now >= self.deadline || self.is_satisfied_by(&attempt) {
+        if now >= self.deadline || fetch.is_satisfied_by(&attempt) {
             return self.complete(slot, attempt, out);
         }
         let read = self.queued().take();

@@ -102,7 +102,7 @@ pub struct RequestedPartition {
     pub parameters: FetchParameters,
     /// Its change count before the read.
     pub(super) change_count: u64,
-    /// The high watermark that its session has sent last. `None` without a session.
+    /// The high watermark that its session has sent last. `None` if the fetch requests no session.
     pub sent_high_watermark: Option<i64>,
 }
 

@@ -11,7 +11,7 @@
 //! 3. A produce appends to partition 7. [`FetchSessions::mark_changed`] makes it ready and wakes the fetch, which reads
 //!    and returns only that partition.
 //! 4. The third fetch (epoch 2) lists partition 7 with its new offset, and reads only that. When the high watermark
-//!    advances, the partition becomes ready again, but only the fetches of consumers are woken.
+//!    advances, the partition becomes ready again, but only the fetches that wait for it are woken ([`Watcher`]).
 //!
 //! # Rules
 //! - A partition whose records did not fit into a response joins the *backlog*, which a fetch reads only until its
