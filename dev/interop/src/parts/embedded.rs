@@ -82,6 +82,10 @@ pub fn run_spring() -> Result<(), String> {
             "dev/interop/embedded/SpringContextTest.java",
             "src/test/java/example",
         ),
+        (
+            "dev/interop/embedded/SpringLifetimeTest.java",
+            "src/test/java/example",
+        ),
         ("dev/interop/embedded/junit-only", "."),
     ] {
         let mut copy = Command::new("cp");

@@ -8,8 +8,8 @@ import java.util.Set;
 import java.util.function.UnaryOperator;
 import org.junit.platform.commons.support.ReflectionSupport;
 
-/** The running cluster of an {@link EmbeddedMilena}, with its system properties. JUnit or Spring owns it. */
-final class AnnotatedCluster implements AutoCloseable {
+/** The running cluster of an {@link EmbeddedMilena}, with its system properties. It ends with its last owner. */
+final class AnnotatedCluster {
     static final String SPRING_BROKER = "org.springframework.kafka.test.EmbeddedKafkaBroker";
     static final String SPRING_BROKERS_PROPERTY = "spring.embedded.kafka.brokers";
 
@@ -18,9 +18,12 @@ final class AnnotatedCluster implements AutoCloseable {
     final Object springBroker;
 
     private final Set<String> properties = new HashSet<>();
+    /** Scopes of JUnit and contexts of Spring. */
+    private final Set<Object> owners = new HashSet<>();
 
     /** {@code resolver} replaces the placeholders in topics and overrides. */
-    AnnotatedCluster(EmbeddedMilena settings, UnaryOperator<String> resolver) {
+    AnnotatedCluster(EmbeddedMilena settings, UnaryOperator<String> resolver, Object owner) {
+        owners.add(owner);
         MilenaCluster.Builder builder = MilenaCluster.builder().nodes(settings.nodes()).port(settings.port());
         Set<String> topics = new HashSet<>();
         for (String topic : settings.topics()) {
@@ -42,6 +45,12 @@ final class AnnotatedCluster implements AutoCloseable {
             properties.add(settings.bootstrapServersProperty());
         }
         publish();
+    }
+
+    static boolean hasPlaceholders(EmbeddedMilena settings) {
+        Map<String, String> overrides = overrides(settings, UnaryOperator.identity());
+        return String.join(",", settings.topics()).contains("${")
+                || !overrides.containsKey("config.providers") && String.join(",", overrides.values()).contains("${");
     }
 
     private static Map<String, String> overrides(EmbeddedMilena settings, UnaryOperator<String> resolver) {
@@ -67,9 +76,20 @@ final class AnnotatedCluster implements AutoCloseable {
         properties.forEach(name -> SystemProperties.restore(name, this));
     }
 
-    @Override
-    public void close() {
-        withdraw();
-        cluster.close();
+    synchronized boolean isRunning() {
+        return !owners.isEmpty();
+    }
+
+    synchronized void hold(Object owner) {
+        if (isRunning()) {
+            owners.add(owner);
+        }
+    }
+
+    synchronized void release(Object owner) {
+        if (owners.remove(owner) && owners.isEmpty()) {
+            withdraw();
+            cluster.close();
+        }
     }
 }

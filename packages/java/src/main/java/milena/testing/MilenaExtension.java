@@ -1,7 +1,6 @@
 package milena.testing;
 
 import java.util.Arrays;
-import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
@@ -31,7 +30,7 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
     /** Spring's context is not loaded yet, because it may depend on the test's {@code @BeforeAll} methods. */
     @Override
     public void beforeAll(ExtensionContext context) {
-        if (annotated(context) != null && !usesSpring(context)) {
+        if (annotated(context) != null && !scope(context).needsContext) {
             cluster(context);
         }
     }
@@ -59,7 +58,7 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
 
     @Override
     public void handleTestExecutionException(ExtensionContext context, Throwable failure) throws Throwable {
-        AnnotatedCluster running = context.getStore(NAMESPACE).get(Use.class) instanceof Use use ? use.running : null;
+        AnnotatedCluster running = scope(context).latest().orElse(null);
         if (running != null && !(failure instanceof TestAbortedException)) {
             try {
                 System.err.println(running.cluster.log());
@@ -87,25 +86,34 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
 
     /** Returns the cluster of the nearest annotated method or class, and starts it if necessary. */
     private static AnnotatedCluster cluster(ExtensionContext context) {
-        ExtensionContext owner = annotated(context);
-        ExtensionContext.Store store = owner.getStore(NAMESPACE);
-        AnnotatedCluster running;
-        if (owner.getTestMethod().isEmpty() && usesSpring(context)) {
-            running = SpringContexts.cluster(context);
-            running.publish();
-            // The cluster outlives the class, but other classes must not see its system properties.
-            store.put(running, new Resource(running, running::withdraw));
-        } else {
-            running = store.getOrComputeIfAbsent(owner.getUniqueId(), id -> start(owner), Resource.class).running;
+        ClusterScope scope = scope(context);
+        if (sharesWithSpring(context) && (scope.needsContext || context.getTestMethod().isPresent())) {
+            return SpringContexts.cluster(context).map(scope::use).orElseGet(scope::cluster);
         }
-        context.getStore(NAMESPACE).put(Use.class, new Use(running));
-        return running;
+        return scope.cluster();
     }
 
-    private static Resource start(ExtensionContext owner) {
+    private static ClusterScope scope(ExtensionContext context) {
+        ExtensionContext owner = annotated(context);
+        ClusterScope scope =
+                owner.getStore(NAMESPACE).getOrComputeIfAbsent(owner.getUniqueId(), id -> open(owner), ClusterScope.class);
+        if (sharesWithSpring(context)) {
+            scope.addSpringTest(context.getRequiredTestClass());
+        }
+        return scope;
+    }
+
+    private static ClusterScope open(ExtensionContext owner) {
+        if (sharesWithSpring(owner)) {
+            return SpringContexts.open(owner.getRequiredTestClass());
+        }
         EmbeddedMilena settings = AnnotationSupport.findAnnotation(owner.getElement(), EmbeddedMilena.class).orElseThrow();
-        var running = new AnnotatedCluster(settings, UnaryOperator.identity());
-        return new Resource(running, running::close);
+        return new ClusterScope(settings, false, true);
+    }
+
+    /** An annotated method has a cluster of its own. */
+    private static boolean sharesWithSpring(ExtensionContext context) {
+        return annotated(context).getTestMethod().isEmpty() && usesSpring(context);
     }
 
     private static ExtensionContext annotated(ExtensionContext context) {
@@ -125,17 +133,5 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
 
     private static Stream<ExtensionContext> withParents(ExtensionContext context) {
         return Stream.iterate(context, it -> it != null, it -> it.getParent().orElse(null));
-    }
-
-    /** The cluster whose log a failure shows. JUnit would close a cluster that is stored without this wrapper. */
-    private record Use(AnnotatedCluster running) {}
-
-    /** JUnit closes it through one of the two interfaces, depending on its version. */
-    private record Resource(AnnotatedCluster running, Runnable release)
-            implements ExtensionContext.Store.CloseableResource, AutoCloseable {
-        @Override
-        public void close() {
-            release.run();
-        }
     }
 }

@@ -15,11 +15,11 @@ final class SystemProperties {
     private SystemProperties() {}
 
     static synchronized void set(String name, Object owner, String text) {
-        restore(name, owner);
         Deque<Value> stack = STACKS.computeIfAbsent(name, key -> new ArrayDeque<>());
         if (stack.isEmpty()) {
             stack.push(new Value(null, System.getProperty(name)));
         }
+        stack.removeIf(value -> value.owner == owner);
         stack.push(new Value(owner, text));
         System.setProperty(name, text);
     }
