@@ -34,6 +34,8 @@ pub fn run() -> Result<(), String> {
     })
 }
 
+const JAVA_PROGRAMS: [&str; 2] = ["OrderProducer.java", "OrderConsumer.java"];
+
 /// Runs the commands of `examples/java/README.md` in a copy of its folder, twice.
 pub fn run_java() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
@@ -44,6 +46,12 @@ pub fn run_java() -> Result<(), String> {
     let mut maven = Command::new("mvn");
     maven.args(["--quiet", "--batch-mode", "dependency:copy-dependencies"]);
     python::run(maven.current_dir(dir)).map_err(retriable::setup)?;
+    let mut javac = Command::new("javac");
+    javac.args(["-Xlint:all,-path", "-Werror", "-d", "target/classes"]);
+    javac
+        .args(["-cp", "target/dependency/*"])
+        .args(JAVA_PROGRAMS);
+    python::run(javac.current_dir(dir))?;
     let node_dir = NodeDir::standalone()?;
     node_dir.format(Vendor::Milena)?;
     let _server = node_dir.start(Vendor::Milena)?;
@@ -86,7 +94,7 @@ fn check_snippets(dir: &Path) -> Result<(), String> {
     let mut snippets = page
         .split("```")
         .filter_map(|block| block.strip_prefix("java\n"));
-    for name in ["OrderProducer.java", "OrderConsumer.java"] {
+    for name in JAVA_PROGRAMS {
         let source = without_spaces(&read(name)?);
         if !snippets
             .next()
