@@ -269,3 +269,37 @@ def test_has_the_same_cluster(milena_session_cluster):
     output = subprocess.run(["pytest", "-rP"], cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "2 failed, 1 passed" in output
     assert [output.count(f"Milena's node {node} ends with") for node in (7, 8)] == [1, 1]
+
+
+@pytest.mark.milena(nodes=3, topics=["events"])
+def test_a_group_has_not_caught_up_with_an_unreplicated_record(milena_cluster):
+    produce(milena_cluster, "a")
+    assert consume(milena_cluster, 1) == ["a"]
+    leaders = {metadata(milena_cluster).topics[name].partitions[0].leader for name in ("events", "__consumer_offsets")}
+    follower = min({1, 2, 3} - leaders)
+    servers = ",".join(node.address for node in milena_cluster.nodes if node.id != follower)
+    producer = Producer({"bootstrap.servers": servers, "acks": 1})
+    producer.list_topics("events", TIMEOUT)
+    milena_cluster.pause(follower)
+    producer.produce("events", "b")
+    assert producer.flush(TIMEOUT) == 0
+    with pytest.raises(milena.MilenaError, match="has not caught up"):
+        milena_cluster.wait_until_caught_up("test", timeout=5)
+
+
+def test_a_paused_node_ends_when_its_supervisor_is_killed(tmp_path):
+    # The kernel continues a stopped orphan, unless a process of its session adopts it, as a container's shell does.
+    reaper = """
+import ctypes, json, os, select, signal, subprocess
+PR_SET_CHILD_SUBREAPER = 36
+assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
+supervisor = subprocess.Popen(["milena", "--port=0", "--json"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+pid = json.loads(supervisor.stdout.readline())["nodes"][0]["pid"]
+print("pause 1", file=supervisor.stdin, flush=True)
+assert "done" in supervisor.stdout.readline()
+supervisor.kill()
+exited, _, _ = select.select([os.pidfd_open(pid)], [], [], 60)
+os.kill(pid, signal.SIGKILL)
+assert exited
+"""
+    subprocess.run([sys.executable, "-c", reaper], cwd=tmp_path, check=True)

@@ -48,6 +48,9 @@ fn attach(args: &[OsString]) -> Result<OsString, String> {
         Err(TryLockError::Error(error)) => return Err(with_path(&dir.0)(error)),
         Ok(()) => return Err("the cluster is not running; start it with --nodes".into()),
     }
+    // A paused node cannot watch the lock. If a sandbox denies this call, only that case is affected.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_parent_process_death_signal(Some(Signal::CONT));
     let watch = move || {
         while lock
             .lock_shared()

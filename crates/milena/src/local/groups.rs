@@ -9,7 +9,8 @@ use milena_client::consumer::{Fetched, list_offsets};
 use milena_client::{Client, ClientConfig, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
-use milena_protocol::{FetchRequest, Records, Str, TopicPartition};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
+use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Str, TopicPartition};
 
 use super::group_state::GroupState;
 
@@ -19,6 +20,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
 const FETCH_BYTES_MAX: i32 = 16 << 10;
 const READ_COMMITTED: i8 = 1;
+/// With this replica id, ListOffsets returns the log end offset instead of the high watermark.
+const DEBUGGING_REPLICA: i32 = -2;
 
 pub enum Condition {
     /// The group is stable with at least this many members, and has a partition.
@@ -95,24 +98,24 @@ async fn obstacle(
         Condition::Assigned { .. } => return Ok(group.topics.is_empty().then(no_partitions)),
         Condition::CaughtUp { topics } => topics,
     };
-    // The offsets are read before the logs' ends, which therefore include what the group wrote to its own topics.
-    let offsets = group.offsets(client, id).await?;
     let mut topics = BTreeSet::from_iter(named.iter().cloned());
     if named.is_empty() {
-        topics.extend(group.topics);
+        let offsets = group.offsets(client, id).await?;
+        topics.extend(group.topics.iter().cloned());
         topics.extend(offsets.keys().map(|(topic, _)| topic.clone()));
     }
     if topics.is_empty() {
         return Ok(Some(no_partitions()));
     }
-    first_lag(client, &Vec::from_iter(topics), &offsets).await
+    first_lag(client, id, &group, &Vec::from_iter(topics)).await
 }
 
 /// Describes the first partition of these topics that the group has not finished.
 async fn first_lag(
     client: &mut Client,
+    id: &str,
+    group: &GroupState,
     topics: &[Str],
-    offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Option<String>, Error> {
     let mut partitions = Vec::new();
     for topic in client.metadata_once(Some(topics), false).await?.topics {
@@ -129,6 +132,21 @@ async fn first_lag(
         );
     }
     let at = |time| BTreeMap::from_iter(partitions.iter().map(|it| (it.clone(), time)));
+    // With acks=1, a record is acknowledged before it counts as lag.
+    let end_offsets = log_end_offsets(client, &partitions).await?;
+    for (partition, (high_watermark, _)) in list_offsets(client, &at(LATEST), false).await? {
+        if end_offsets
+            .get(&partition)
+            .is_some_and(|end| *end > high_watermark)
+        {
+            let (topic, index) = partition;
+            return Ok(Some(format!(
+                "{topic}-{index} has records that are not replicated yet"
+            )));
+        }
+    }
+    // The offsets are read before the logs' ends, which therefore include what the group wrote to its own topics.
+    let offsets = group.offsets(client, id).await?;
     let starts = list_offsets(client, &at(EARLIEST), false).await?;
     for (partition, (end, _)) in list_offsets(client, &at(LATEST), false).await? {
         let start = starts.get(&partition).map_or(0, |(start, _)| *start);
@@ -143,6 +161,35 @@ async fn first_lag(
         }
     }
     Ok(None)
+}
+
+async fn log_end_offsets(
+    client: &mut Client,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    let mut by_leader: BTreeMap<_, BTreeMap<Str, Vec<_>>> = BTreeMap::new();
+    for (topic, index) in partitions {
+        let lookup = ListOffsetsPartition {
+            partition_index: *index,
+            current_leader_epoch: -1,
+            timestamp: LATEST,
+        };
+        let leader = client.leader(topic, *index)?.node;
+        let topics = by_leader.entry(leader).or_default();
+        topics.entry(topic.clone()).or_default().push(lookup);
+    }
+    let mut end_offsets = BTreeMap::new();
+    for (leader, topics) in by_leader {
+        let request = ListOffsetsRequest::for_replica(DEBUGGING_REPLICA, topics);
+        let response = client.call_once(Target::Node(leader), &request).await?;
+        for topic in response.topics {
+            for it in topic.partitions {
+                Error::check(it.error_code, None)?;
+                end_offsets.insert((topic.name.clone(), it.partition_index), it.offset);
+            }
+        }
+    }
+    Ok(end_offsets)
 }
 
 /// Many clients never commit past transaction markers and aborted records, so comparing offsets is not enough.
