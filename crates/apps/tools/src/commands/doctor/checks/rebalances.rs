@@ -1,15 +1,17 @@
-//! Names the client that keeps making its group rebalance.
+//! Names the client that keeps making its group rebalance. This is only advice, and `groups` decides whether a group is
+//! unstable. Missing causes are therefore reported only for such a group: a cluster is not unhealthy because its
+//! brokers are older, or because the user may not describe its groups.
 
 use milena_admin::health::{Report, pluralize};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
+use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::Error;
 use milena_protocol::ListGroupsRequest;
 use milena_protocol::list_groups_response::{ListedGroup, Rebalance};
 use tokio::time::Instant;
 
 use super::groups::REBALANCES_MAX;
-use crate::commands::doctor::cluster::{Cluster, Probed, call};
+use crate::commands::doctor::cluster::{Cluster, Probed};
 use crate::commands::doctor::metrics::REBALANCES;
 use crate::commands::doctor::probe::Probe;
 
@@ -19,6 +21,8 @@ const HOUR_MS: i64 = 3_600_000;
 const TIMEOUTS_MIN: usize = 3;
 /// It is also named for this many rebalances of any kind, which equals five restarts.
 const CAUSES_MIN: usize = 10;
+/// In an unstable group, more than the leave and the join that a deployment causes for every client suffice.
+const UNSTABLE_CAUSES_MIN: usize = 3;
 
 /// Each coordinator's groups with their rebalances. Other checks report the brokers that have no connection.
 pub async fn find(
@@ -29,46 +33,56 @@ pub async fn find(
         include_rebalances: true,
         ..Default::default()
     };
+    // All requests are sent first, so that a slow broker does not use up the time of the others.
+    let connections = probes.values().filter_map(|it| it.connection.as_ref());
+    let requests: Vec<_> = connections.map(|it| it.send(&request)).collect();
     let mut found = Vec::new();
-    for connection in probes.values().filter_map(|it| it.connection.as_ref()) {
-        let response = call(connection, &request, deadline).await;
-        found.push(response.and_then(|response| {
-            Error::check(response.error_code, None).map_err(|error| error.to_string())?;
-            Ok(response.groups)
-        }));
+    for sent in requests {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let groups = async {
+            let response = sent?.with_timeout(timeout).response().await?;
+            Error::check(response.error_code, None).map(|()| response.groups)
+        };
+        found.push(groups.await.map_err(|error| error.to_string()));
     }
     found
 }
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
-    for reason in cluster.rebalances.iter().filter_map(|it| it.as_ref().err()) {
-        report.not_checked(SUBJECT, reason);
-    }
-    let counts = cluster
-        .metrics()
-        .flat_map(|(_, metrics)| metrics.series_of(REBALANCES));
-    let unstable: Vec<String> = counts
-        .filter(|(_, count)| *count >= REBALANCES_MAX)
-        .map(|(group, _)| group.to_string())
-        .collect();
-    let mut unknown = 0;
+    let mut unexplained = unstable_groups(cluster);
     for group in cluster.rebalances.iter().flatten().flatten() {
         let Some(rebalances) = &group.rebalances else {
-            unknown += 1;
             continue;
         };
         let causes = causes_of_worst_client(rebalances);
-        let is_unstable = unstable.iter().any(|id| group.group_id == *id);
-        if is_unstable || timeouts(&causes) >= TIMEOUTS_MIN || causes.len() >= CAUSES_MIN {
+        let is_unstable = unexplained.remove(group.group_id.as_str());
+        let causes_min = if is_unstable {
+            UNSTABLE_CAUSES_MIN
+        } else {
+            CAUSES_MIN
+        };
+        if timeouts(&causes) >= TIMEOUTS_MIN || causes.len() >= causes_min {
             report_client(&group.group_id, &causes, report);
         }
     }
-    if unknown > 0 {
-        let groups = pluralize(unknown, "group", "groups");
-        let reason =
-            "the coordinator does not report them, or the user lacks DESCRIBE on the group";
+    if !unexplained.is_empty() {
+        let groups = pluralize(unexplained.len(), "unstable group", "unstable groups");
+        let error = cluster.rebalances.iter().find_map(|it| it.as_ref().err());
+        let reason = error.map_or(
+            "the coordinator does not report them, or the user lacks DESCRIBE on the group",
+            String::as_str,
+        );
         report.not_checked(SUBJECT, format!("the causes in {groups}: {reason}"));
     }
+}
+
+fn unstable_groups(cluster: &Cluster) -> BTreeSet<&str> {
+    cluster
+        .metrics()
+        .flat_map(|(_, metrics)| metrics.series_of(REBALANCES))
+        .filter(|(_, count)| *count >= REBALANCES_MAX)
+        .map(|(group, _)| group)
+        .collect()
 }
 
 fn timeouts(causes: &[&Rebalance]) -> usize {
@@ -126,9 +140,10 @@ fn report_client(group: &str, causes: &[&Rebalance], report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::doctor::metrics::Metrics;
 
     /// Each `j` is a join of the same client, and each `t` a timeout.
-    fn report(events: Option<&str>, age_ms: i64) -> Report {
+    fn report(events: Option<&str>, age_ms: i64, per_hour: u32) -> Report {
         let rebalance = |(index, event): (usize, char)| Rebalance {
             age_ms,
             member_id: index.to_string().into(),
@@ -139,6 +154,8 @@ mod tests {
             ..Default::default()
         };
         let mut cluster = Cluster::healthy(1);
+        let series = format!("{REBALANCES}{{consumergroup=\"g\"}} {per_hour}\n");
+        *cluster.metrics_mut(1) = Metrics::healthy(&series);
         cluster.rebalances = vec![Ok(vec![ListedGroup {
             group_id: "g".into(),
             rebalances: events.map(|it| it.char_indices().map(rebalance).collect()),
@@ -151,20 +168,27 @@ mod tests {
 
     #[test]
     fn only_a_client_with_repeated_recent_causes_is_named() {
-        let finding = &report(Some("jtjtjt"), 0).findings[0];
+        let finding = &report(Some("jtjtjt"), 0, 0).findings[0];
         assert_eq!(
             finding.message,
             r#"Client "a\n" at ::1 (member "5") made group "g" rebalance in the last hour: j (3 times); t (3 times)."#
         );
         assert!(finding.remedy.ends_with("key=1."));
         for (events, age_ms) in [("jtjtj", 0), ("jjjjjttttt", 0), ("jtjtjt", HOUR_MS)] {
-            assert_eq!(report(Some(events), age_ms).findings, []);
+            assert_eq!(report(Some(events), age_ms, 0).findings, []);
         }
     }
 
     #[test]
-    fn a_group_without_a_history_is_not_checked() {
-        assert_eq!(report(None, 0).unchecked.len(), 1);
-        assert_eq!(report(Some(""), 0).unchecked, []);
+    fn one_restart_is_not_blamed_for_an_unstable_group() {
+        assert_eq!(report(Some("tj"), 0, 10).findings, []);
+        assert_eq!(report(Some("tjtj"), 0, 10).findings.len(), 1);
+    }
+
+    #[test]
+    fn missing_causes_are_reported_only_for_an_unstable_group() {
+        assert!(report(None, 0, 9).is_healthy());
+        assert_eq!(report(None, 0, 10).unchecked.len(), 1);
+        assert_eq!(report(Some(""), 0, 10).unchecked, []);
     }
 }
