@@ -71,6 +71,8 @@ struct ChangeLog {
     /// Partitions by their new leader.
     by_leader: BTreeMap<i32, Partitions>,
     unclean: Partitions,
+    /// Unclean elections of a partition's only replica.
+    unclean_unreplicated: Partitions,
     reassigned: Vec<String>,
     demotions: Vec<LogLine>,
 }
@@ -150,15 +152,17 @@ impl ChangeLog {
             let ids = partitions.entry(topic.clone()).or_default();
             ids.push(record.partition_id);
         };
-        if record.leader != NO_LEADER_CHANGE {
-            let key = TopicIdPartition::new(record.topic_id, record.partition_id);
-            let before = state.partition(key).map(|partition| partition.leader.0);
-            if before != Some(record.leader) {
-                add_to(self.by_leader.entry(record.leader).or_default());
-            }
+        let before = state.partition(TopicIdPartition::new(record.topic_id, record.partition_id));
+        let old_leader = before.map(|partition| partition.leader.0);
+        if record.leader != NO_LEADER_CHANGE && old_leader != Some(record.leader) {
+            add_to(self.by_leader.entry(record.leader).or_default());
         }
         if record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
-            add_to(&mut self.unclean);
+            if before.is_some_and(|partition| partition.replicas.len() == 1) {
+                add_to(&mut self.unclean_unreplicated);
+            } else {
+                add_to(&mut self.unclean);
+            }
         }
         if let Some(replicas) = &record.replicas {
             let partition = record.partition_id;
@@ -244,18 +248,23 @@ impl ChangeLog {
         };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(by_leader.map(plain));
-        if !self.unclean.is_empty() {
-            let text = format!(
-                "unclean election: the new leader was not in sync, and records that only other replicas have may be lost: {}",
-                by_topic(&self.unclean)
-            );
-            lines.push(LogLine {
-                text,
-                is_warning: true,
-            });
-        }
+        lines.extend(unclean_election_line(
+            "the new leader was not in sync, and records that only other replicas have may be lost",
+            &self.unclean,
+        ));
+        lines.extend(unclean_election_line(
+            "the only replica did not shut down cleanly, so records may be lost if its machine or disk failed",
+            &self.unclean_unreplicated,
+        ));
         lines
     }
+}
+
+fn unclean_election_line(risk: &str, partitions: &Partitions) -> Option<LogLine> {
+    (!partitions.is_empty()).then(|| LogLine {
+        text: format!("unclean election: {risk}: {}", by_topic(partitions)),
+        is_warning: true,
+    })
 }
 
 fn demotion_lines(state: &ControllerState, record: &ConfigRecord) -> Vec<LogLine> {

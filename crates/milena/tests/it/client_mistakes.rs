@@ -102,6 +102,20 @@ fn rebalances_require_the_permission_to_describe_the_group() {
     let acl = ["--add", "--allow-principal", "User:other", "--group", "g"];
     assert_eq!(tool(&node, "kafka-acls", &acl).0, 0);
     until("they are hidden", || rebalances().is_none().then_some(()));
+    let (_, report, _) = tool(&node, "doctor", &[]);
+    assert!(report.contains("checked 1 broker"), "{report}");
+    assert!(!report.contains("NOT CHECKED rebalances"), "{report}");
+}
+
+#[test]
+fn a_killed_single_node_does_not_warn_about_other_replicas() {
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    Wire::connect(&node.address).create_topic("t", 1, &[]);
+    node.kill();
+    let _node = node_dir.start();
+    node_dir.wait_for_log("the only replica did not shut down cleanly");
+    assert!(lines(&node_dir, "other replicas").is_empty());
 }
 
 #[test]
