@@ -449,6 +449,19 @@ fn retention_and_delete_records_remove_objects() {
 }
 
 #[test]
+fn remote_retention_logs_the_newest_timestamp() {
+    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
+    let mut wire = Wire::connect(&node.address);
+    delete_records(&node.address, wire.log_end(TOPIC));
+    alter(&node.address, TOPIC_CONFIG, "retention.ms", "604800000");
+    let records = batch(&[&[7; 1200]], 1_700_000_000, Codec::NONE);
+    for _ in 0..2 {
+        assert_eq!(wire.produce(TOPIC, records.clone(), -1).error_code, 0);
+    }
+    node_dir.wait_for_log("are deleted, and their newest timestamp is 1700000000 (1970-01-20");
+}
+
+#[test]
 fn an_outage_keeps_local_segments_and_is_reported() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     bucket.fail();

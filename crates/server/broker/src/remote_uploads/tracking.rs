@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::{BTreeMap, BTreeSet};
-use milena_base::{Epoch, Instant, Now, Offset, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_base::{
+    Epoch, Instant, Now, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted, reached,
+};
 use milena_config::TopicSettings;
 use milena_log::{LeaderEpochs, Log, LogStartProof, SegmentSummary, UploadProof};
 use milena_metadata::{ConfigResource, Image, Topic};
@@ -18,6 +20,7 @@ use super::RemoteLogManager;
 use super::options::Backoff;
 use crate::counters::tiering::{TierStats, TieringActivity};
 use crate::events::reply::Outbox;
+use crate::partitions::expiry::describe_newest;
 use crate::partitions::hosted::Hosted;
 
 /// The number of partitions that are inspected before the next event is handled.
@@ -423,7 +426,7 @@ impl RemoteLogManager {
         // A leader that has not yet seen the deletion of its topic must not take that for retention.
         let has_expired =
             first_retained.log_start() > local.log_start && !self.metadata_topic.is_deleted(id);
-        if has_expired && self.raise_log_start(&hosted, first_retained, out) {
+        if has_expired && self.raise_log_start(&hosted, first_retained, None, out) {
             reached("a leader raises the log start to its first remote segment");
             local = self.call_on_replica(&hosted, out, |_, hosted, _| {
                 hosted.partition.with_log(|log| local_log(hosted, log))
@@ -465,15 +468,22 @@ impl RemoteLogManager {
             .insert(id, (remote.topic().clone(), tiers));
     }
 
-    /// Returns whether the log start is now at least that of the proof.
-    fn raise_log_start(&self, hosted: &Arc<Hosted>, proof: ExpiredBelow, out: &mut Outbox) -> bool {
+    /// Returns whether the log start is now at least that of the proof. `newest` is only logged.
+    fn raise_log_start(
+        &self,
+        hosted: &Arc<Hosted>,
+        proof: ExpiredBelow,
+        newest: Option<Timestamp>,
+        out: &mut Outbox,
+    ) -> bool {
         let is_raised = self.call_on_replica(hosted, out, move |_, hosted, _| {
             hosted.partition.raise_log_start(&proof).is_ok()
         });
         let is_raised = is_raised == Some(true);
         if is_raised {
+            let newest = newest.map(describe_newest).unwrap_or_default();
             info!(partition = %hosted.partition.name, log_start = proof.log_start().0,
-                "Raised the log start offset, because earlier remote segments have expired or are deleted.");
+                "Raised the log start offset, because earlier remote segments have expired or are deleted{newest}.");
             // Followers learn the log start from their fetches.
             self.broker.waiting.wake(hosted.partition.id, out);
         }
@@ -527,8 +537,9 @@ impl RemoteLogManager {
         if let Some(tracked) = self.tracked_partitions.get_mut(&id) {
             tracked.size_computation_time = self.storage.runtime().now().mono.since(started_at);
         }
+        let newest = newest_timestamp_below(expiry.log_start.log_start(), &remote, &view.local);
         if expiry.log_start.log_start() == view.local.log_start
-            || self.raise_log_start(&view.hosted, expiry.log_start, out)
+            || self.raise_log_start(&view.hosted, expiry.log_start, newest, out)
         {
             self.set_expired_segments(id, expiry.segments, now);
             self.publish_tier_stats(
@@ -660,6 +671,20 @@ impl RemoteLogManager {
             self.metadata_topic.write(None, values.collect());
         }
     }
+}
+
+/// The newest timestamp of the remote segments that the log loses if it starts at `offset`.
+fn newest_timestamp_below(
+    offset: Offset,
+    remote: &RemoteLog,
+    local: &LocalLog,
+) -> Option<Timestamp> {
+    remote
+        .lineage_entries(&local.epochs, local.log_end, local.log_start)
+        .take_while(|entry| entry.start < offset)
+        .filter(|entry| entry.end < offset && entry.max_timestamp != Timestamp::NONE)
+        .map(|entry| entry.max_timestamp)
+        .max()
 }
 
 /// Sets the limit of local retention, unless the log has segments below `deletable_from`. Returns the log, its highest

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::collections::{BTreeMap, BTreeSet};
-use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition, UtcTime, reached};
+use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;
 use tracing::{debug, info, warn};
@@ -20,6 +20,7 @@ use crate::events::maintenance::{CheckpointKind, DirJob, HousekeepingTask};
 use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::dirs::Dir;
+use crate::partitions::expiry::describe_newest;
 use crate::partitions::hosted::Hosted;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
@@ -444,24 +445,6 @@ fn log_retention_result(hosted: &Hosted, retention: &RetentionResult) {
     if let Some(time) = retention.future_timestamp {
         warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
     }
-}
-
-/// Explains why records that have just arrived can already be expired.
-fn describe_newest(timestamp: Timestamp) -> String {
-    /// The years 2001 to 2286.
-    const PLAUSIBLE_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
-    let time = UtcTime::from_timestamp(timestamp);
-    let hint = if PLAUSIBLE_SECONDS.contains(&timestamp.0) {
-        "; the producer seems to send seconds instead of milliseconds"
-    } else {
-        ""
-    };
-    format!(
-        ", and their newest timestamp is {} ({} {} UTC){hint}",
-        timestamp.0,
-        time.date(),
-        time.clock()
-    )
 }
 
 fn due_deletions_and_flush(
