@@ -337,6 +337,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         examples::run,
     ),
     (
+        "spring",
+        "the jar, installed outside the checkout: its JUnit extension, and the tests of the Spring Boot example",
+        embedded::run_spring,
+    ),
+    (
         "java-example",
         "the manual's plain Java producer and consumer, which continues after a restart",
         examples::run_java,
@@ -543,11 +548,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "usage",
         "typical uses of confluent-kafka, aiokafka and kafkajs, on Apache Kafka and on Milena",
         usage::run,
-    ),
-    (
-        "spring",
-        "the jar, installed outside the checkout: its JUnit extension, and the tests of the Spring Boot example",
-        embedded::run_spring,
     ),
     (
         "mirror",
