@@ -1,7 +1,6 @@
 //! Finds groups whose committed offset is before the start of a log: records were deleted before the group read them.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::list_offsets;
@@ -9,6 +8,7 @@ use milena_client::group_batches::{Coordinators, committed_offsets};
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, Error};
 use milena_protocol::TopicPartition;
+use tokio::time::{Instant, timeout_at};
 
 use crate::health::Report;
 use crate::wording::{abbreviated, pluralize};
@@ -19,6 +19,9 @@ const REMEDY: &str = "If the consumers are too slow, raise the topic's retention
     kafka-consumer-groups.sh with --reset-offsets --all-topics --shift-by 0 --execute. If the group is no \
     longer used, delete it.";
 const GROUPS_PER_REQUEST: usize = 1000;
+const SAMPLE_GROUPS_MAX: usize = 10;
+const SAMPLE_FAILED: &str =
+    "DESCRIBE is missing on all groups of a sample, or their coordinators are unavailable";
 /// Further groups share one finding.
 const FINDINGS_MAX: usize = 3;
 const EARLIEST_TIMESTAMP: i64 = -2;
@@ -50,30 +53,42 @@ pub struct UnreadDeletions {
 }
 
 impl UnreadDeletions {
-    /// Checks all groups that the client may list. The results so far remain after an error or the timeout.
-    pub async fn find(client: &mut Client, timeout: Duration) -> UnreadDeletions {
+    /// Checks all groups that the client may list.
+    pub async fn find(client: &mut Client, deadline: Instant) -> UnreadDeletions {
+        match timeout_at(deadline, groups_to_check(client)).await {
+            Ok(Ok(Some(all))) => UnreadDeletions::find_among(client, &all, deadline).await,
+            Ok(Ok(None)) => UnreadDeletions::unknown(SAMPLE_FAILED),
+            Ok(Err(error)) => UnreadDeletions::unknown(&error.to_string()),
+            Err(_) => UnreadDeletions::unknown("the brokers did not list their groups in time"),
+        }
+    }
+
+    /// Checks these groups. The results so far remain after an error or the deadline.
+    pub async fn find_among(
+        client: &mut Client,
+        groups: &[GroupListing],
+        deadline: Instant,
+    ) -> UnreadDeletions {
         let mut found = UnreadDeletions::default();
-        let search = async {
-            let mut all = groups::list_all(client).await?;
-            all.retain(|group| group.group_type != "Share");
-            for chunk in all.chunks(GROUPS_PER_REQUEST) {
-                found.add(client, chunk).await?;
-            }
-            Ok::<(), Error>(())
-        };
-        found.failure = match tokio::time::timeout(timeout, search).await {
-            Ok(result) => result.err().map(|error| error.to_string()),
-            Err(_) => Some("the brokers did not return the offsets of all groups in time".into()),
-        };
+        for (index, chunk) in groups.chunks(GROUPS_PER_REQUEST).enumerate() {
+            let reason = match timeout_at(deadline, found.add(client, chunk)).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "the brokers did not return the offsets in time".to_owned(),
+            };
+            let remaining = pluralize(groups.len() - index * GROUPS_PER_REQUEST, "group", "groups");
+            found.failure = Some(format!("{remaining}: {reason}"));
+            break;
+        }
         found
     }
 
-    /// Checks these groups with one set of requests.
-    pub async fn find_among(client: &mut Client, groups: &[GroupListing]) -> UnreadDeletions {
-        let mut found = UnreadDeletions::default();
-        let result = found.add(client, groups).await;
-        found.failure = result.err().map(|error| error.to_string());
-        found
+    /// The result if no group could be checked.
+    pub fn unknown(reason: &str) -> UnreadDeletions {
+        UnreadDeletions {
+            failure: Some(reason.to_owned()),
+            ..UnreadDeletions::default()
+        }
     }
 
     async fn add(&mut self, client: &mut Client, groups: &[GroupListing]) -> Result<(), Error> {
@@ -130,12 +145,26 @@ impl UnreadDeletions {
             let reason = format!(
                 "group {names}: DESCRIBE on the group is missing, or its coordinator or a partition is unavailable"
             );
-            report.not_checked(CHECK, reason);
+            report.advice_not_checked(CHECK, &reason);
         }
         if let Some(reason) = &self.failure {
-            report.not_checked(CHECK, reason);
+            report.advice_not_checked(CHECK, reason);
         }
     }
+}
+
+/// `None` if no group of a sample can be read. Brokers log each denial, so trying all groups would flood their logs.
+async fn groups_to_check(client: &mut Client) -> Result<Option<Vec<GroupListing>>, Error> {
+    let mut all = groups::list_all(client).await?;
+    all.retain(|group| group.group_type != "Share");
+    if all.len() <= SAMPLE_GROUPS_MAX {
+        return Ok(Some(all));
+    }
+    let step = all.len().div_ceil(SAMPLE_GROUPS_MAX);
+    let sample = Vec::from_iter(all.iter().step_by(step).cloned());
+    let coordinators = Coordinators::find(client, &sample).await?;
+    let readable = committed_offsets(client, &sample, &coordinators).await?;
+    Ok((!readable.is_empty()).then_some(all))
 }
 
 /// Partitions without a leader are omitted.

@@ -165,6 +165,49 @@ fn a_wrong_address_and_an_excessive_replication_factor_are_found() {
 }
 
 #[test]
+fn a_group_that_the_user_may_not_describe_does_not_change_the_verdict() {
+    let [port, controller, metrics] = free_ports();
+    let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let node_dir = single_node()
+        .with("listeners", &listeners)
+        .with(
+            "advertised.listeners",
+            &format!("PLAINTEXT://127.0.0.1:{port}"),
+        )
+        .with("metrics.listener", &format!("127.0.0.1:{metrics}"))
+        .with("authorizer.class.name", authorizer)
+        .with("allow.everyone.if.no.acl.found", "true");
+    let node = node_dir.start();
+    Wire::connect(&node.address).create_topic("t", 1, &[]);
+    run(
+        &node,
+        "kafka-consumer-groups",
+        "--reset-offsets --group g --topic t --to-earliest --execute",
+    );
+    run(
+        &node,
+        "kafka-acls",
+        "--add --allow-principal User:other --operation Read --group g",
+    );
+    let (status, report) = until("only the group is not checked", || {
+        let (status, output, _) = tool(&node, "doctor", &["--json"]);
+        println!("{output}");
+        let report: serde_json::Value = serde_json::from_str(&output).unwrap();
+        let is_named = output.contains("group g: DESCRIBE on the group is missing");
+        (is_named && report["unseen"][1].is_null()).then_some((status, report))
+    });
+    // The test machine's disk can be a problem.
+    let has_passed = report["findings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .all(|it| it["level"] == "advice");
+    assert_eq!(report["healthy"], has_passed);
+    assert_eq!(status == 0, has_passed);
+}
+
+#[test]
 fn an_unformatted_log_directory_is_found_in_the_file() {
     let node_dir = single_node();
     let dirs = format!(

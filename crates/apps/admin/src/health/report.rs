@@ -25,6 +25,8 @@ pub struct Finding {
 pub struct Unchecked {
     pub check: &'static str,
     pub reason: String,
+    /// False for a check that only gives advice, whose result cannot change the verdict.
+    pub can_hide_problem: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -63,8 +65,21 @@ impl Report {
 
     /// Records that a check could not be run. A repeated reason is recorded once.
     pub fn not_checked(&mut self, check: &'static str, reason: impl ToString) {
-        let reason = reason.to_string().trim_end_matches('.').to_owned();
-        let unchecked = Unchecked { check, reason };
+        self.add_unchecked(check, &reason.to_string(), true);
+    }
+
+    /// Like [`Report::not_checked`], for a check that only gives advice.
+    pub fn advice_not_checked(&mut self, check: &'static str, reason: &str) {
+        self.add_unchecked(check, reason, false);
+    }
+
+    fn add_unchecked(&mut self, check: &'static str, reason: &str, can_hide_problem: bool) {
+        let reason = reason.trim_end_matches('.').to_owned();
+        let unchecked = Unchecked {
+            check,
+            reason,
+            can_hide_problem,
+        };
         if !self.unchecked.contains(&unchecked) {
             self.unchecked.push(unchecked);
         }
@@ -84,15 +99,15 @@ impl Report {
         sorted
     }
 
-    /// Whether every check was run and none found a problem.
+    /// Whether every check for problems was run and none found one.
     pub fn is_healthy(&self) -> bool {
-        self.count(Level::Problem) == 0 && self.unchecked.is_empty()
+        self.count(Level::Problem) == 0 && !self.unchecked.iter().any(|it| it.can_hide_problem)
     }
 
     /// One phrase, such as `2 problems, 1 recommendation`.
     pub fn summary(&self) -> String {
         let mut summary = match self.count(Level::Problem) {
-            0 if self.unchecked.is_empty() => "No problems found".to_owned(),
+            0 if self.is_healthy() => "No problems found".to_owned(),
             0 => "No problems found by the checks that could be run".to_owned(),
             problems => pluralize(problems, "problem", "problems"),
         };

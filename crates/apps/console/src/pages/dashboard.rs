@@ -9,7 +9,7 @@ use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::BrokerId;
 use milena_client::{Client, Error, groups};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::brokers::{SNAPSHOT_TIMEOUT, brokers_table};
 use super::groups::fetch_group_offsets;
@@ -40,7 +40,8 @@ struct LargestLags {
     omitted_groups: usize,
     /// One for each group with an offset beyond the end.
     warnings: Vec<String>,
-    unread_deletions: UnreadDeletions,
+    /// The groups that may have an offset before the start.
+    suspects: Vec<groups::GroupListing>,
 }
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -64,7 +65,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         );
     }
     match &lags {
-        Ok(lags) => lags.unread_deletions.report(&mut report),
+        Ok(lags) => {
+            // It has its own deadline, so that the lags and their problems remain if it is slow.
+            let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
+            let found =
+                UnreadDeletions::find_among(&mut group_client, &lags.suspects, deadline).await;
+            found.report(&mut report);
+        }
         Err(error) => report.not_checked("consumer lag", error),
     }
     let details = match &snapshot {
@@ -116,7 +123,7 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     };
     let suspects = Vec::from_iter(all.iter().filter(|group| is_suspect(&group.id)).cloned());
     let mut lags = LargestLags {
-        unread_deletions: UnreadDeletions::find_among(client, &suspects).await,
+        suspects,
         largest: Vec::new(),
         omitted_groups: all.len().saturating_sub(known.len()),
         warnings: totals()

@@ -153,13 +153,11 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
             deadline,
         ));
     }
-    let mut client = client_via(&bootstrap, &settings);
-    let (probes, enforcement, bootstrap_ips, other_quorums, unread_deletions) = tokio::join!(
+    let (probes, enforcement, bootstrap_ips, other_quorums) = tokio::join!(
         tasks.join_all(),
         shared_cluster::fetch(&snapshot, &bootstrap, &settings.config, deadline),
         resolve(&bootstrap, deadline),
-        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline),
-        UnreadDeletions::find(&mut client, TIMEOUT)
+        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
     );
     let probes: BTreeMap<BrokerId, Probe> = probes.into_iter().collect();
     let deadline = Instant::now() + PROBE_TIMEOUT;
@@ -169,6 +167,9 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         long_transactions::find(&snapshot, &probes, deadline)
     );
     let rebalances = rebalances::find(&probes, Instant::now() + PROBE_TIMEOUT).await;
+    // It runs last, so that the offsets of many groups cannot make another check time out.
+    let unread_deletions =
+        find_unread_deletions(&snapshot, client_via(&bootstrap, &settings)).await;
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
@@ -183,6 +184,15 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         stuck_transactions,
         long_transactions,
     })
+}
+
+async fn find_unread_deletions(snapshot: &Snapshot, mut client: Client) -> UnreadDeletions {
+    if snapshot.live_brokers().any(|it| it.connectivity.is_err()) {
+        return UnreadDeletions::unknown(
+            "the groups cannot be listed while a broker is unreachable",
+        );
+    }
+    UnreadDeletions::find(&mut client, Instant::now() + TIMEOUT).await
 }
 
 async fn resolve(address: &Address, deadline: Instant) -> Vec<IpAddr> {

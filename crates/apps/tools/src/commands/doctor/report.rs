@@ -21,6 +21,7 @@ pub fn text(report: &Report, conclusion: &str) -> String {
     for Unchecked {
         check: about,
         reason,
+        ..
     } in &report.unchecked
     {
         let _ = writeln!(text, "NOT CHECKED {about}: {reason}");
