@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::BrokerId;
 use milena_base::collections::BTreeMap;
+use milena_client::consumer::Fetched;
 use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
@@ -60,6 +61,31 @@ pub async fn fetch(
         );
     }
     fetched
+}
+
+/// The first offset from `offset` on at which a read-committed consumer receives a record or waits. `None` if a fetch
+/// fails. The caller limits the time.
+pub async fn after_aborted(
+    client: &mut Client,
+    partition: &TopicPartition,
+    mut offset: i64,
+) -> Option<i64> {
+    loop {
+        let start = BTreeMap::from([(partition.clone(), offset)]);
+        let data = fetch(client, &start, true).await.remove(partition);
+        let data = data.filter(|data| data.error_code == 0)?;
+        if offset >= data.last_stable_offset {
+            return Some(offset);
+        }
+        let aborted = data.aborted_transactions.as_deref();
+        let mut fetched = Fetched::new(partition.clone(), batches(&data), offset, aborted, false);
+        fetched.record_bytes_max = 0; // only the offset is needed
+        match fetched.next_record().ok()? {
+            Some(record) => return Some(record.offset),
+            None if fetched.next_offset > offset => offset = fetched.next_offset,
+            None => return None,
+        }
+    }
 }
 
 async fn fetch_from_leader(

@@ -297,25 +297,35 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
     }
 }
 
+fn members_refusal(members: &str) -> PageError {
+    PageError::bad_request(format!(
+        "The offsets were not reset because the group has {members}. Stop them first."
+    ))
+}
+
+pub async fn check_stopped(client: &mut Client, group: &str) -> Result<(), PageError> {
+    if let Ok(described) = groups::describe(client, group).await
+        && !described.members.is_empty()
+    {
+        return Err(members_refusal(&pluralize(
+            described.members.len(),
+            "member",
+        )));
+    }
+    Ok(())
+}
+
 /// Commits offsets for a group without members. Otherwise, it explains the broker's error code.
 pub async fn commit_if_stopped(
     client: &mut Client,
     group: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), PageError> {
-    let refusal = |members: &str| {
-        PageError::bad_request(format!(
-            "The offsets were not reset because the group has {members}. Stop them first."
-        ))
-    };
-    if let Ok(described) = groups::describe(client, group).await
-        && !described.members.is_empty()
-    {
-        return Err(refusal(&pluralize(described.members.len(), "member")));
-    }
     match groups::commit(client, group, offsets).await {
         // A member has just joined, or the group is of a kind that cannot be described.
-        Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => Err(refusal("members")),
+        Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
+            Err(members_refusal("members"))
+        }
         result => Ok(result?),
     }
 }
@@ -329,6 +339,7 @@ async fn apply_reset(
         .offsets
         .iter()
         .map(|(partition, (_, after))| (partition.clone(), *after));
+    check_stopped(&mut ctx.client, group).await?;
     commit_if_stopped(&mut ctx.client, group, &offsets.collect()).await?;
     let notice = format!(
         "The offsets of {} were reset.",

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use milena_admin::health::{Level, Report};
 use milena_admin::unread_deletions::UnreadDeletions;
+use tokio::time::Instant;
 
-use crate::browser::Browser;
+use crate::browser::{Browser, link_target};
 use crate::node::Node;
 use crate::values::{INTERNAL_TOPIC_CONFIGS, client, commit, produce_in_transaction};
 
@@ -46,6 +47,20 @@ fn the_record_after_a_marker_is_skipped_once() {
 }
 
 #[test]
+fn the_record_after_aborted_ones_can_be_skipped() {
+    let (node, browser) = node_with_transactions();
+    for value in ["aborted", "aborted", "blocker", ""] {
+        produce_in_transaction(&node, value, value != "aborted");
+    }
+    commit(&node, "g", "t", 5);
+    let link = link_target(&browser.get(NEXT_RECORD).text, "Show their next record").unwrap();
+    let page = browser.get(&link);
+    page.assert_contains("blocker");
+    page.assert_contains(&format!("action=\"{link}\""));
+    assert_eq!(browser.submit_page(&link, &page, &[]).row("t")[2], "11");
+}
+
+#[test]
 fn a_reset_can_be_limited_to_one_partition() {
     let node = Node::start(&INTERNAL_TOPIC_CONFIGS);
     let browser = Browser::new(&node.console_url());
@@ -65,6 +80,19 @@ fn a_reset_can_be_limited_to_one_partition() {
     assert_eq!([&rows[1][2], &rows[2][2]], ["0", "1"]);
 }
 
+fn unread_report(node: &Node) -> Report {
+    let mut report = Report::default();
+    let mut client = client(node);
+    milena_client::run(async {
+        let found =
+            UnreadDeletions::find(&mut client, Instant::now() + Duration::from_secs(60)).await;
+        found.report(&mut report);
+        Ok::<(), milena_client::Error>(())
+    })
+    .unwrap();
+    report
+}
+
 #[test]
 fn deleted_unread_records_are_advice_but_a_deleted_marker_is_not() {
     let (node, browser) = node_with_transactions();
@@ -80,14 +108,7 @@ fn deleted_unread_records_are_advice_but_a_deleted_marker_is_not() {
         .get("/groups/slow")
         .assert_contains("Up to 5 records were deleted");
 
-    let mut report = Report::default();
-    let mut client = client(&node);
-    milena_client::run(async {
-        let found = UnreadDeletions::find(&mut client, Duration::from_secs(60)).await;
-        found.report(&mut report);
-        Ok::<(), milena_client::Error>(())
-    })
-    .unwrap();
+    let report = unread_report(&node);
     assert!(
         report.is_healthy() && report.count(Level::Advice) == 1,
         "{report:?}"
@@ -98,4 +119,38 @@ fn deleted_unread_records_are_advice_but_a_deleted_marker_is_not() {
         "{report:?}"
     );
     browser.get("/").assert_contains(message);
+
+    browser.submit_with_token("/topics/t/new-record", &[("value", "unread")]);
+    let next = browser.get("/groups/slow/next-record/t/0");
+    next.assert_contains("may never have received this record");
+}
+
+#[test]
+fn only_a_sample_is_requested_if_the_groups_may_not_be_described() {
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let acl_configs = [
+        ("authorizer.class.name", authorizer),
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("console.login.listener", "PLAINTEXT"),
+    ];
+    let node = Node::start(&[&INTERNAL_TOPIC_CONFIGS[..], &acl_configs].concat());
+    let browser = Browser::new(&node.console_url());
+    browser.submit_with_token("/new-topic", &[("topic", "t")]);
+    for index in 0..11 {
+        commit(&node, &format!("g{index}"), "t", 0);
+    }
+    assert_eq!(unread_report(&node).unchecked, []);
+    let acl = [
+        ("principal", "User:other"),
+        ("permission", "allow"),
+        ("operation", "READ"),
+        ("kind", "GROUP"),
+        ("name", "*"),
+        ("pattern", "literal"),
+        ("host", "*"),
+    ];
+    browser.submit_with_token("/rights", &acl);
+    let report = unread_report(&node);
+    assert!(report.unchecked[0].reason.contains("groups of a sample"));
+    assert_eq!(report.summary(), "No problems found");
 }
