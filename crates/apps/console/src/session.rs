@@ -22,6 +22,8 @@ const SESSION_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 const SESSIONS_MAX: usize = 200;
 /// The limit for notices that have not been shown yet.
 const NOTICES_MAX: usize = 20;
+/// The number of forms whose repetition is detected.
+const SUBMISSIONS_MAX: usize = 100;
 
 /// A user at a browser.
 #[derive(Clone)]
@@ -46,6 +48,8 @@ pub struct Session {
     pub can_log_out: bool,
     /// Notices for the next page, by the key in its query.
     notices: Arc<Mutex<VecDeque<(String, String)>>>,
+    /// The ids and targets of the latest forms that must not take effect twice.
+    submissions: Arc<Mutex<VecDeque<(u64, String)>>>,
 }
 
 impl Session {
@@ -65,6 +69,7 @@ impl Session {
             form_token: random::token()?,
             can_log_out,
             notices: Arc::default(),
+            submissions: Arc::default(),
         }))
     }
 
@@ -91,6 +96,20 @@ impl Session {
             notices.pop_front();
         }
         key
+    }
+
+    /// Returns false if the form with this id was already submitted for this target.
+    pub fn add_submission(&self, id: u64, target: &str) -> bool {
+        let mut submissions = lock(&self.submissions);
+        let submission = (id, target.to_owned());
+        if submissions.contains(&submission) {
+            return false;
+        }
+        submissions.push_back(submission);
+        if submissions.len() > SUBMISSIONS_MAX {
+            submissions.pop_front();
+        }
+        true
     }
 
     pub fn is_closed(&self) -> bool {

@@ -109,6 +109,9 @@ fn only_the_shown_record_is_sent_and_only_with_the_users_permissions() {
     allow_alice(&admin, "READ", "dead");
     assert_eq!(send(&alice, "closed").status, 403);
     send(&alice, "open").assert_contains("A copy was written to open, at offset 1 of partition 0.");
+    send(&alice, "open").assert_contains("This form was already submitted.");
+    let another = alice.submit_page(FIRST, &alice.get(FIRST), &[("target", "open")]);
+    another.assert_contains("A copy was written to open, at offset 2 of partition 0.");
 
     send(&admin, "_schemas").assert_contains("the topic is internal");
     send(&admin, "").assert_contains("no topic was entered");

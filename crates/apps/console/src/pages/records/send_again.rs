@@ -6,14 +6,17 @@ use milena_client::producer::Record;
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::Str;
 
+use super::filter::parse_number;
 use super::render::record_path;
 use super::single::StoredRecord;
 use super::transactions::TransactionOutcome;
 use super::{dead_letter, writer};
 use crate::page::{PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, field, form};
-use crate::queries;
+use crate::parts::{Button, field, form, hidden_field};
+use crate::{queries, random};
+
+const FORM_ID_FIELD: &str = "form-id";
 
 pub fn section(ctx: &PageContext, stored: &StoredRecord) -> Markup {
     let record = &stored.record;
@@ -24,6 +27,7 @@ pub fn section(ctx: &PageContext, stored: &StoredRecord) -> Markup {
     let suggested = origin.map_or(record.topic.as_str(), |origin| origin.topic);
     let fields = html! {
         (stored.identity_field())
+        (hidden_field(FORM_ID_FIELD, &random::seed().unwrap_or_default().to_string()))
         div.wide { (field("To topic", "target", ctx.entered("target", suggested), "")) }
     };
     let action = record_path(&record.topic, record.partition, record.offset);
@@ -67,6 +71,16 @@ pub async fn send(ctx: &mut PageContext, stored: &StoredRecord) -> Result<PageRe
     let mut copy = copy_of(record, &target)?;
     copy.partition = former_partition(record, &target)
         .filter(|index| (*index as usize) < topic.partitions.len());
+    // A browser repeats a form whose response was lost. A failed write counts too, because it may have been appended.
+    let form_id = parse_number(ctx.field(FORM_ID_FIELD), "form id")?;
+    if !ctx.session.add_submission(form_id, &target) {
+        return Err(PageError::new(
+            409,
+            format!(
+                "This form was already submitted. Check {target} before you send another copy."
+            ),
+        ));
+    }
     let (partition, offset) = writer::write(&ctx.session, copy).await?;
     // The user may lack the permission to read the copy.
     ctx.redirect(
