@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use milena_base::collections::{BTreeMap, BTreeSet};
+use milena_base::list_offsets::EARLIEST;
 use milena_client::consumer::list_offsets;
 use milena_client::group_batches::{Coordinators, committed_offsets};
 use milena_client::groups::{self, GroupListing};
@@ -24,7 +25,6 @@ const SAMPLE_FAILED: &str =
     "DESCRIBE is missing on all groups of a sample, or their coordinators are unavailable";
 /// Further groups share one finding.
 const FINDINGS_MAX: usize = 3;
-const EARLIEST_TIMESTAMP: i64 = -2;
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -181,7 +181,7 @@ async fn start_offsets(
     partitions.retain(|(topic, index)| client.leader(topic, *index).is_ok());
     let requested = partitions
         .into_iter()
-        .map(|partition| (partition.clone(), EARLIEST_TIMESTAMP));
+        .map(|partition| (partition.clone(), EARLIEST));
     let found = list_offsets(client, &requested.collect(), false).await?;
     let starts = found
         .into_iter()
