@@ -33,7 +33,7 @@ pub(super) fn handle(
         };
         match described {
             Ok(mut entries) => {
-                if !is_old_undo(caller, &request) {
+                if !is_old_undo(caller) {
                     describe_promoted_marks_as_defaults(&mut entries);
                 }
                 let keys = resource.configuration_keys.iter().flatten();
@@ -77,12 +77,10 @@ fn describe_promoted_marks_as_defaults(entries: &mut [ConfigEntry]) {
 }
 
 /// Whether the request can be that of `milena undo` 0.4.0, which reads the marks only if they are overrides. Otherwise,
-/// a repeated undo would advise deleting the returned topic. Unlike Kafka's tools, it has no default client id.
-fn is_old_undo(caller: &Caller, request: &DescribeConfigsRequest) -> bool {
+/// a repeated undo would advise deleting the returned topic.
+fn is_old_undo(caller: &Caller) -> bool {
     let software = caller.session.as_ref().map(|session| session.software());
     software == Some(("milena", "0.4.0"))
-        && !request.include_synonyms
-        && caller.client_id.as_deref() != Some("adminclient-1")
 }
 
 /// The owner of a topic may read the `topic.policy.*` keys through it. They are returned only if the request names one,
