@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_base::{Instant, ScramMechanism};
+use milena_base::{Instant, ScramMechanism, one_line};
 use milena_connection::{Login, LoginStep};
 
 use crate::nonces::Nonces;
@@ -96,7 +96,7 @@ fn check(message: &str, server_signature: &[u8]) -> Result<(), String> {
     if let Some(reason) = message.strip_prefix("e=") {
         return Err(format!(
             "the server rejected the login: {}",
-            reason.escape_debug()
+            one_line(reason)
         ));
     }
     let value = message.strip_prefix("v=").and_then(scram::decode);

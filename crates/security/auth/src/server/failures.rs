@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use milena_base::{Digest, Instant, LogCause, LogLimit, WhenFull};
+use milena_base::{Digest, Instant, LogCause, LogLimit, WhenFull, one_line};
 use tracing::warn;
 
 /// Peers are hashed into this many buckets, each with its own limit.
@@ -55,14 +55,9 @@ impl Failures {
 
 /// Escapes and truncates a client's input to one short line.
 fn sanitize(text: &str) -> String {
-    let mut line = String::new();
     let mut rest = text.chars();
-    for c in rest.by_ref().take(CHARACTERS_MAX) {
-        match c {
-            '\'' | '"' | '\\' => line.push(c),
-            _ => line.extend(c.escape_debug()),
-        }
-    }
+    let start: String = rest.by_ref().take(CHARACTERS_MAX).collect();
+    let mut line = one_line(&start);
     line.extend(rest.next().map(|_| '…'));
     line
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use milena_base::collections::BTreeSet;
+use milena_base::one_line;
 use milena_broker::monitoring::ListenerCertificate;
 use milena_broker::peers::PeerChannel;
 use milena_config::{NodeConfig, Properties, SecurityProtocol, keys};
@@ -219,7 +220,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 listener = name,
                 "certificates issued by these CAs in the trust store are rejected, because their key types are \
                  unsupported: {}",
-                all.escape_debug()
+                one_line(&all)
             );
         }
         Ok(ReloadableTls {
@@ -308,7 +309,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
                         warn!(
                             listener = self.listener,
                             "the previous store stays in use, because the new one cannot be used: {}",
-                            reason.to_string().escape_debug()
+                            one_line(&reason.to_string())
                         );
                     }
                 }
@@ -326,7 +327,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         state.applied_snapshot = update.snapshot;
         state.stores = update.stores;
         if let Some(leaf) = leaf.filter(|_| should_log && has_new_key_store) {
-            let subject = leaf.subject.escape_debug();
+            let subject = one_line(&leaf.subject);
             let expiry_date = &leaf.end_date;
             info!(
                 listener,
@@ -363,7 +364,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
             let due_days = due_days
                 .filter(|days| logged_warnings.insert((*days, subject.clone(), *expires_at)));
             let listener = &self.listener;
-            let subject = subject.escape_debug();
+            let subject = one_line(subject);
             match due_days {
                 None => {}
                 Some(0) => warn!(
@@ -410,7 +411,7 @@ fn for_metrics(
     let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS_LISTENER_NAME))?;
     // A failure here does not prevent startup.
     loaded
-        .inspect_err(|reason| warn!("{}", reason.to_string().escape_debug()))
+        .inspect_err(|reason| warn!("{}", one_line(&reason.to_string())))
         .ok()
 }
 
