@@ -158,6 +158,21 @@ fn an_expired_ca_is_reported_although_the_nodes_certificate_is_valid() {
     }
 }
 
+#[test]
+fn the_doctor_reports_a_signature_that_other_nodes_would_reject() {
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../security/tls/tests/stores");
+    let node_dir = secured();
+    let server = node_dir.path().join("secure/node-1/server.properties");
+    let original = fs::read_to_string(&server).unwrap();
+    for (name, is_reported) in [("server.pem", false), ("sha512.pem", true)] {
+        let keystore = stores.join(name);
+        let text = format!("{original}\nssl.keystore.location={}\n", keystore.display());
+        fs::write(&server, text).unwrap();
+        let (_, printed) = milena(&["doctor", server.to_str().unwrap()]);
+        assert_eq!(printed.contains("algorithm"), is_reported, "{printed}");
+    }
+}
+
 /// Checks that `milena certs` shows the certificates of every listener.
 fn check_certificates(server: &Path) {
     let certs = Command::new(env!("CARGO_BIN_EXE_milena"))

@@ -12,6 +12,18 @@ use x509_parser::public_key::PublicKey;
 
 use crate::error::Error;
 
+/// What `x509-parser` verifies, except for SHA-1: RSA-PSS, RSA with SHA-256, SHA-384 or SHA-512, ECDSA with SHA-256 or
+/// SHA-384, and Ed25519.
+const SIGNATURE_ALGORITHMS: [&str; 7] = [
+    "1.2.840.113549.1.1.10",
+    "1.2.840.113549.1.1.11",
+    "1.2.840.113549.1.1.12",
+    "1.2.840.113549.1.1.13",
+    "1.2.840.10045.4.3.2",
+    "1.2.840.10045.4.3.3",
+    "1.3.101.112",
+];
+
 /// The fields of a certificate that logs, metrics and tools report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
@@ -26,6 +38,8 @@ pub struct Certificate {
     pub expires_at: i64,
     /// The date of `expires_at`, for example `2026-12-31`.
     pub end_date: String,
+    /// Whether Milena accepts the algorithm with which the issuer has signed it.
+    pub has_supported_signature: bool,
 }
 
 impl Certificate {
@@ -44,6 +58,7 @@ impl Certificate {
             not_before: validity.not_before.timestamp(),
             expires_at: validity.not_after.timestamp(),
             end_date: validity.not_after.to_datetime().date().to_string(),
+            has_supported_signature: has_supported_signature(certificate),
         }
     }
 }
@@ -54,6 +69,11 @@ pub fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Err
         Ok(_) => Err(Error::MalformedCertificate("it has trailing bytes".into())),
         Err(error) => Err(Error::MalformedCertificate(error.to_string())),
     }
+}
+
+pub fn has_supported_signature(certificate: &X509Certificate<'_>) -> bool {
+    let algorithm = certificate.signature_algorithm.algorithm.to_id_string();
+    SIGNATURE_ALGORITHMS.contains(&algorithm.as_str())
 }
 
 /// Returns the type of a certificate's key, and whether signatures by that key can be verified.

@@ -53,6 +53,7 @@ mod tests {
             not_before: 0,
             expires_at,
             end_date: String::new(),
+            has_supported_signature: true,
         }
     }
 

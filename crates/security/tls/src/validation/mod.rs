@@ -11,7 +11,7 @@ mod policy;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{X509Certificate, X509Error};
 
-use crate::certificate::parse;
+use crate::certificate::{has_supported_signature, parse};
 use crate::error::Rejection;
 use crate::name::CanonicalName;
 
@@ -22,9 +22,6 @@ pub const CHAIN_LENGTH_MAX: usize = 10;
 /// Each step of the search verifies one signature, so this also bounds the number of paths.
 const SIGNATURE_CHECKS_MAX: usize = 64;
 const NAME_COMPARISONS_MAX: usize = 250_000;
-
-/// RSA with SHA-1, which has two OIDs. These are the only weak algorithms that `x509-parser` verifies.
-const SHA1_SIGNATURES: [&str; 2] = ["1.2.840.113549.1.1.5", "1.3.14.3.2.29"];
 
 /// The role in which a peer presents its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,7 +195,7 @@ pub fn verify_signature(
     if *algorithm != subject.tbs_certificate.signature.algorithm {
         return Err(Rejection::BadSignature);
     }
-    if SHA1_SIGNATURES.contains(&algorithm.to_id_string().as_str()) {
+    if !has_supported_signature(subject) {
         return Err(Rejection::UnsupportedSignature);
     }
     match subject.verify_signature(Some(issuer.public_key())) {

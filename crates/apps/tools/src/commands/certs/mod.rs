@@ -198,6 +198,7 @@ mod tests {
             not_before: 0,
             expires_at: 10 * DAY_SECONDS,
             end_date: "1970-01-11".into(),
+            has_supported_signature: true,
         };
         let found = |certificates| {
             [ListenerCertificates {

@@ -1,4 +1,4 @@
-//! Certificates that have expired or will expire soon.
+//! Certificates that have expired or will expire soon, or whose signature Milena rejects.
 
 use milena_client::now_millis;
 use milena_config::NodeConfig;
@@ -49,10 +49,22 @@ fn check_chain(
             certificate.subject
         );
         check_validity(&name, certificate, RENEW, now, report);
+        check_signature(&name, certificate, report);
     }
     for issuer in issuers::find(chain, trusted) {
         let name = format!("The CA {} of listener {listener}", issuer.subject);
         check_validity(&name, &issuer, REPLACE_CA, now, report);
+    }
+}
+
+/// This is only advice, because other clients may accept the certificate. Nobody verifies the signature of a root.
+fn check_signature(name: &str, certificate: &Certificate, report: &mut Report) {
+    if !certificate.has_supported_signature && certificate.subject != certificate.issuer {
+        report.advice(
+            SUBJECT,
+            format!("{name} is signed with an algorithm that Milena's nodes and tools reject."),
+            "If they connect to this listener, have it signed with RSA or ECDSA, and SHA-256 or SHA-384.",
+        );
     }
 }
 
@@ -100,8 +112,8 @@ pub fn check_file(config: &NodeConfig, report: &mut Report) {
             }
             Err(reason) => report.problem(
                 SUBJECT,
-                format!("Listener {listener} has no readable certificate: {reason}."),
-                "Correct its ssl.keystore settings.",
+                format!("Listener {listener} cannot use TLS: {reason}."),
+                "Correct its keystore, its trust store or its ssl.* settings.",
             ),
         }
     }
@@ -121,6 +133,7 @@ mod tests {
             not_before: DAY_SECONDS,
             expires_at: 100 * DAY_SECONDS,
             end_date: "1970-04-11".into(),
+            has_supported_signature: true,
         };
         let level = |day: i64| {
             let mut report = Report::default();
