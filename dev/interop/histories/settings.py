@@ -16,6 +16,8 @@ COMMON: dict[str, object] = {
     "transaction.state.log.num.partitions": 3,
     "share.coordinator.state.topic.num.partitions": 3,
     "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+    # A node that starts during a long outage would otherwise exit after a minute, as Apache Kafka does.
+    "initial.broker.registration.timeout.ms": 600000,
     "leader.imbalance.check.interval.seconds": 10,
     "log.roll.ms": 15000,
     "log.cleaner.backoff.ms": 5000,
