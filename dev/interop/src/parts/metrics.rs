@@ -235,6 +235,9 @@ pub(super) fn load(bootstrap: &str) -> Result<(), String> {
     let consume = [
         "--topic",
         "t",
+        // The group's records count as incoming bytes, so neither its name nor the number of commits may vary.
+        "--group=metrics",
+        "--consumer-property=auto.commit.interval.ms=600000",
         "--from-beginning",
         "--max-messages",
         RECORDS,
