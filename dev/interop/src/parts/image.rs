@@ -76,6 +76,7 @@ const CHECK_SCRIPT: &str = r#"set -e
 timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
 grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt
+test -z "$(cat /etc/hostname /etc/resolv.conf)"
 at="--bootstrap-server localhost:9092"
 timeout 5 milena container health --if-server
 test "$(id -u appuser)" = 1000
