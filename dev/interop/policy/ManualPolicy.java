@@ -135,9 +135,12 @@ public final class ManualPolicy {
         var builder = new StreamsBuilder();
         KTable<String, String> customers = builder.table("payments.customers");
         KTable<String, String> invoices = builder.table("payments.invoices");
+        // A join emits its result twice if the customer is flushed after the subscription has arrived.
         invoices.join(customers, id -> id, (id, name) -> name).toStream()
-            .merge(invoices.join(customers, id -> id, (id, name) -> name, TableJoined.as("named")).toStream())
-            .groupBy((invoice, name) -> name).reduce(String::concat).toStream().to("payments.joined");
+            .merge(invoices.join(customers, id -> id, (id, name) -> id, TableJoined.as("named")).toStream())
+            .groupBy((invoice, result) -> "all")
+            .reduce((earlier, result) -> earlier.equals(result) ? result : "both joins")
+            .toStream().to("payments.joined");
         var config = config(Map.of(
             "application.id", "payments.app",
             "state.dir", dir.resolve("state").toString(),
@@ -146,7 +149,7 @@ public final class ManualPolicy {
             "default.value.serde", Serdes.StringSerde.class));
         try (var streams = new KafkaStreams(builder.build(), new StreamsConfig(config))) {
             streams.start();
-            expectRecord("payments.joined", "AnnAnn");
+            expectRecord("payments.joined", "both joins");
         }
     }
 
