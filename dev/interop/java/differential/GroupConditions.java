@@ -53,6 +53,20 @@ final class GroupConditions {
                         .noneMatch(join -> join.get("leader").asText().isEmpty());
     }
 
+    /** Apache Kafka has no group or a new one, and has accepted no heartbeat since it rejected a classic member. */
+    static boolean isForgottenAfterRejectedJoin(Finding finding) {
+        boolean wasConsumerGroup = false, isForgotten = false;
+        for (Exchange earlier : finding.history()) {
+            if (earlier == finding.exchange() || !earlier.shownRequest.path("groupId").equals(finding.group())) continue;
+            if (earlier.api == CONSUMER_GROUP_HEARTBEAT && ok(earlier.response)) {
+                wasConsumerGroup = true;
+                isForgotten = false;
+            }
+            isForgotten |= wasConsumerGroup && earlier.api == JOIN_GROUP && earlier.errors().contains("UNKNOWN_MEMBER_ID");
+        }
+        return isForgotten && (finding.exchange().errors().contains("GROUP_ID_NOT_FOUND") || finding.theirs() == 2);
+    }
+
     /** A restart resets both epochs, while Milena's member still has one more. A broker omits the member's own epoch. */
     static boolean reusesEndpointEpoch(Finding finding) {
         String field = "endpointInformationEpoch";

@@ -103,6 +103,14 @@ final class KnownDifferences {
                     "ShareFetch /responses/acquiredRecords: Milena has fewer",
                     ShareConditions::isolatesSooner),
             diverging(
+                    "Share records are delivered in smaller groups after half of their delivery limit",
+                    "ShareFetch /responses/acquiredRecords: Milena has more",
+                    ShareConditions::deliversUpToIsolatedRecord),
+            harmless(
+                    "A share group's start offset is set below -1",
+                    "DescribeShareGroupOffsets /groups/topics/partitions/lag",
+                    finding -> finding.ours() == -1 && finding.theirEntry().get("startOffset").asLong() < -1),
+            diverging(
                     "A share consumer acknowledges completed and undelivered offsets in one range",
                     "Share(Acknowledge|Fetch) /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
                     ShareConditions::acknowledgesAcrossDeliveries),
@@ -129,6 +137,10 @@ final class KnownDifferences {
                     "Fetch /errorCode: (NONE|INVALID_FETCH_SESSION_EPOCH|FETCH_SESSION_TOPIC_ID_ERROR),"
                             + " Milena FETCH_SESSION_ID_NOT_FOUND",
                     ReadConditions::hasOtherOwner),
+            diverging(
+                    "Another principal uses a fetch session",
+                    "Fetch /errorCode: UNKNOWN_SERVER_ERROR, Milena FETCH_SESSION_ID_NOT_FOUND",
+                    finding -> finding.exchange().odd && ReadConditions.hasOtherOwner(finding)),
             harmless(
                     "DeleteRecords passes the start of an open transaction",
                     "Fetch /responses/lastStableOffset|ListOffsets /topics/partitions/offset",
@@ -146,6 +158,11 @@ final class KnownDifferences {
                     "A producer's rejected or duplicate batch would begin a new segment",
                     "Fetch /responses/records: Milena has (more|fewer)",
                     ReadConditions::followsRollWithoutAppend),
+            harmless(
+                    "A producer's rejected or duplicate batch would begin a new segment",
+                    "Fetch /responses/abortedTransactions: Milena has more",
+                    finding -> ReadConditions.followsRollWithoutAppend(finding)
+                            && ReadConditions.addsOnlyLaterTransactions(finding)),
             diverging(
                     "The broker compresses a batch with zstd",
                     "Fetch /responses(/records)?: Milena has more",
@@ -200,6 +217,10 @@ final class KnownDifferences {
                     "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
                     "DescribeShareGroupOffsets /groups/topics/partitions/(startOffset|lag)",
                     ShareConditions::followsResetOfMissingPartitions),
+            harmless(
+                    "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
+                    "DescribeShareGroupOffsets /groups/topics: Milena has more",
+                    ShareConditions::repeatsTopicOfFailedReset),
             diverging(
                     "AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted",
                     "DeleteGroups /results/errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
@@ -241,7 +262,7 @@ final class KnownDifferences {
                             && errorCodes(finding.milena()).contains("INVALID_TOPIC_EXCEPTION")),
             harmless(
                     "An unauthorized request names a topic twice, by both name and id, or by an illegal name",
-                    "(CreateTopics|CreatePartitions|DeleteTopics|DescribeProducers) .*errorCode:"
+                    "(CreateTopics|CreatePartitions|DeleteTopics|DescribeProducers|IncrementalAlterConfigs) .*errorCode:"
                             + " INVALID_(REQUEST|TOPIC_EXCEPTION), Milena TOPIC_AUTHORIZATION_FAILED",
                     finding -> finding.exchange().odd && finding.exchange().isFromGuest()),
             harmless(
@@ -255,6 +276,11 @@ final class KnownDifferences {
             diverging(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: (NONE|OUT_OF_ORDER_SEQUENCE_NUMBER),"
+                            + " Milena NOT_LEADER_OR_FOLLOWER",
+                    ProducerConditions::followsMisroutedBatch),
+            harmless(
+                    "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
+                    "Produce /responses/partitionResponses/errorCode: UNKNOWN_TOPIC_OR_PARTITION,"
                             + " Milena NOT_LEADER_OR_FOLLOWER",
                     ProducerConditions::followsMisroutedBatch),
             harmless(
@@ -290,6 +316,16 @@ final class KnownDifferences {
                     finding -> finding.request().path("instanceId").isTextual()
                             && GroupConditions.earlierInstanceIds(finding)
                                     .anyMatch(id -> !id.equals(finding.request().get("instanceId")))),
+            diverging(
+                    "JoinGroup names an unknown member of an empty consumer group",
+                    "ConsumerGroupHeartbeat /(memberEpoch|errorCode: GROUP_ID_NOT_FOUND, Milena UNKNOWN_MEMBER_ID)"
+                            + "|ConsumerGroupDescribe /groups/errorCode: GROUP_ID_NOT_FOUND, Milena NONE",
+                    GroupConditions::isForgottenAfterRejectedJoin),
+            harmless(
+                    "AlterPartitionReassignments names no topic",
+                    "AlterPartitionReassignments /allowReplicationFactorChange",
+                    finding -> finding.request().get("topics").isEmpty()
+                            && finding.mismatch().milena().equals(finding.request().get("allowReplicationFactorChange"))),
             harmless(
                     "A Metadata request has topics with and without an id",
                     "Metadata /topics: Milena has more",

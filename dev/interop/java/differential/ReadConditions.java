@@ -82,6 +82,13 @@ final class ReadConditions {
                                         <= probe.request.findPath("fetchOffset").asLong());
     }
 
+    /** Both brokers list aborted transactions up to the segment's end. Those after the last record have no effect. */
+    static boolean addsOnlyLaterTransactions(Finding finding) {
+        return stream(finding.mismatch().milena())
+                .allMatch(aborted -> stream(finding.ourEntry().get("records"))
+                        .allMatch(batch -> batch.get("last").asLong() < aborted.get("firstOffset").asLong()));
+    }
+
     /** Milena returns all that Apache Kafka does, and further batches of a topic that the broker compresses. */
     static boolean fitsMoreWithZstd(Finding finding) {
         return finding.mismatch().kafka().isEmpty()

@@ -41,6 +41,18 @@ final class ShareConditions {
                         .allMatch(delivery -> delivery.asText().matches("\\d+x([3-9]|\\d\\d)"));
     }
 
+    /** Apache Kafka delivers records too, and lacks only some that directly precede one with more deliveries. */
+    static boolean deliversUpToIsolatedRecord(Finding finding) {
+        long last = stream(finding.mismatch().milena())
+                .mapToLong(delivery -> Long.parseLong(delivery.asText().split("x")[0]))
+                .max()
+                .orElseThrow();
+        return finding.mismatch().kafka().isEmpty()
+                && !ShareSteps.acquiredRanges(finding.exchange().response).isEmpty()
+                && deliveries(finding, last) > 0
+                && deliveries(finding, last + 1) > deliveries(finding, last);
+    }
+
     static boolean acknowledgesAcrossDeliveries(Finding finding) {
         return finding.milena().toString().contains("INVALID_RECORD_STATE")
                 && finding.request().findPath("firstOffset").asLong() < finding.request().findPath("lastOffset").asLong();
@@ -136,6 +148,16 @@ final class ShareConditions {
         return finding.ours() == -1
                 && finding.theirEntry().get("startOffset").asLong() == 0
                 && failedResets(finding).anyMatch(topic -> PartitionEntry.topic(topic, "").equals(finding.topic()));
+    }
+
+    /** The request also names that topic twice, which only Milena's response does too. */
+    static boolean repeatsTopicOfFailedReset(Finding finding) {
+        JsonNode ours = finding.mismatch().milena();
+        return finding.exchange().odd
+                && ours.size() == 2
+                && ours.get(0).equals(ours.get(1))
+                && ours.findPath("startOffset").asLong() == -1
+                && failedResets(finding).anyMatch(topic -> topic.get("topicName").equals(ours.findPath("topicName")));
     }
 
     /** The topics of which a reset of the group's offsets has changed no partition. */

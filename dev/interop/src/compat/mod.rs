@@ -106,7 +106,8 @@ const DIFFERENCES: &str = "\
 | The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
 | StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
 | A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
-| Share records are delivered in smaller groups after half of their delivery limit | halves the range that was first acquired together | halves the producer's batch, which isolates a bad record sooner |
+| Share records are delivered in smaller groups after half of their delivery limit | halves the range that was first acquired together, and holds back all of it | halves the producer's batch, which isolates a bad record sooner, and still delivers the records before it |
+| A share group's start offset is set below -1 | counts the negative offsets as lag | reports the lag as unknown |
 | A share consumer acknowledges completed and undelivered offsets in one range | can return UNKNOWN_SERVER_ERROR | returns INVALID_RECORD_STATE |
 | A batch follows a rejected transactional batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence or is not transactional |
 | A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
@@ -129,6 +130,8 @@ const DIFFERENCES: &str = "\
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
 | DescribeTopicPartitions names an invalid topic | returns UNKNOWN_SERVER_ERROR for all topics | returns INVALID_TOPIC_EXCEPTION for that topic, and describes the others |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
+| JoinGroup names an unknown member of an empty consumer group | rejects it, and forgets the group without writing its deletion | rejects it, and keeps the group |
+| AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |
