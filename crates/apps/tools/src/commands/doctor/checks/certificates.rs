@@ -57,7 +57,7 @@ fn check_chain(
     }
 }
 
-/// This is only advice, because other clients may accept the certificate. Nobody verifies the signature of a root.
+/// This is only advice, because other clients may accept the certificate. A root's signature is never verified.
 fn check_signature(name: &str, certificate: &Certificate, report: &mut Report) {
     if !certificate.has_supported_signature && certificate.subject != certificate.issuer {
         report.advice(
