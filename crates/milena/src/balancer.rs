@@ -1,5 +1,6 @@
 //! Runs the automatic balancer (`balancer.mode`) beside the active controller, as a client of the cluster.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -9,7 +10,6 @@ use std::time::Duration;
 
 use milena_admin::balance::automatic::{self, Host, Mode, Settings};
 use milena_auth::{LocalBroker, listener_key};
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Prng};
 use milena_client::{Address, Client, ClientConfig, Error};
 use milena_config::{NodeConfig, Scope, SecurityProtocol, keys};

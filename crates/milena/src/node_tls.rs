@@ -1,10 +1,10 @@
 //! Keeps the node's own clients on the certificates that its listeners currently use. The node's configuration holds
 //! only the text that a config provider returned at startup.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_auth::LocalBroker;
-use milena_base::collections::BTreeMap;
 use milena_client::ClientConfig;
 use milena_config::TLS_STORES;
 

@@ -1,10 +1,10 @@
 //! The schema registry: inside a broker, and as the command `milena schema-registry`.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_client::{ClientConfig, Error};
 use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, Properties};

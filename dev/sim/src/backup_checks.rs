@@ -1,12 +1,12 @@
 //! Restores every generation in the bucket, and checks what comes back.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_backup::Error;
 use milena_backup::restore::{Backup, Plan, Progress, Target, restore};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;

@@ -1,9 +1,8 @@
 //! Finds the named rare branches ([`milena_base::reached`]) in the source, and those that no seed reaches.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-
-use milena_base::collections::BTreeSet;
 
 /// Branches that no plan reaches, each with its reason.
 pub const NEVER: &[(&str, &str)] = &[

@@ -1,10 +1,10 @@
 //! The object store: one bucket, a client and a runtime for each process, and the store's faults.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::storage::RemoteTask;

@@ -1,6 +1,6 @@
 //! Compares a run with the same one under `broker.demotion.mode=off`.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::clients::prober::{StreamName, Write};
 use crate::partition_checks::{Check, violation};

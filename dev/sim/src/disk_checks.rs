@@ -1,8 +1,8 @@
 //! Checks for the scenes about disks. Numbers in brackets refer to INVARIANTS.md.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_base::collections::BTreeMap;
 use milena_disk::Disk;
 
 use crate::node::Node;

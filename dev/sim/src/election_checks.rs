@@ -1,7 +1,8 @@
 //! Checks that an election by log comparison ends while a fault still lasts. The convergence check cannot see this,
 //! because it starts after all faults have healed.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
 

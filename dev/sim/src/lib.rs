@@ -56,9 +56,9 @@ pub mod triggers;
 pub mod world;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{Prng, plant, take_reached};
 
 use clients::admin::{Admin, topic_name};

@@ -471,7 +471,7 @@ impl World {
         let running = || self.nodes.iter().filter(|node| node.live.is_some());
         let controllers = running().filter(|node| node.config.is_controller());
         let addresses = controllers.map(|node| (node.id(), (node.name(), CONTROLLER_PORT)));
-        let addresses: milena_base::collections::BTreeMap<_, _> = addresses.collect();
+        let addresses: std::collections::BTreeMap<_, _> = addresses.collect();
         for live in running().flat_map(|node| &node.live) {
             live.broker.view.set_controllers(addresses.clone());
         }

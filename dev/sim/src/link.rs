@@ -1,8 +1,9 @@
 //! The client ends of connections, for both nodes and clients. Each is a production [`Link`] over the simulated
 //! network.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant};
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, ReturnAddress};
 use milena_connection::{Action, Closed, ExpectedPeer, Link, LinkOptions, Login, call};

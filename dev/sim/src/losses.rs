@@ -4,10 +4,10 @@
 //! that another in-sync replica of each of its partitions has everything that was ever readable. The other nodes may
 //! stop meanwhile, but keep their data. A checkpoint may be missing or stale, because it is only an optimization.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 use milena_disk::{Disk, OpenMode};
 
 use crate::node::{Corruption, ExitKind, Node};

@@ -2,12 +2,12 @@
 //! it.
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use milena_base::Plant;
-use milena_base::collections::BTreeSet;
 use milena_sim::branches::unreached;
 use milena_sim::plan::{Plan, SECOND, Scene};
 use milena_sim::plants::list::plant_named;

@@ -1,11 +1,10 @@
 //! The simulated network, with TCP semantics. Data on one connection arrives in order or not at all, while different
 //! connections can overtake each other. A blocked direction holds data until it heals or the connection closes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use milena_base::Prng;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_broker::requests::ClientConnection;
 use milena_connection::Connection;
 

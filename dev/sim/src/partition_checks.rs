@@ -7,8 +7,9 @@ mod copies;
 mod dead_letter;
 mod replica;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Digest, Epoch, Offset, TopicIdPartition, Uuid};
 use milena_broker::Broker;
 use milena_broker::storage::Hosted;

@@ -2,10 +2,10 @@
 
 pub mod list;
 
+use std::collections::BTreeSet;
 use std::{fmt, fs};
 
 use milena_base::Plant;
-use milena_base::collections::BTreeSet;
 
 use crate::plan::Plan;
 use crate::{Transcript, parallel, run};

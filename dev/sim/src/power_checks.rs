@@ -3,7 +3,8 @@
 //! Only a record below a leader's high watermark is acknowledged or read. So after every step that raises a high
 //! watermark, the power is cut on a copy of each in-sync replica's disk, with the loss of everything that is not synced.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
 use milena_records::batches;

@@ -1,7 +1,8 @@
 //! Checks that a replica's producer state equals the state rebuilt from its log ([44]). Deduplication and fencing
 //! depend on it.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Offset, Timestamp};
 use milena_broker::storage::Hosted;
 use milena_records::BatchHeader;

@@ -2,8 +2,9 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Digest, Offset};
 use milena_metadata::Image;
 use milena_raft::{Raft, VoterSet, walk};

@@ -1,8 +1,9 @@
 //! Carries out the moves of the real planner after brokers have joined or while they are drained. Like the tools, it
 //! keeps no plan: it plans again from the newest metadata until nothing is left to move.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_balancer::{Broker, BrokerState, Cluster, Partition, Plan, PlanError, Request, Topic};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::Image;
 

@@ -1,6 +1,7 @@
 //! The symptoms of a sick broker, and the checks of the scenes about one.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Instant, Now, Offset, TopicIdPartition};
 use milena_broker::storage::IoWatchdog;
 use milena_metadata::{Demotions, Partition};

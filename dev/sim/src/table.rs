@@ -1,9 +1,10 @@
 //! A model of a compacted partition: every committed record, and the last one of each key. Compaction must keep those,
 //! and may remove any other.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use milena_base::Digest;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_broker::storage::Hosted;
 use milena_records::{Batch, ControlType, Limits};
 

@@ -3,7 +3,8 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_broker::storage::Hosted;
 use milena_records::{Limits, batches};

@@ -1,7 +1,8 @@
 //! What the checks know about a tiered partition: every batch that was committed, and the remote segments. A batch is
 //! identified by its offset and its leader epoch, so this also describes the branches that unclean elections create.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Digest, Epoch, Offset, Uuid};
 use milena_broker::storage::Hosted;
 use milena_records::{Batch, BatchHeader, ControlType, Limits};

@@ -1,8 +1,8 @@
 //! Triggers for faults: events, such as a leader change, after which a fault does the most harm.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
 use milena_metadata::Partition;

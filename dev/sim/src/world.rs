@@ -1,9 +1,9 @@
 //! The state of one run: its machines, its clock and its event queue. It is single-threaded and fully determined by the
 //! plan.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Digest, Prng};
 use milena_broker::mailbox::Action;
 use milena_broker::requests::{Reply, ReplyTo};

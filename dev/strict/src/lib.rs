@@ -3,8 +3,9 @@
 //! tolerate nothing that those clients reject.
 #![forbid(unsafe_code)]
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Uuid};
 use milena_connection::{PeerRequest, call};
 use milena_protocol::fetch_response::PartitionData;

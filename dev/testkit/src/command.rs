@@ -1,10 +1,9 @@
 //! A transcript's command: `name word … key=value …`.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::str::FromStr;
-
-use milena_base::collections::BTreeMap;
 
 /// A parsed command. Errors panic with the line, because they are mistakes in the transcript. Dropping it with unread
 /// arguments also panics, because a misspelled key would test nothing.

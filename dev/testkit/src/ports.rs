@@ -53,7 +53,7 @@ fn listen(port: u16) -> Option<TcpListener> {
 #[cfg(test)]
 mod tests {
 
-    use milena_base::collections::BTreeSet;
+    use std::collections::BTreeSet;
 
     use super::*;
 

@@ -71,8 +71,7 @@ mod tests {
     fn text_has_characters_of_every_width() {
         let mut prng = Prng::new(1);
         let all: String = (0..100).map(|_| prng.text(20)).collect();
-        let widths: milena_base::collections::BTreeSet<_> =
-            all.chars().map(char::len_utf8).collect();
+        let widths: std::collections::BTreeSet<_> = all.chars().map(char::len_utf8).collect();
         assert_eq!(widths.len(), 4);
     }
 }

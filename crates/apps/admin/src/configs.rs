@@ -1,6 +1,7 @@
 //! The configs of brokers and topics: their described values, and changes to them.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::configs::{self, BROKER, Operation, TOPIC};
 use milena_client::{Client, Error, Target};

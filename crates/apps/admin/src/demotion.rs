@@ -1,8 +1,8 @@
 //! Demotes a broker for maintenance, and ends demotions. The controller moves the leaderships.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error, Target};

@@ -1,8 +1,8 @@
 //! Takes a [`Snapshot`]. All brokers are queried concurrently, and nothing is awaited beyond the deadline.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::configs::{BROKER, Detail, TOPIC, describe_request};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};

@@ -1,6 +1,7 @@
 //! Healthy clusters for tests, also for those of the crates that use this one.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Uuid};
 use milena_client::Address;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;

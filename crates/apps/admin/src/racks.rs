@@ -1,7 +1,8 @@
 //! Measures how the replicas of a partition are spread over the racks.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use crate::snapshot::{Broker, Snapshot};
 

@@ -1,6 +1,7 @@
 //! Lists, starts and cancels moves of replicas between brokers (KIP-455) and between log directories (KIP-113).
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::alter_partition_reassignments_request::{

@@ -3,7 +3,8 @@
 //! A part that could not be fetched holds the reason. It is never left empty, because "no reassignments" and
 //! "reassignments unknown" must not look alike. The parts come from different nodes, so they can disagree briefly.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;

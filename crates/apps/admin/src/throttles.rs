@@ -1,6 +1,7 @@
 //! Replication throttles (KIP-73): their keys, and the replicas that a set of moves must throttle.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicPartition};
 
 use crate::reassignments::{Assignment, Reassignments};

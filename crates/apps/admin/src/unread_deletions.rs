@@ -1,8 +1,8 @@
 //! Finds groups whose committed offset is before the start of a log: records were deleted before the group read them.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::EARLIEST;
 use milena_client::consumer::list_offsets;
 use milena_client::group_batches::{Coordinators, committed_offsets};

@@ -1,9 +1,9 @@
 //! Creates a client from flags: property files, bootstrap addresses and a random seed.
 
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::Path;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Prng};
 use milena_client::{Address, Client, ClientConfig, Error};
 

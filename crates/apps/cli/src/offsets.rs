@@ -1,6 +1,7 @@
 //! Looks up offsets by timestamp (ListOffsets), with a separate result for each partition.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::list_offsets::{LATEST, version_min};
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::TopicPartition;

@@ -1,9 +1,8 @@
 //! Parses command lines as Kafka's tools do with joptsimple, without abbreviations: `--flag value` or
 //! `--flag=value`. Values are converted when they are read.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-
-use milena_base::collections::BTreeMap;
 
 /// Whether a flag has a value, and the value's name in the help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

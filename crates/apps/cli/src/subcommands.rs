@@ -1,9 +1,8 @@
 //! Parses command lines with subcommands, as Kafka's tools do with argparse4j.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
-
-use milena_base::collections::BTreeMap;
 
 use crate::output::{self, out};
 

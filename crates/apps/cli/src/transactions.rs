@@ -1,8 +1,9 @@
 //! Transactions as several tools show them: the names of their states in records of `__transaction_state`, and which
 //! of them are hanging.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::TopicPartition;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Json;
 use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;

@@ -1,9 +1,9 @@
 //! A client of one cluster: its nodes, connections to them, and requests with retries.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, Prng, Uuid};
 use milena_connection::ExpectedPeer;
 use milena_protocol::metadata_request::MetadataRequestTopic;

@@ -1,11 +1,11 @@
 //! The configuration of a client, from properties (`--command-config`, `--command-property`).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use tokio::net::TcpStream;
 

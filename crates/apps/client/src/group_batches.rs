@@ -1,7 +1,8 @@
 //! Requests about many groups at once: one for each coordinator, without retries.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, FindCoordinatorRequest,

@@ -1,6 +1,7 @@
 //! Admin requests for consumer groups: describes and alters their members and offsets.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;

@@ -1,6 +1,7 @@
 //! Requests about offsets: ListOffsets, DeleteRecords, OffsetFetch and OffsetCommit. Each goes to one broker, without retries.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{

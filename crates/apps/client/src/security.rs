@@ -1,5 +1,6 @@
 //! The TLS and SASL settings of connections, read once from the client's properties.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -7,7 +8,6 @@ use std::time::Duration;
 
 use milena_auth::jaas::{JaasFile, reject_disallowed};
 use milena_auth::{Logins, SaslConfigError};
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::{SecurityProtocol, SystemProperties};
 use milena_connection::Login;

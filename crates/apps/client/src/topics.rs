@@ -2,7 +2,8 @@
 //!
 //! A function that ends in `_once` does not retry, and leaves the errors of topics in its results.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_partitions_response::CreatePartitionsTopicResult;

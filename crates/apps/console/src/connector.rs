@@ -1,10 +1,10 @@
 //! Chooses the listener through which the console connects to its node, and logs users in there like any client.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_auth::{ForwardedClient, LocalBroker, OAUTHBEARER, PLAIN, Principal};
-use milena_base::collections::BTreeMap;
 use milena_client::{Address, ClientConfig, Error, Forwarding};
 use milena_config::{
     LOGIN_LISTENER, NoLoginListener, NodeConfig, PASSWORD_MECHANISMS, SecurityProtocol, TLS_STORES,

@@ -4,11 +4,11 @@
 //! In a partition without a committed offset, a group starts where its `auto.offset.reset` says, which only its members
 //! know. All records of such a partition are counted, and the lag is shown as an upper bound.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use maud::{Markup, Render, html};
 use milena_admin::unread_deletions::deleted_unread;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::Fetched;
 use milena_client::share::{self, Backlog, BacklogRecords};
 use milena_client::{Client, Error, now_millis};

@@ -1,9 +1,9 @@
 //! The load of the last hour. Each Milena broker samples its own, and returns it in an extension of DescribeCluster.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_client::{Client, Error};
 use milena_protocol::describe_cluster_response::LoadSample;
 use milena_protocol::{DescribeClusterRequest, Str};

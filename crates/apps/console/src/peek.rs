@@ -1,10 +1,10 @@
 //! Single fetches that read what is at an offset, without the state of a consumer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_client::consumer::Fetched;
 use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};

@@ -1,8 +1,8 @@
 //! Cluster queries that several pages share.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error, now_millis};

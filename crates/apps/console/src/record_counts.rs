@@ -1,10 +1,10 @@
 //! Upper bounds for the number of records in topics. Only reading a topic would give the exact number, because
 //! compacted records, transaction markers and aborted records have offsets too.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_client::{Client, Error};
 use milena_protocol::{Str, TopicPartition};
 use tokio::time::{Instant, timeout_at};

@@ -1,9 +1,9 @@
 //! Certificates and users from the variables of bitnami's image. A key that the user has set is never replaced.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::SystemProperties;
 use milena_zk_migration::ADD_SCRAM;
 

@@ -1,9 +1,9 @@
 //! Builds the server's properties file from the user's file, the variables and the image's defaults.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::BTreeSet;
 use milena_config::{NodeConfig, Properties};
 use milena_zk_migration::{ZooKeeperStart, trim_lists};
 

@@ -1,11 +1,11 @@
 //! `cub kafka-ready`, with which compose files for Confluent's images wait for brokers.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::BTreeMap;
 use milena_client::{Client, ClientConfig};
 use milena_tools::settings;
 use milena_zk_migration::ZooKeeperStart;

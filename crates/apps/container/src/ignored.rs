@@ -1,9 +1,9 @@
 //! Warnings for the variables and mounted files that have no effect. Variables that become unknown keys are reported by
 //! the server.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use milena_base::collections::BTreeSet;
 use milena_config::{Scope, Support};
 use milena_jmx_exporter::{JAVA_OPTION_VARIABLES, JavaAgent};
 

@@ -1,6 +1,6 @@
 //! Translates a container's variables into keys, by the rules of the image that they were written for. There is no I/O.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::replication;
 

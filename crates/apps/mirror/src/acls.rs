@@ -1,7 +1,8 @@
 //! Copies ACLs. One is deleted in the target only if this process has seen it disappear from the source.
 
+use std::collections::BTreeSet;
+
 use milena_base::acl::{PatternType, ResourceType};
-use milena_base::collections::BTreeSet;
 use milena_client::acls::{self, Acl};
 use milena_client::{Client, Error as ClientError, Target};
 

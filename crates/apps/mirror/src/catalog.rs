@@ -1,7 +1,8 @@
 //! The selected topics of both clusters, and what each needs next. A topic is set up in steps that any mirror can
 //! continue after a crash: it is created and marked, found empty under the mark, and then started.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{MirrorState, Uuid};
 use milena_client::{Client, Error as ClientError};
 use milena_config::{

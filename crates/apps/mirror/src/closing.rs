@@ -1,9 +1,9 @@
 //! Closes the gaps at the ends of the target's logs without the source, for a forced promotion. New records would
 //! otherwise reuse offsets that the source's readers have passed, and a reader that resumes there would skip them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Offset};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_config::MirrorSource;

@@ -1,7 +1,8 @@
 //! Decides which topic configs the target takes from the source, and reads and changes configs in bulk.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};

@@ -1,11 +1,11 @@
 //! Runs a [`Replicator`] on real connections: it sends the calls, and keeps the leaders of both clusters current.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Now, Timestamp};
 use milena_client::{Address, ClientConfig, Connection, Error as ClientError, now_millis};
 use milena_protocol::TopicPartition;

@@ -2,8 +2,8 @@
 //! at any moment. That one is replaced, unless it has records.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, MirrorState, Prng, Uuid};
 use milena_client::{Client, Error as ClientError, Target, topics};
 use milena_config::{MIRROR_SOURCE, MirrorSource};

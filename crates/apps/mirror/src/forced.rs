@@ -1,9 +1,9 @@
 //! Promotes mirrors as they are, for a source that is lost.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_base::Timestamp;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::{Client, now_millis};
 use milena_config::MirrorSource;
 use milena_protocol::Str;

@@ -1,12 +1,12 @@
 //! The offsets that the source deleted before they were copied. A partition continues after such a gap only once the
 //! target has stored it in `mirror.gaps`, so that a promotion can name it when the source is gone.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_client::Client;
 use milena_config::MIRROR_GAPS;
 use milena_protocol::{Str, TopicPartition};

@@ -2,8 +2,9 @@
 //!
 //! The commits have no member id, so the target's coordinator itself rejects them while the group has members.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::offsets::{self, NAMED_VERSION_MAX};
 use milena_client::{Client, Connection, Error as ClientError, Node, Pending, Target, groups};
 use milena_protocol::list_groups_response::ListedGroup;

@@ -1,7 +1,8 @@
 //! `--status` and `--verify`. They change nothing, and run the same checks as a mirror that resumes. What only the
 //! running mirror knows comes from its heartbeats.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{MirrorState, Timestamp};
 use milena_client::{Client, now_millis};
 use milena_protocol::Str;

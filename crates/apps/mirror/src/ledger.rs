@@ -4,10 +4,10 @@
 //! These change every few seconds, which is too often for the metadata log. So they are the commits of one group, with
 //! JSON as their metadata. They are deleted with their topic, and losing them only makes a mirror more cautious.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Timestamp};
 use milena_client::{Client, Error as ClientError, now_millis};
 use milena_protocol::{Str, TopicPartition};

@@ -2,10 +2,10 @@
 //! end, as if retention had deleted everything, and the mirror continues there. So the target's settings have to
 //! explain why it lacks what the source still has.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::Range;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::{Client, Target, now_millis};
 use milena_config::RETENTION_ON_FULL;
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;

@@ -1,6 +1,7 @@
 //! The target's side of a mirror: probes of its leaders, and changes of the mark.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, MirrorState, Uuid};
 use milena_client::{Client, Error as ClientError, Target};
 use milena_protocol::Str;

@@ -3,10 +3,10 @@
 //! An application may delete its input once it has committed it, as Kafka Streams does. So a cut also has the source's
 //! log start offsets, which are read before the groups' offsets, and the target follows them only after its commits.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Timestamp, Uuid};
 use milena_client::consumer::list_offsets;

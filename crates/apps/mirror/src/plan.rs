@@ -1,10 +1,10 @@
 //! Checks a plan before anything is marked, and describes it for `--dry-run`. A mark makes a topic read-only, so a first
 //! run with swapped clusters must not set any.
 
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use milena_base::acl::AclOperation;
-use milena_base::collections::BTreeMap;
 use milena_client::{Client, Target};
 use milena_config::{MIRROR_SETTINGS, MIRROR_SOURCE, MirrorSource};
 use milena_protocol::{MetadataRequest, Str};

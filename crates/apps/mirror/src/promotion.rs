@@ -1,9 +1,9 @@
 //! Makes mirrored topics writable. A promotion does not fence the source, so a planned one checks that the source is
 //! at rest before it begins, just before the topics become writable, and once more afterwards.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{MirrorState, list_offsets::LATEST};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error as ClientError};

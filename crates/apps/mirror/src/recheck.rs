@@ -3,7 +3,8 @@
 //! The end offsets of that promotion are not stored, and producers may have written to the target since. So the last
 //! record of the source is compared with the target's record at the same offset.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::Str;
 
 use crate::Error;

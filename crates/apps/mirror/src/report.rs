@@ -1,7 +1,8 @@
 //! What the mirror reports to its caller.
 
+use std::collections::BTreeMap;
+
 use milena_base::Timestamp;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::Gap;

@@ -1,8 +1,9 @@
 //! Returns a topic to the cluster that once had it: from a restored copy of that cluster, or in a failback. The topic
 //! gets the configs that it had there, and inherits the others from that cluster again.
 
+use std::collections::BTreeMap;
+
 use milena_base::MirrorState;
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::{Client, Error as ClientError, now_millis};
 use milena_config::{MIRROR_CONFIGS, MirrorMark};

@@ -1,7 +1,8 @@
 //! The rounds of a mirror. While other tasks copy records, group offsets and schemas, each round copies topics, configs,
 //! log start offsets and ACLs.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Uuid};
 use milena_client::{Address, Client};
 use milena_config::{MIRROR_GAPS, MIRROR_SETTINGS};

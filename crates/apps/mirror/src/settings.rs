@@ -2,8 +2,9 @@
 //! does what the last one did. Flags add to the stored settings, or narrow one process. Only `--reconfigure` replaces
 //! them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::MirrorState;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 use regex_lite::Regex;
 use serde_json::{Value, json};

@@ -1,10 +1,10 @@
 //! What the concurrent tasks of a mirror share. Each task has its own clients, so none waits for another's timeouts.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Timestamp, Uuid};
 use milena_client::now_millis;
 use milena_protocol::Str;

@@ -3,8 +3,9 @@
 //! An empty partition in the target does not show where its source began. So the mark records which partitions had
 //! already lost their first records, and retention has overtaken the mirror if any other one does later.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::EARLIEST;
 use milena_client::{Client, Target, offsets};
 use milena_config::{MirrorSource, PartitionSet};

@@ -1,10 +1,10 @@
 //! Finds out whether a range of the source's offsets has a committed record. Offsets and timestamp lookups also count
 //! transaction markers and aborted records, which the target never had.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::{ControlFlow, Range};
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::EARLIEST;
 use milena_base::{ErrorCode, Offset};
 use milena_client::consumer::list_offsets;

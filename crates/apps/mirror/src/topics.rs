@@ -1,6 +1,7 @@
 //! Changes the target's topics: sets them up, and follows the source's partition counts, configs and log start offsets.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error as ClientError, Target, offsets, topics};
 use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;

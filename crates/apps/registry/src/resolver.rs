@@ -1,11 +1,11 @@
 //! Converts records with the schemas of a registry. The caller supplies the function that sends a GET request.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_schemas::json::Json;
 use milena_schemas::wire::{self, SchemaId};
 use milena_schemas::{Dependency, Format, Limit, Notation, Schema};

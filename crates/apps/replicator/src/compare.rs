@@ -3,11 +3,10 @@
 //! The sides are read in turns, and only the hashes of the side that is ahead are kept. In a compacted topic, a record
 //! may be missing on one side. A complete comparison accepts that only if it finds a newer record with the same key.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
-use milena_base::collections::BTreeMap;
 use milena_records::{BatchError, Limits, Record, TimestampType, batches};
 
 use super::Side;

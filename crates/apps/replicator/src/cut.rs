@@ -4,8 +4,9 @@
 //! then the high watermarks of all selected topics. Once those are copied, the target has every result that the offsets
 //! stand for. A newer cut must not replace a pending one, because a busy source would then never let one complete.
 
+use std::collections::BTreeMap;
+
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_protocol::{Str, TopicPartition};
 
 use super::partition::Partition;

@@ -1,6 +1,7 @@
 //! The fetch session (KIP-227) of a broker's long poll. With it, idle partitions cost no bytes.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::fetch_request::ForgottenTopic;
 use milena_protocol::{FetchRequest, FetchResponse, Str};

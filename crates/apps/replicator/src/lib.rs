@@ -22,10 +22,10 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_config::MirrorSource;
 use milena_protocol::metadata_response::MetadataResponseTopic;

@@ -1,6 +1,7 @@
 //! The conditions of a planned promotion: the source is at rest, and the target has replicated all of it.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::TopicPartition;
 
 use super::{Progress, State};

@@ -3,9 +3,9 @@
 //! Each broker has one connection for the long poll of its idle partitions, one for lookups, and several for records.
 //! A fetch reserves the size of its response before it is sent, and the records count until their append has ended.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Now, list_offsets};
 use milena_protocol::TopicPartition;
 use milena_protocol::produce_request::MirrorPartitionData;

@@ -3,9 +3,8 @@
 //! A schema's GUID is a hash of its text, so the text must equal Confluent's byte for byte. `serde_json` can keep
 //! order and digits only through features that would change its behavior for the whole workspace.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
-
-use milena_base::collections::BTreeMap;
 
 use crate::error::{Error, Limit, Result, invalid};
 

@@ -1,6 +1,6 @@
 //! A parsed schema of any format.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use crate::error::{Budget, Error, Limit, Result, bad_data, invalid};
 use crate::format::{Dependency, Findings, Format, Incompatibility, Notation, abridge};

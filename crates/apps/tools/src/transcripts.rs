@@ -1,6 +1,7 @@
 //! Tests of parsers and tables, with text files in `tests/transcripts`.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_cli::options::{Options, Spec};
 use milena_cli::output::Stop;

@@ -1,10 +1,10 @@
 //! The contents of a backup's objects. Numbers are big-endian. `tiered` compresses, encrypts and checksums all but the
 //! heartbeat.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::{Image, Provenance};
 use milena_protocol::MetadataRecord;

@@ -4,8 +4,9 @@
 //! a piece shows that the earlier ones of its chain existed at its time. A writer that has no records to add shows that
 //! with an empty piece.
 
+use std::collections::BTreeMap;
+
 use milena_base::Timestamp;
-use milena_base::collections::BTreeMap;
 
 use crate::layout::Piece;
 

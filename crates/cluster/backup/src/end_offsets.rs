@@ -1,8 +1,9 @@
 //! How far the backups know each log. A leader that has lost a log continues after that offset, so that no offset is
 //! assigned twice.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::try_join_all;
-use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::RemoteStorage;

@@ -17,8 +17,8 @@
 //! An object appears atomically, so a listing is all the index that a restore needs.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;

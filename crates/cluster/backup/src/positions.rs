@@ -1,7 +1,8 @@
 //! Combines the offsets that the brokers have backed up.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::try_join_all;
-use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;

@@ -1,7 +1,8 @@
 //! Lists the newest parts of backups without paging through those that the deletion delay retains.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::try_join_all;
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Timestamp};
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;

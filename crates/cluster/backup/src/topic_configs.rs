@@ -1,6 +1,7 @@
 //! Reads the configs of a topic from the metadata.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::{ExtensionKey, MirrorMark, Owner};
 use milena_metadata::{ConfigResource, Image};
 use milena_tiered::catalog;

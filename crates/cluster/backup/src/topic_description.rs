@@ -3,8 +3,9 @@
 //! Version 1 has the version, the kind, the number of partitions, the number of replicas, and then the keys and values
 //! of the configs, each after its length. Numbers are big-endian.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, BufMut};
-use milena_base::collections::BTreeMap;
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{ExtensionKey, Owner};
 use milena_metadata::{ConfigResource, Image, Partition};

@@ -1,7 +1,8 @@
 //! The planner's input: the brokers and the present assignment of replicas.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 
 use crate::DirLoad;
 

@@ -1,6 +1,6 @@
 //! Chooses the log directory of a new replica. A broker would take the one with the fewest replicas, however small it is.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::replica_set::PartitionIndex;
 

@@ -3,9 +3,7 @@
 //! A broker can hand a partition only to another of that partition's replicas. If no broker with few leaders shares a
 //! partition with a broker that has many, the surplus travels along a chain of brokers.
 
-use std::collections::VecDeque;
-
-use milena_base::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::PartitionIndex;

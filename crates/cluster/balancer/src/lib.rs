@@ -27,7 +27,8 @@ mod placement;
 mod replica_set;
 mod required;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicPartition};
 
 pub use cluster::{Broker, BrokerState, Cluster, Partition, Topic};

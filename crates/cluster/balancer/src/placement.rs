@@ -1,9 +1,9 @@
 //! The assignment that the planner works on, with the totals and indexes that its steps need.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 
 use crate::dir_choice::PlacedDirs;
 use crate::replica_set::{PartitionIndex, Replica, ReplicaSet, TopicIndex};

@@ -1,8 +1,7 @@
 //! The replicas of one broker, indexed so that the planner finds one of a suitable size quickly.
 
+use std::collections::BTreeSet;
 use std::iter;
-
-use milena_base::collections::BTreeSet;
 
 /// A topic's position in [`crate::Cluster::topics`].
 pub(crate) type TopicIndex = u32;

@@ -1,9 +1,9 @@
 //! The moves that durability requires: draining brokers, changing replication factors, and spreading over racks.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use milena_base::TopicPartition;
-use milena_base::collections::BTreeMap;
 
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::{PartitionIndex, TopicIndex};

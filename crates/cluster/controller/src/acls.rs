@@ -1,9 +1,10 @@
 //! CreateAcls and DeleteAcls (Kafka's `AclApis` and `AclControlManager`).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::acl::{
     AclOperation, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
 };
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_metadata::{AclFilter, MetadataVersion};
 use milena_protocol::create_acls_request::AclCreation;

@@ -1,6 +1,7 @@
 //! Brokers: registration, heartbeats, fencing, controlled shutdown and unregistration.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Plant, planted, reached};
 use milena_metadata::{Broker, KRAFT_VERSION, METADATA_VERSION, VersionRange};
 use milena_protocol::broker_registration_request::Listener;

@@ -1,8 +1,9 @@
 //! Milena's keys of a topic or group are stored among the cluster-wide configs, so one change of a client can be two
 //! resources of an IncrementalAlterConfigs request. If one of them is rejected, the other must not be applied.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::{ExtensionKey, Owner};
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::Str;

@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs, AlterConfigs, and the configuration of a new topic. The crate `config` decides which values
 //! are valid. The checks here need the metadata.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_config::{keys, topic_policy};

@@ -1,8 +1,8 @@
 //! The active controller. Its inputs are requests, the current time, and appended records.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Now, Offset, Prng};
 use milena_config::{ExtensionKey, Layers, NodeConfig, keys};
 use milena_health::Reports;

@@ -1,6 +1,7 @@
 //! CreateTopics. v5: the response has the topic's configuration. v7: it has the topic id.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, BrokerId, ErrorCode, Uuid};
 use milena_config::topic_policy::Violation;
 use milena_config::{alter, keys};

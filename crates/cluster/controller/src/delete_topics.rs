@@ -1,6 +1,7 @@
 //! DeleteTopics. v5: error messages. v6: topics by id.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::keys;
 use milena_protocol::delete_topics_response::DeletableTopicResult;

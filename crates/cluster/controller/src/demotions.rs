@@ -15,9 +15,9 @@
 //! The stored configs are the only source of truth. One step compares them with the reports, and another compares the
 //! partitions with them, so a new controller continues wherever the last one stopped.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Plant, TopicIdPartition, planted, reached};
 use milena_config::{NodeConfig, keys};
 use milena_health::{Diagnosis, Finding};

@@ -1,6 +1,7 @@
 //! Log directories: replica assignment (KIP-858), failed directories, and cordoned directories (KIP-1066).
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, BrokerId, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{MetadataVersion, Partition};
 use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;

@@ -1,6 +1,7 @@
 //! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};

@@ -1,6 +1,7 @@
 //! UpdateFeatures (KIP-584). v1: types of upgrades, and validate-only. v2: no result for each feature.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_metadata::{
     ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, VersionRange, feature,

@@ -2,9 +2,9 @@
 //!
 //! This state is in memory only. After an election, the sessions of all unfenced brokers restart.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant};
 use milena_metadata::Image;
 

@@ -1,6 +1,7 @@
 //! An index of the metadata, for fast lookups. It is built from the image only, and changes when records are replayed.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_metadata::{Image, Partition};
 use milena_protocol::AccessControlEntryRecord;

@@ -32,9 +32,9 @@
 //! that Kafka would also write.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant, Now, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{Broker, Partition};
 use milena_protocol::{BrokerRegistrationRequest, MetadataRecord, Str};

@@ -1,10 +1,10 @@
 //! Log lines that describe a decision: changed topics, configurations and users, broker state changes, and new leaders.
 //! The caller adds the principal that requested the change. Many changes share one line, even ten thousand topics.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::BTreeMap;
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::Scope;
 use milena_metadata::{

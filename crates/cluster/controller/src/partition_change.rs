@@ -18,7 +18,8 @@
 //! [`PartitionChangeBuilder::build`] then completes reassignments, updates the ELR, elects a leader and raises the
 //! leader epoch if needed.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Plant, Uuid, planted, reached};
 use milena_metadata::{
     LeaderRecoveryState, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, Partition,

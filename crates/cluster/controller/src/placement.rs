@@ -2,7 +2,8 @@
 //! the brokers within a rack. The first replica is on a live broker. Once every broker has had a first replica, the
 //! order is shuffled.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Prng};
 use milena_protocol::Str;
 

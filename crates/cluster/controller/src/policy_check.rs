@@ -1,8 +1,9 @@
 //! Applies the `topic.policy.*` keys to requests. Brokers and the controller both do, so the rules hold if only one of
 //! them knows the keys, and for clients that connect to a controller.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::alter::{self, ConfigChanges, ConfigValues};
 use milena_config::topic_policy::{BoundedConfigs, Property, TopicPolicy, Violation};
 use milena_config::{

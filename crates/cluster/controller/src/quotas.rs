@@ -1,8 +1,8 @@
 //! AlterClientQuotas (KIP-546). The response has each entity once.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode};
 use milena_metadata::QuotaEntity;
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};

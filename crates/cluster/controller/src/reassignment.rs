@@ -1,7 +1,8 @@
 //! Partition reassignments (KIP-455): which replicas are added and removed, when a reassignment is complete, and how to
 //! cancel it.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::alter_partition_reassignments_request::ReassignablePartition;

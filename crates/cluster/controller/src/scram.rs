@@ -1,8 +1,9 @@
 //! AlterUserScramCredentials (KIP-554). The salted password of a request is not stored, only keys that are derived from
 //! it (Kafka's `ScramControlManager`).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode, ScramMechanism};
 use milena_protocol::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -149,7 +150,7 @@ pub(crate) fn error_response(
     error: &ApiError,
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.iter().map(|d| &d.name);
-    let users: milena_base::collections::BTreeSet<&Str> = deletions
+    let users: std::collections::BTreeSet<&Str> = deletions
         .chain(request.upsertions.iter().map(|u| &u.name))
         .collect();
     let error = Err(error.clone());

@@ -1,8 +1,8 @@
 //! The state that follows from the records: the image and its index. It changes only when records are replayed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
 use milena_metadata::{Broker, ConfigResource, Image, Partition, ReplayError, Topic};
 use milena_protocol::{AccessControlEntryRecord, MetadataRecord, Str};

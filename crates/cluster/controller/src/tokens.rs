@@ -1,8 +1,9 @@
 //! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): temporary credentials for a principal. A
 //! token's HMAC is derived from its id and the cluster's secret, and is not stored.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode, Timestamp, TokenSecret, Uuid};
 use milena_config::keys;
 use milena_metadata::Image;

@@ -8,9 +8,9 @@
 //! Only the brokers in suspicious reports are examined, and each has a bounded number of links. The cost is therefore
 //! linear in the size of the cluster.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant, Uuid};
 use milena_metadata::{Cause, Image};
 use milena_protocol::broker_heartbeat_request::PeerHealth;

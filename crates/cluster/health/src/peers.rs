@@ -11,9 +11,9 @@
 //! controller alone proves nothing: if the quorum is down, the ISRs cannot change and the brokers keep serving. The broker
 //! is therefore isolated only if no peer responds that has no newer metadata.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant};
 use milena_metadata::Broker;
 use milena_protocol::DescribeClusterResponse;

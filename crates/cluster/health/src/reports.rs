@@ -4,9 +4,9 @@
 //! partitions meanwhile, their followers could not fetch and writes would stall. It therefore sets `AwaitsPeers` until
 //! no peer is left that has not reached it, or until its own timeout.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant};
 use milena_metadata::Image;
 use milena_protocol::BrokerHeartbeatRequest;

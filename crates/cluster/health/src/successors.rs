@@ -3,9 +3,9 @@
 //! The disks of several brokers can hang for one reason, and an idle disk does not show that it would. A peer's log
 //! directory therefore counts only if it has kept completing syncs while this broker's has not.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Uuid};
 use milena_metadata::{Image, Partition};
 

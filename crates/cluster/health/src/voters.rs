@@ -2,9 +2,9 @@
 //!
 //! Nodes connect only to the active controller, so another voter's stale address would first show in an election.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Uuid};
 
 use crate::peers::{Probe, ProbeKind};

@@ -1,8 +1,9 @@
 //! The parts of an image that records have touched. The two images show what has changed in them.
 
+use std::collections::BTreeSet;
+
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Uuid};
 use milena_protocol::{MetadataRecord, Str};
 

@@ -1,10 +1,10 @@
 //! Registered brokers and controllers.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_protocol::{
     BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord, RegisterControllerRecord,

@@ -4,10 +4,10 @@
 //! The operator's demotions only move leaderships. The controller's demotion of a sick broker also keeps it out of
 //! the ISRs that are large enough without it. The controller and the leaders both apply [`Demotion::excludes`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::str::FromStr;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Uuid};
 
 use crate::{ConfigResource, Configs, Partition};

@@ -1,6 +1,7 @@
 //! The features other than `metadata.version`, and the finalized levels of all features.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::{FeatureLevelRecord, MetadataRecord, Str};
 
 use crate::image::VersionedRecord;

@@ -2,7 +2,8 @@
 //! uses the latest voter set even before it is committed, and returns to the one before if the record is truncated.
 //! Kafka class: `KRaftControlRecordStateMachine`.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Offset, reached};
 
 use crate::batch::{ControlRecord, walk};

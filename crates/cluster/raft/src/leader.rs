@@ -1,9 +1,9 @@
 //! The leader's view of the quorum: the log end offset of each replica, from which the high watermark follows. Kafka
 //! class: `LeaderState`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Plant, Timestamp, planted};
 
 use crate::change::{EndpointCheck, VoterChange};

@@ -1,9 +1,9 @@
 //! Tracks requests in flight: at most one per peer, with a timeout and a backoff after failures. Kafka class:
 //! `RequestManager`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Offset};
 
 use crate::log::OffsetAndEpoch;

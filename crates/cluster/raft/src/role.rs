@@ -1,6 +1,7 @@
 //! The roles of a replica. Each new role replaces the old one and inherits only its vote and leader.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{BrokerId, Epoch, Instant};
 
 use crate::leader::Leader;

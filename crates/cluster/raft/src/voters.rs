@@ -1,8 +1,8 @@
 //! Voters: replica keys, endpoints and voter sets (`VotersRecord`, KIP-853).
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_protocol::voters_record::{self, VotersRecord};
 

@@ -1,7 +1,8 @@
 //! The client side of SASL DIGEST-MD5 (RFC 2831), which ZooKeeper uses for password authentication.
 
+use std::collections::BTreeMap;
+
 use md5::{Digest, Md5};
-use milena_base::collections::BTreeMap;
 
 /// The Java client always sends this service and host, regardless of the server.
 const URI: &str = "zookeeper/zk-sasl-md5";

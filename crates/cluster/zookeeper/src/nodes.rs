@@ -1,7 +1,8 @@
 //! The formats of the znodes that Apache Kafka's brokers and tools use, and of Milena's three znode types under
 //! [`CLUSTER`].
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Uuid};
 use serde_json::{Value, json};
 

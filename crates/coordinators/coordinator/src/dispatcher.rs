@@ -1,9 +1,8 @@
 //! The entry point for requests to one kind of coordinator. It routes each request to its shard and returns the
 //! response.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::context::ShardOutput;

@@ -1,6 +1,7 @@
 //! Logs in memory, for tests of coordinators. They accept or refuse appends. The high watermark follows the log end, unless a test holds it.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Epoch, ErrorCode, Offset};
 
 use crate::event::{Event, LoadedRecord, LogEnd, Payload};

@@ -1,8 +1,8 @@
 //! The shards of one internal topic on this node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 
 use crate::context::ShardOutput;

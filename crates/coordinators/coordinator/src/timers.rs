@@ -1,7 +1,8 @@
 //! The timers of one shard.
 
+use std::collections::BTreeMap;
+
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 
 /// Most timers are postponed repeatedly, for example a session timer on each heartbeat. A postponed timer therefore
 /// keeps its position in `queue` and is moved only when its old deadline is reached.

@@ -1,7 +1,8 @@
 //! AddPartitionsToTxn: adds partitions to a transaction, or verifies for a partition leader that they were added
 //! (KIP-890). v2: PRODUCER_FENCED. v4: sent by brokers, with several transactions.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now, TopicPartition};
 use milena_coordinator::{
     Dispatcher, Producer, ReplyHandle, Request, RequestContext, ShardOperation,

@@ -1,8 +1,8 @@
 //! ListTransactions (KIP-664): the transactions that this node coordinates. v1: filter by duration. v2: filter by a pattern for the id.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Dispatcher, ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::list_transactions_response::TransactionState as Listed;

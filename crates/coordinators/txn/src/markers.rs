@@ -1,6 +1,7 @@
 //! The markers that end a transaction in each of its partitions.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, TopicPartition, reached};
 use milena_coordinator::{Marker, Producer, ReplyHandle, ShardOperation};
 use milena_protocol::Str;

@@ -1,7 +1,8 @@
 //! Records of `__transaction_state`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::TopicPartition;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_coordinator::KeyValue;
 use milena_protocol::transaction_log_value::PartitionsSchema;
 use milena_protocol::{

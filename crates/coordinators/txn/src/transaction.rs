@@ -1,6 +1,7 @@
 //! The state of one transactional id. Each change is a method that returns the new state.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, TopicPartition};
 
 use crate::EPOCH_BUMP_MIN_VERSION;

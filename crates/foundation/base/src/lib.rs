@@ -1,12 +1,11 @@
 //! Basic types shared by all crates: offsets, epochs, ids, error codes, time, seeded randomness, varints, ACL enums,
-//! ordered collections, SCRAM key derivation, the delegation token secret, and Kafka's and Java's hashes. This crate has
-//! no policy, performs no I/O and reads no clock.
+//! SCRAM key derivation, the delegation token secret, and Kafka's and Java's hashes. This crate has no policy,
+//! performs no I/O and reads no clock.
 #![forbid(unsafe_code)]
 
 pub mod acl;
 pub mod address;
 mod api_error;
-pub mod collections;
 pub mod demotion_keys;
 mod digest;
 mod error;

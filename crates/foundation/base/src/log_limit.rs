@@ -1,10 +1,10 @@
 //! Rate limiting for log lines about frequent events, such as refused connections. Each line is logged once a minute,
 //! with the number of occurrences since it was last logged.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::collections::BTreeMap;
 use crate::{Digest, Instant};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -5,8 +5,7 @@
 #[cfg(feature = "plants")]
 mod coverage {
     use std::cell::RefCell;
-
-    use crate::collections::BTreeSet;
+    use std::collections::BTreeSet;
 
     thread_local!(static REACHED: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) });
 
@@ -24,7 +23,7 @@ mod coverage {
 #[cfg(not(feature = "plants"))]
 mod coverage {
 
-    use crate::collections::BTreeSet;
+    use std::collections::BTreeSet;
 
     /// Notes that this thread took the branch of this name.
     #[inline(always)]

@@ -2,9 +2,9 @@
 //! Kafka's error codes and texts. The controller calls this for each resource. For its own resource, a broker calls
 //! [`Layers::check_broker_change`](crate::Layers::check_broker_change) before.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
 use milena_base::{ApiError, ErrorCode};
 

@@ -1,7 +1,8 @@
 //! Authorization settings: `authorizer.class.name` and the keys that the authorizer reads.
 
+use std::collections::BTreeSet;
+
 use milena_base::TokenSecret;
-use milena_base::collections::BTreeSet;
 
 use crate::keys;
 use crate::node::{NodeConfig, Problem};

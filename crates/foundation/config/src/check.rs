@@ -1,8 +1,7 @@
 //! The allowed values of a key, and Kafka's error texts for others.
 
+use std::collections::BTreeSet;
 use std::fmt;
-
-use milena_base::collections::BTreeSet;
 
 use crate::endpoint::{is_bootstrap_server, parse_voters};
 use crate::java;

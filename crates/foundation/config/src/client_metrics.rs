@@ -1,6 +1,6 @@
 //! A client metrics subscription: which metrics clients send, how often, and which clients do so.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::alter::AlterError;
 use crate::key::{Scope, keys};

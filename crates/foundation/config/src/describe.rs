@@ -6,7 +6,7 @@
 //! of the key count, too. For a topic or a group, its own configuration comes first, and then the broker keys that give
 //! its default.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::authorizer;
 use crate::client_metrics;

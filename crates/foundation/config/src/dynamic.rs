@@ -1,7 +1,7 @@
 //! Dynamic configuration of a broker: applies the values from the metadata, and checks whether a value can change while
 //! the node is running, with Kafka's error codes and texts.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};

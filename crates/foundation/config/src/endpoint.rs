@@ -1,10 +1,10 @@
 //! Listeners, endpoints and voters, in the notation of `listeners`, `advertised.listeners` and `controller.quorum.*`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use milena_base::address::{split_port, strip_brackets};
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 
 /// The listener by which containers reach each other, where all advertise an address of the machine outside.

@@ -1,6 +1,6 @@
 //! The settings of consumer, share and streams groups, within the bounds of the broker.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::alter::AlterError;
 use crate::java;

@@ -6,9 +6,8 @@
 //! The synonyms of a broker key are all keys that set it, the strongest first and with the key itself. Those of a
 //! topic's or group's key are the broker keys that give its default. `*n` means that the number is multiplied.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
-
-use milena_base::collections::BTreeMap;
 
 use crate::check::Allowed;
 use crate::value::{Value, parse_type};

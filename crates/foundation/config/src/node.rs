@@ -1,11 +1,11 @@
 //! The configuration of a node: its properties, all broker keys as typed values, and the parsed form of listeners,
 //! voters and log directories.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use crate::describe::listener_base;
 use crate::endpoint::{

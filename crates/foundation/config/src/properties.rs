@@ -1,7 +1,7 @@
 //! Parses Java properties files as `java.util.Properties` does: Latin-1 text, `\uXXXX`, and lines that continue. In
 //! addition, a file can begin with a mark that says that it is in UTF-8 or UTF-16.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::text::{EncodingError, marked_text};
 

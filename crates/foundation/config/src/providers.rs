@@ -4,10 +4,10 @@
 //! Only the operator's files and command line are resolved, once, before the configuration is parsed. Values received
 //! over the network, such as dynamic configs, are never resolved: the sender could read this machine's files.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use milena_base::collections::BTreeMap;
 use regex_lite::Regex;
 
 use crate::java::split_list;

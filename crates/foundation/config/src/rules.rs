@@ -2,9 +2,8 @@
 //! our own, with the key, its value and what would be right.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
-
-use milena_base::collections::BTreeSet;
 
 use crate::authorizer;
 use crate::java::split_list;

@@ -1,11 +1,11 @@
 //! Java's system properties that Kafka's security reads: `-Dname=value` in `KAFKA_OPTS`. Scripts, unit files and
 //! container images set them, so a node and the tools take them from there.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use milena_base::address::trim_brackets;
-use milena_base::collections::BTreeMap;
 
 use crate::java::{split_list, trim};
 use crate::proxy::Proxy;

@@ -1,6 +1,6 @@
 //! The settings of a topic: the value of each key, from the topic, the broker or the default.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use crate::alter::AlterError;
 use crate::key::{Key, Scope};

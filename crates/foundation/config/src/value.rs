@@ -1,8 +1,7 @@
 //! Parses text into typed values, and formats them as Kafka does.
 
+use std::collections::BTreeSet;
 use std::fmt;
-
-use milena_base::collections::BTreeSet;
 
 use crate::java;
 use crate::key::{Key, Type};

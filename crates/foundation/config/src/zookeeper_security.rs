@@ -1,8 +1,7 @@
 //! The TLS and ACL settings for connections to ZooKeeper. Credentials are in the JAAS file.
 
+use std::collections::BTreeMap;
 use std::fmt;
-
-use milena_base::collections::BTreeMap;
 
 use crate::node::Problem;
 use crate::properties::Properties;

@@ -4,13 +4,13 @@
 //! the first one. So this process has a list of its locked files, by device and inode, and checks it before it opens
 //! the file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use milena_base::collections::BTreeSet;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::DirLock;

@@ -1,9 +1,9 @@
 //! A map that evicts unused entries.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 
 /// A map with two generations. An accessed entry moves to the young generation, and the old one is dropped as a whole,
 /// so eviction never scans.

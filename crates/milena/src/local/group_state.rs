@@ -1,7 +1,8 @@
 //! What classic, consumer, share and streams groups have in common: a state, members, topics and offsets.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::groups::{self, missing};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;

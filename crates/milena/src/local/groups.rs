@@ -1,8 +1,8 @@
 //! Waits until a group of any kind has its partitions, or has consumed all their records.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Prng};
 use milena_client::consumer::{Fetched, list_offsets};

@@ -1,7 +1,8 @@
 //! Tests transactions that span several brokers and outlive their coordinator.
 
+use std::collections::BTreeMap;
+
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};

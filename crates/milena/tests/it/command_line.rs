@@ -1,9 +1,8 @@
 //! Every command that `milena --help` lists has a help, and rejects an argument that it does not know.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
-
-use milena_base::collections::BTreeSet;
 
 use crate::first_run::Process;
 

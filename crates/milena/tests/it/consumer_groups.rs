@@ -1,11 +1,11 @@
 //! Tests KIP-848 consumer groups with raw heartbeats against a complete node: assignments, session expiry, and the
 //! related configs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;

@@ -1,12 +1,12 @@
 //! Tests a quorum under stress: its active controller is killed and paused during metadata changes, nodes with a
 //! foreign cluster id or a copied directory are rejected, and invalid requests fail.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Uuid};
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::CreatableTopic;

@@ -1,10 +1,10 @@
 //! Tests the effect of individual keys on a node's files, such as checkpoint intervals and metadata log segments and
 //! snapshots.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::find_coordinator_request::FindCoordinatorRequest;

@@ -1,10 +1,10 @@
 //! An operator's mistakes with backups and restores, and the commands that list and remove generations.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeSet;
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::AlterConfigsRequest;
 use milena_protocol::alter_configs_request::{AlterConfigsResource, AlterableConfig};

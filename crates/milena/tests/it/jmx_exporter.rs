@@ -1,12 +1,12 @@
 //! Tests a node with the JMX exporter's agent in `KAFKA_OPTS`, and `milena jmx-rules`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-use milena_base::collections::BTreeSet;
 use milena_tls::ClientTls;
 use rustls::{ClientConnection, StreamOwned};
 

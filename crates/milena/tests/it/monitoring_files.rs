@@ -1,6 +1,6 @@
 //! The Prometheus rules and the Grafana dashboard of the manual use only metrics that a node exports.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use crate::metrics::{LOCAL, address, get, produce};
 use crate::node::{NodeDir, TIMEOUT};

@@ -1,11 +1,11 @@
 //! Backups to a directory, and `milena restore` from it after all disks are lost.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::LATEST_TIERED;
 use milena_base::{Timestamp, Uuid};
 use milena_node_dirs::format::InitialControllers;

@@ -1,5 +1,6 @@
 //! The schema registry: its topic, its ACLs, failover, the tools and the console.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -8,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::JoinGroupRequest;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;

@@ -2,12 +2,12 @@
 
 mod safety;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use milena_base::collections::BTreeSet;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;

@@ -1,9 +1,9 @@
 //! A transactional producer and a reader of committed records over raw sockets.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Offset, Timestamp};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};

@@ -4,12 +4,11 @@
 //! The first line of each of the tutorial's code blocks names a terminal, or a page of the console. A new command in a
 //! busy terminal is preceded by Ctrl-C. White space is ignored, and `…` stands for any text.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-
-use milena_base::collections::BTreeMap;
 
 use crate::cluster::until;
 use crate::console::request;

@@ -1,12 +1,12 @@
 //! A client on a raw socket, and the few requests that most tests need.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::Timestamp;
-use milena_base::collections::BTreeMap;
 use milena_connection::call;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

@@ -2,6 +2,7 @@
 
 mod restarts;
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
@@ -10,7 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_config::Properties;
 use milena_protocol::{DescribeUserScramCredentialsRequest, MetadataRequest, MetadataResponse};
 use milena_zookeeper::simulated::{Connection, ZooKeeper};

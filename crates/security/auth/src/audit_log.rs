@@ -3,12 +3,12 @@
 //! A client can cause rejections at will and without a permission. They are coalesced and limited, so that they cannot
 //! rotate the changes out of the log. Equal logins are coalesced too, but never suppressed.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Timestamp};
 
 use crate::audit_event::{AuditEvent, EventKind, Outcome, line};

@@ -3,9 +3,9 @@
 //!
 //! A syntax error never quotes the input, because a missing quote can make part of a password look like an option name.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use milena_base::collections::BTreeMap;
 use milena_config::Properties;
 
 use crate::{MECHANISMS, Secret, listener_key};

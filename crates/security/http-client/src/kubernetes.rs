@@ -2,12 +2,12 @@
 //!
 //! The variables are those of the Java client that Strimzi's config provider uses.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use milena_base::collections::BTreeMap;
 use milena_config::SecretData;
 use serde_json::Value;
 use tracing::warn;

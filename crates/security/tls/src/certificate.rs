@@ -1,9 +1,9 @@
 //! Parses certificates and formats their fields as Kafka does.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::IpAddr;
 
-use milena_base::collections::BTreeSet;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{
     AttributeTypeAndValue, FromDer, GeneralName, ParsedExtension, X509Certificate, X509Name,

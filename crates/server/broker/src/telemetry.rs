@@ -1,10 +1,10 @@
 //! Client telemetry (KIP-714). Subscriptions come from the published metadata, and clients are identified by their
 //! connection.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use milena_auth::Session;
-use milena_base::collections::BTreeMap;
 use milena_base::{LogLimit, Prng, WhenFull};
 use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, Configs, Image};

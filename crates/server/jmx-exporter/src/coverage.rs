@@ -1,6 +1,7 @@
 //! Applies a file to every MBean that a node can have, to find the rules that match nothing.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_metrics::{BeanQuery, BeanValue};
 
 use crate::attribute::Attribute;

@@ -3,11 +3,10 @@
 //! A metric keeps its samples from one scrape to the next. Its type and its duplicate series are determined again only
 //! if its series have changed.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_metrics::{BeanQuery, BeanValue};
 
 use crate::attribute::bean_text;

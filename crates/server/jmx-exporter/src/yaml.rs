@@ -1,7 +1,8 @@
 //! Reads YAML as the exporter's library does: the last of two equal keys applies, and `<<` merges mappings. Every scalar
 //! becomes a string or null, because only its key decides what type it must have.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use serde_json::{Map, Value};
 

@@ -11,10 +11,10 @@ mod files;
 mod runtime;
 mod settings;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Instant as OsInstant, SystemTime, UNIX_EPOCH};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::NodeConfig;
 use milena_tiered::storage::Access;

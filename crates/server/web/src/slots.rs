@@ -3,10 +3,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::rc::{Rc, Weak};
 
-use milena_base::collections::BTreeMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

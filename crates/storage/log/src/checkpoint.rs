@@ -1,9 +1,9 @@
 //! Checkpoint files in Kafka's text format: a version, a count, and one line for each entry. The entries are offsets of
 //! partitions, or start offsets of leader epochs.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Offset, TopicPartition};
 
 use crate::epochs::{EpochEntry, LeaderEpochs};

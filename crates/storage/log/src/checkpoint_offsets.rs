@@ -5,7 +5,8 @@
 //! when the file was read, and only until the log was opened or deleted. Before a new log is created, the lines with
 //! its name are removed from the files.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Offset, Plant, TopicPartition, planted, reached};
 
 use crate::checkpoint::{

@@ -1,11 +1,11 @@
 //! A log directory, one entry of `log.dirs`: its lock, its owner, its checkpoints and its partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, Plant, Timestamp, TopicPartition, Uuid, planted, reached};
 use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
 

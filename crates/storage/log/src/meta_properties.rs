@@ -1,8 +1,8 @@
 //! The file `meta.properties`: the cluster and the node that a log directory belongs to.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
 
 use crate::error::Malformed;

@@ -1,9 +1,9 @@
 //! Changes of the in-sync replicas (ISR). The leader proposes them, the controller commits them (AlterPartition,
 //! KIP-497).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Plant, planted, reached};
 
 use crate::Partition;

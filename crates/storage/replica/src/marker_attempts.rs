@@ -6,7 +6,8 @@
 //! That transaction can begin only after a retry was committed. If the retry went to a later leader epoch, the late
 //! marker names an earlier one. Otherwise this leader has seen the retry's higher number. Nothing needs to be stored.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Epoch, ErrorCode, Plant, planted, reached};
 use milena_log::Log;
 

@@ -11,9 +11,9 @@
 //!
 //! A new leader does not know what the previous one has rejected, so it briefly assumes this of any gap.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant, reached};
 use milena_log::Log;
 use milena_records::{BatchHeader, sequence_distance};

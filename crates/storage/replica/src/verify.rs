@@ -29,9 +29,9 @@
 //!
 //! Source: Kafka's `VerificationStateEntry` and `VerificationGuard`.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Timestamp, reached};
 use milena_log::{AppendOrigin, Log};
 use milena_records::BatchHeader;

@@ -1,6 +1,7 @@
 //! The API versions that a peer supports.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::{ApiKey, ApiVersionsResponse};
 
 /// A peer's ApiVersions response.

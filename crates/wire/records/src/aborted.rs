@@ -1,9 +1,9 @@
 //! Finds the batches that a `read_committed` reader skips.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use milena_base::Offset;
-use milena_base::collections::BTreeSet;
 
 use crate::{Batch, BatchHeader, ControlType, Limits};
 

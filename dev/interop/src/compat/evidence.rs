@@ -3,7 +3,8 @@
 //! `// Sees: log.retention.ms, topic:retention.ms` stands above the attributes of a Rust test, or above the function of
 //! an interop part. A transcript has `# Sees: …` on any line. A key without a prefix is a broker key.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::{Key, Scope, Support, keys};
 use milena_xtask::files::TextFile;
 

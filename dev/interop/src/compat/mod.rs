@@ -6,7 +6,8 @@ mod evidence;
 mod reference;
 mod tools;
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_broker::requests::served_apis;
 use milena_broker::settings::ListenerKind;
 use milena_protocol::ApiKey;

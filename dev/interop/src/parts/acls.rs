@@ -2,6 +2,7 @@
 //! Apache Kafka node with an authorizer. The responses are stored in `dev/interop/rights.txt`, which a test in `broker`
 //! compares with Milena. `UPDATE=1` regenerates the file.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{Read, Write};
@@ -9,7 +10,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_connection::call;
 use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, Str};
 

@@ -1,12 +1,12 @@
 //! Compares crate `schemas` with Apache Avro's Java library, which Confluent's registry calls: which schemas are valid,
 //! their stored text, the reasons for incompatibility, and the binary encoding of random values.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use milena_base::Prng;
-use milena_base::collections::BTreeSet;
 use milena_schemas::{Budget, Error, Format, Schema};
 
 use super::java;

@@ -4,10 +4,10 @@
 //! Each item of the stream is a tag byte followed by fields. Text and bytes have an int32 length prefix (−1 for null).
 //! See `Item`.
 
+use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Prng};
 use milena_protocol::arbitrary::{Codec, Refusal, Shape, codecs, refusals};
 use milena_protocol::dynamic::Value;

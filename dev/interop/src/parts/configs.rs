@@ -5,10 +5,10 @@
 
 mod live;
 
+use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 use std::process::Child;
 
-use milena_base::collections::BTreeMap;
 use milena_config::alter::{self, ConfigValues, Context, ResourceType};
 use milena_config::{Key, Layers, NodeConfig, Properties, Scope, Type, Update, keys};
 

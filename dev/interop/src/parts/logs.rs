@@ -4,12 +4,12 @@
 
 mod milena_log;
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Offset, Prng, Timestamp};
 use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, marker_batch};
 

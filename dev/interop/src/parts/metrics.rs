@@ -1,13 +1,12 @@
 //! Compares Milena's `/metrics` with the JMX exporter's output for Apache Kafka after the same load. Names, labels and
 //! time-independent values must match.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::java;
 use super::node_dir::NodeDir;

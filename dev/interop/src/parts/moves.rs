@@ -1,12 +1,12 @@
 //! Runs a mixed cluster with two log directories per broker. While records are produced, every replica is moved to the
 //! other directory with Kafka's tool and back with Milena's.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use milena_base::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::java;

@@ -2,12 +2,11 @@
 //! a controller, and the recovery of a lost quorum. The long part adds and removes a broker, restores a backup at other
 //! addresses, and secures the cluster. Every acknowledged record has to survive.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::server::{End, Server, Vendor, command, milena};
 use crate::parts::retriable;

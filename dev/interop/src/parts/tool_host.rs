@@ -1,11 +1,10 @@
 //! Apache Kafka's tools of one release in one JVM, one invocation after the other: `dev/interop/java/Tools.java`.
 
+use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Write};
 use std::process::{Child, ChildStdin, ChildStdout};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
-
-use milena_base::collections::BTreeMap;
 
 use super::java;
 

@@ -1,11 +1,10 @@
 //! Tests nodes that are configured only with the address of a real ZooKeeper.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-
-use milena_base::collections::BTreeSet;
 
 use super::java;
 use super::quorum::cluster;

@@ -1,8 +1,9 @@
 //! The classic group protocol of a member: it joins, the group leader assigns partitions, and any heartbeat may trigger
 //! a rejoin. It occasionally leaves the group.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;

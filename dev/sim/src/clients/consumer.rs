@@ -1,7 +1,8 @@
 //! A consumer without a group: reads every partition of the workload from its start to its end, in order.
 
+use std::collections::BTreeMap;
+
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_broker::peers::RawResponse;
 use milena_protocol::FetchRequest;
 use milena_testkit::history::{Op, Outcome, Step};

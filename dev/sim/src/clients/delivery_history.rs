@@ -1,7 +1,8 @@
 //! The combined knowledge of a share group's members: the delivery history of each record.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::TopicIdPartition;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::jobs;
 use crate::partition_checks::{Check, PartitionChecks, violation};

@@ -1,8 +1,9 @@
 //! A client that may describe a topic only while an ACL allows it. It requests the topic continuously, including while
 //! the ACL changes.
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_broker::peers::RawResponse;
 use milena_metadata::Image;
 use milena_protocol::metadata_request::MetadataRequestTopic;

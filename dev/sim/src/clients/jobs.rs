@@ -1,7 +1,7 @@
 //! The workload of a share group with delayed records and dead letters. Its limits are so small that a run reaches
 //! them: a snapshot has room for about 20 state batches, and a record batch for two dead letters.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::admin::NewTopic;
 use crate::partition_checks::PartitionChecks;

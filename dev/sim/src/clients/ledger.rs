@@ -1,6 +1,7 @@
 //! The combined knowledge of one group's members: partition ownership and committed offsets.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Offset, TopicIdPartition};
 use milena_protocol::Str;
 

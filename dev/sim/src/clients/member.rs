@@ -2,9 +2,9 @@
 //! assignment from the committed offsets, and commits.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;

@@ -1,7 +1,8 @@
 //! A process of `milena mirror`: the production [`Replicator`] on simulated connections. It crashes at random times,
 //! and its requests in flight may still be executed after its successor's.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::peers::RawResponse;
 use milena_config::MirrorSource;

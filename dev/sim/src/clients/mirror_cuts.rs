@@ -1,8 +1,9 @@
 //! A mirror's copying of the application's offset. It sends the requests of the production code in the same order, and
 //! the production [`Cut`] decides what is committed, and when.
 
+use std::collections::BTreeMap;
+
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_broker::peers::RawResponse;
 use milena_protocol::{MetadataRequest, Str, TopicPartition};
 use milena_replicator::{Cut, PartitionOffsets, Replicator, Side, TargetOffset, next_offset};

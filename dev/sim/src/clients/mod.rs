@@ -28,9 +28,9 @@ pub mod share_member;
 pub mod transactor;
 pub mod unclean_writer;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Prng, TopicIdPartition, Uuid};
 use milena_broker::peers::{PeerRequest, RawResponse};
 use milena_connection::LinkOptions;

@@ -1,10 +1,9 @@
 //! `milena mirror --promote`, up to the moment when it may make the copies writable. The decisions are those of the
 //! production code. After a refusal or a crash, the operator runs the command again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::LATEST;
 use milena_broker::peers::RawResponse;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

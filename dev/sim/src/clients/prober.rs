@@ -3,8 +3,9 @@
 //! Like a real client, it stays with a leader until a request fails. It then gets the new one from the simulator, so that
 //! a comparison measures the cluster and not the choice of a bootstrap server.
 
+use std::collections::BTreeMap;
+
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_broker::peers::RawResponse;
 use milena_protocol::ProduceRequest;
 

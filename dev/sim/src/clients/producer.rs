@@ -1,9 +1,8 @@
 //! An idempotent producer (acks=all): sends every batch until it is acknowledged, several at a time in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Timestamp, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};

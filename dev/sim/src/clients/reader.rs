@@ -1,8 +1,7 @@
 //! The logic shared by all consumers: positions, fetch requests, and the validation of responses.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{AbortedTransaction, PartitionData};

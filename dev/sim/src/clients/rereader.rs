@@ -1,7 +1,8 @@
 //! A consumer that keeps returning to earlier offsets of the tiered partitions, so that it reads from the bucket. After
 //! the faults have healed, it reads each partition once from its start to its end.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::fetch_response::PartitionData;

@@ -1,7 +1,8 @@
 //! A consumer that repeatedly scans a compacted topic, and checks that each scan finds the last value of every key.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::{FetchRequest, Records};

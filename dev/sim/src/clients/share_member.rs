@@ -2,9 +2,9 @@
 //! for some whose locks it lets expire.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Prng, TopicIdPartition, Uuid};
 use milena_broker::peers::RawResponse;
 use milena_protocol::describe_producers_request::TopicRequest;

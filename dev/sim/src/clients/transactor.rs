@@ -1,9 +1,8 @@
 //! A transactional producer. Each transaction writes to some partitions and commits its own number as a group offset,
 //! so that the last committed transaction can be determined after any failure.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::{

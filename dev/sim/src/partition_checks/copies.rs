@@ -1,7 +1,8 @@
 //! Checks the copies of mirrors against their sources. It decides what is committed from the markers in the source's
 //! log, and so does not depend on the aborted transactions that a fetch lists.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_records::{Batch, ControlType, Limits};
 
 use super::{Check, CommittedPartition, PartitionChecks, value_of, violation};

@@ -10,7 +10,8 @@ mod scaling;
 mod sickness;
 mod tiered;
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_sim::plan::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target};
 use milena_sim::{Outcome, Transcript, run};
 use milena_testkit::sweep_size;

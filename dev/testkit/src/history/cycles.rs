@@ -1,6 +1,6 @@
 //! Dependency cycles among operations (Adya): write-write (ww), write-read (wr), and read-write anti-dependencies (rw).
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::logs::{Logs, steps};
 use super::{Kind, Op, Report, Step};

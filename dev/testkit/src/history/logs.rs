@@ -1,6 +1,6 @@
 //! Each partition's log as reconstructed from all clients, and the outcome of every value.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Kind, Op, Outcome, Report, Rules, Step};
 

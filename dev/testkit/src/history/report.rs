@@ -1,8 +1,7 @@
 //! The checker's findings.
 
+use std::collections::BTreeMap;
 use std::fmt;
-
-use milena_base::collections::BTreeMap;
 
 use super::{Op, Outcome, Step};
 

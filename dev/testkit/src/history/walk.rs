@@ -1,6 +1,6 @@
 //! Checks the order of each process's sends and polls, and measures its lag.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::logs::Logs;
 use super::{Kind, Op, Outcome, Report, Rules, Step};

@@ -1,6 +1,5 @@
 //! `cargo xtask tidy`: checks the style rules that can be automated.
 
-mod collections;
 mod dialect;
 mod disabled_tests;
 mod identifiers;
@@ -93,7 +92,6 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         if file.is_rust() {
             let code = source::code(&file.text);
             violations.extend(banned_words(file, &code));
-            violations.extend(collections::check(file, &code));
             violations.extend(packing::check(file, &code));
             violations.extend(identifiers::check(file));
             violations.extend(crate_header(file));

@@ -1,7 +1,8 @@
 //! Decides which of the planned moves can start now.
 
+use std::collections::BTreeMap;
+
 use milena_balancer::{BrokerState, Move};
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::DirMove;

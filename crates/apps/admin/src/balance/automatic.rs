@@ -3,9 +3,9 @@
 //! It runs as a client beside the active controller. After a failover the next controller finds the unfinished work in
 //! the cluster's marks. Its timers start again, so a failover can only delay a move.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};

@@ -1,8 +1,8 @@
 //! Cancels our moves. It needs the active controller and any one broker, so it works while other brokers are dead.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::Instant;

@@ -1,10 +1,10 @@
 //! Removes a broker from the cluster: cordons it, drains it, removes it from the quorum, and unregisters it once it
 //! has stopped. Each step follows from the cluster's state, so an interrupted decommission continues where it was.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_balancer::PlanError;
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
 use tokio::time::Instant;

@@ -1,8 +1,8 @@
 //! Estimates how long a proposal takes: the busiest broker's copies, and the rounds in which the moves start.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::admission::{DIR_MOVES_PER_BROKER_MAX, INTERNAL_MOVES_MAX, MOVES_MAX};

@@ -1,11 +1,10 @@
 //! Carries out a goal: starts the planned moves as others finish, follows them, and keeps their throttles in step.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use milena_balancer::Move;
 use milena_base::TopicPartition;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{AlterPartitionReassignmentsRequest, Request};
 use tokio::time::Instant;

@@ -1,8 +1,9 @@
 //! The space in the brokers' log directories, and the moves between the directories of one broker.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_balancer::{self as planner, DirLoad, Move};
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::marks::is_draining;
 use super::{State, reassignment};

@@ -18,7 +18,8 @@
 //! reserved for version 2, and so on. If a cluster has marks of a later version, we refuse to act on it, because we
 //! would mistake those moves and throttles for the operator's.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Client, Error};
 

@@ -1,7 +1,8 @@
 //! The sentences that accompany a plan.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_balancer::{BrokerState, Move, Plan, PlanError};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 
 use super::proposal::broker_state;

@@ -1,8 +1,8 @@
 //! Finds the moves in progress that a goal cancels: those to a broker that it drains, and those to an offline broker.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::cancel::check_revert;

@@ -1,9 +1,9 @@
 //! Translates a snapshot into the planner's input, and checks the resulting moves against the in-sync replicas.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_balancer::{self as planner, BrokerChange, BrokerState, Move, Plan, PlanError, Request};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::{self, DirMove, capacity, usable_dirs};

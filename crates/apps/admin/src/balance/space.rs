@@ -1,7 +1,8 @@
 //! The free space of each log directory once the copies in progress have finished.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use super::log_dirs::{total_space, usable_dirs};

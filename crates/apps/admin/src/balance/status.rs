@@ -1,6 +1,7 @@
 //! The progress of our moves, derived from one snapshot.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, TopicPartition};
 
 use super::marks::Owner;

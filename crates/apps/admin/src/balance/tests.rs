@@ -1,6 +1,6 @@
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_client::Error;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 

@@ -1,7 +1,8 @@
 //! Brokers that are fenced or unreachable, and advertised addresses that lead to the wrong broker.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::Error;
 
 use super::{CommandLine, Report, abbreviated, pluralize, quorum};

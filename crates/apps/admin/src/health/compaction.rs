@@ -1,6 +1,6 @@
 //! Tombstones and transaction markers that compaction keeps for a replica that is out of sync.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, pluralize};

@@ -1,6 +1,6 @@
 //! Brokers that refuse the connections of other brokers.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::Report;
 use crate::Snapshot;

@@ -1,6 +1,6 @@
 //! The parts of a JMX exporter's configuration that brokers cannot apply.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::{Report, abbreviated};
 use crate::Snapshot;

@@ -1,6 +1,6 @@
 //! Logs that have lost records which the bucket knew of.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Report;
 use crate::Snapshot;

@@ -1,6 +1,7 @@
 //! Reassignments that are in progress or blocked, and throttles that an earlier one left behind.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;

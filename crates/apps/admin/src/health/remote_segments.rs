@@ -1,7 +1,7 @@
 //! The metadata of remote segments, which grows on every broker. Segments are never merged, so the advice comes while
 //! their cost is still small.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::{CommandLine, Report};
 use crate::Snapshot;

@@ -1,7 +1,8 @@
 //! Remote storage or backups that fail, uploads that lag, and settings that stop uploads or deletions.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::TopicPartition;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::losses::is_failure_a_loss;
 use super::report::partitions_have;

@@ -1,6 +1,7 @@
 //! Partitions without enough in-sync replicas, unsuitable replication factors, and leader imbalance.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{BrokerId, TopicPartition};
 
 use super::report::partitions_have;

@@ -1,6 +1,6 @@
 //! Logs that brokers have set aside, because the metadata does not assign them.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use super::{Report, abbreviated, pluralize};
 use crate::Snapshot;

@@ -1,4 +1,5 @@
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
 use milena_protocol::describe_log_dirs_response::ExporterProblem;

@@ -1,6 +1,7 @@
 //! Topics outside the `topic.policy.*` rules, protection without an effect, and brokers that do not enforce the rules.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::RETENTION_ON_FULL;
 use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;
 use milena_config::topic_policy::TopicPolicy;

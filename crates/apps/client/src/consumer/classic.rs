@@ -3,7 +3,8 @@
 //! With most assignors a member revokes all its partitions before it joins (eager). With cooperative-sticky it keeps them, revokes only
 //! those that the new assignment does not have, and joins once more.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;

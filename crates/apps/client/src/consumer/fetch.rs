@@ -1,7 +1,8 @@
 //! Fetch requests and their responses. They use no fetch sessions, since a tool reads few partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;

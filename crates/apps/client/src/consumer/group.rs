@@ -1,7 +1,8 @@
 //! Group membership code shared by both protocols. `classic` implements the classic protocol, and `heartbeat` the
 //! consumer protocol.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::Str;
 use tokio::time::{Duration, Instant};

@@ -2,7 +2,8 @@
 //! contain a new assignment. The member commits and revokes the partitions that it lost, starts reading the new ones,
 //! and immediately acknowledges this with another heartbeat.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::{

@@ -1,8 +1,9 @@
 //! Subscriptions and assignments: the messages that members of a classic group exchange within JoinGroup and SyncGroup (Kafka's
 //! `ConsumerProtocol`).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::join_group_response::JoinGroupResponseMember;
 use milena_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, DecodeError, Message, Reader, Str,

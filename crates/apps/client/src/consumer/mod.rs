@@ -11,10 +11,9 @@ mod heartbeat;
 mod member;
 mod offsets;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::{
     ConsumerGroupHeartbeatResponse, FetchResponse, HeartbeatResponse, JoinGroupResponse,
     OffsetCommitResponse, Str, SyncGroupResponse,

@@ -1,6 +1,7 @@
 //! Offsets: ListOffsets, OffsetFetch and OffsetCommit.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Str};
 use tokio::time::{Duration, Instant};

@@ -1,8 +1,8 @@
 //! A producer's properties.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use milena_records::{Codec, Compression};
 

@@ -10,11 +10,10 @@ mod responses;
 mod send;
 mod transactions;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str, TopicPartition};
 use tokio::task::JoinSet;

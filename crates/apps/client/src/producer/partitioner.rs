@@ -1,7 +1,8 @@
 //! Chooses the partition of a record: by the hash of its key, or, without a key, one partition until a batch is full and then another one
 //! (KIP-794).
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Prng, murmur2};
 use milena_protocol::Str;
 

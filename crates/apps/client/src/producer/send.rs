@@ -1,6 +1,7 @@
 //! Produce requests: which batches are sent, and when.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Uuid};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{ProduceRequest, Records, Str};

@@ -5,9 +5,8 @@
 //! If a record of a transaction has failed, the transaction can't be committed. The tool ends, and the coordinator aborts the transaction
 //! after its timeout, or when another producer with the same transactional id starts.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::{AddPartitionsToTxnRequest, EndTxnRequest, Request, Str};

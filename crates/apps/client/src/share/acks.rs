@@ -1,7 +1,8 @@
 //! Acknowledgements of delivered records.
 
+use std::collections::BTreeMap;
+
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 
 use crate::Error;
 use crate::consumer::TopicPartition;

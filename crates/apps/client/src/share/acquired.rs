@@ -1,10 +1,9 @@
 //! Acquired records that are still in their batches. They are read in parts, because a small response can be huge after
 //! decompression.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_protocol::share_fetch_response::AcquiredRecords;
 

@@ -1,7 +1,8 @@
 //! The backlog of a share group, as reported by the partition leaders. Kafka has no request for it;
 //! `crates/wire/protocol/messages/README.md` describes the extension.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};

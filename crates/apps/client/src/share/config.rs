@@ -1,8 +1,8 @@
 //! A share consumer's properties.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::Error;

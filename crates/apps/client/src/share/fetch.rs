@@ -1,7 +1,8 @@
 //! Share sessions. Records and acknowledgements are exchanged with each leader in numbered, incremental requests.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_protocol::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use milena_protocol::share_fetch_request::{

@@ -1,8 +1,8 @@
 //! Share group membership: heartbeats, whose responses contain the assignment.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, ErrorCode, TopicIdPartition};
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 use tokio::time::Instant;

@@ -10,9 +10,8 @@ mod config;
 mod fetch;
 mod member;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_protocol::{ShareFetchResponse, ShareGroupHeartbeatResponse, Str};
 use tokio::task::JoinSet;

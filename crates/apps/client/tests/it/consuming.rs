@@ -1,10 +1,10 @@
 //! Tests a consumer against a broker that stops responding and later recovers.
 
+use std::collections::BTreeMap;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Prng, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription};
 use milena_client::{Client, ClientConfig, Consumer, Target};

@@ -4,7 +4,8 @@ mod consuming;
 mod producing;
 mod wire;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::consumer::{Assignor, Member, TopicPartition};
 use milena_protocol::Str;
 use milena_testkit::{Command, check};

@@ -1,12 +1,12 @@
 //! Tests a producer against a scripted broker that collects a given number of requests before it responds.
 
+use std::collections::BTreeMap;
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Producer};

@@ -1,11 +1,11 @@
 //! One broker: its load, its log directories, its configuration with the source of each value, and its partitions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir, Partition};
-use milena_base::collections::BTreeMap;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
 use milena_web::path;
 

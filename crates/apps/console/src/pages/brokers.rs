@@ -1,5 +1,6 @@
 //! Lists the brokers with their state, load and disks. The dashboard shows the same table.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
@@ -7,7 +8,6 @@ use milena_admin::Snapshot;
 use milena_admin::demotion::MANUAL;
 use milena_admin::snapshot::{Broker, LogDir};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};

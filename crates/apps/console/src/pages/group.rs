@@ -1,7 +1,8 @@
 //! One group: its members and their partitions, and its lag in records and in time, now and over the last hour.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use maud::{Markup, html};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, Group, Member};
 use milena_client::{Client, Error};

@@ -1,9 +1,9 @@
 //! Shows the record that a group reads next in one partition, and skips it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_base::collections::BTreeMap;
 use milena_client::groups;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;

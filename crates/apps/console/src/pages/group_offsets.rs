@@ -1,8 +1,9 @@
 //! Resets a group's offsets after showing a preview.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, groups, now_millis};
 use milena_protocol::Str;

@@ -1,7 +1,8 @@
 //! Lists the consumer groups with their lag.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::BTreeMap;
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, group_batches};
 use milena_web::path;

@@ -1,7 +1,8 @@
 //! Marks the topics that `milena mirror` writes.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::BTreeMap;
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error};
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};

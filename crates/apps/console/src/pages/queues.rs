@@ -1,7 +1,8 @@
 //! Lists the share groups (queues) with their ready, locked, delayed and dead records.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
-use milena_base::collections::BTreeMap;
 use milena_client::groups::{self, GroupListing};
 use milena_client::share::Backlog;
 use milena_protocol::TopicPartition;

@@ -1,11 +1,11 @@
 //! Replicas that are moving to other brokers or log directories, with their progress and estimated time remaining.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::reassignments::{self, Reassignment, Reassignments};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_protocol::TopicPartition;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;

@@ -1,8 +1,9 @@
 //! One topic: its throughput, its groups, its partitions with their offsets and sizes, and a form that adds partitions.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_client::{Client, topics};
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use milena_protocol::{Str, TopicPartition};

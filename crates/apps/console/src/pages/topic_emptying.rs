@@ -1,9 +1,10 @@
 //! Deletes the records of a topic, but not the topic, after the user has typed its name.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use milena_admin::configs::Configs;
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::offsets::delete_records;
 use milena_client::{Client, Error, Target};

@@ -1,9 +1,10 @@
 //! Marks the topics that are protected, or that are outside the rules of `topic.policy.*`.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use milena_admin::configs::Configs;
 use milena_admin::topic_policy::{read, topic_keys, violations};
-use milena_base::collections::BTreeMap;
 use milena_client::Client;
 use milena_client::configs::{self, Detail};
 use milena_config::topic_policy::{TopicPolicy, Violation};

@@ -1,9 +1,9 @@
 //! Lists and searches topics, with their size, record count and record rate.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::Client;
 use milena_client::configs::{self, Detail};
 use milena_protocol::metadata_response::MetadataResponseTopic;

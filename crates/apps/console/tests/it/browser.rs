@@ -1,10 +1,10 @@
 //! A minimal browser: cookies, forms and redirects.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use milena_base::collections::BTreeMap;
 use milena_web::Pairs;
 
 pub struct Browser {

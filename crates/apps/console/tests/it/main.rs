@@ -14,11 +14,11 @@ mod search;
 mod stuck_groups;
 mod values;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use browser::Browser;
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 use milena_client::share::ShareConfig;
 use milena_client::{Client, ClientConfig, ShareConsumer};
 use node::Node;

@@ -1,8 +1,8 @@
 //! The pages of the schema registry, under the user's ACLs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_client::ClientConfig;
 use milena_console::SchemaSource;
 use milena_registry::service::{ClusterUsers, Registry, Settings};

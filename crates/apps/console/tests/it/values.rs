@@ -1,7 +1,8 @@
 //! Compares the numbers on the pages with a node whose contents are known.
 
+use std::collections::BTreeMap;
+
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Producer, groups};
 

@@ -1,8 +1,9 @@
 //! The ACLs of the value `acls`. The record lists those that the chart has created, and only they are ever deleted.
 
+use std::collections::BTreeSet;
+
 use milena_admin::controller;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::BTreeSet;
 use milena_client::{Client, Error, acls};
 use milena_protocol::{DeleteAclsRequest, Str};
 use serde_json::{Value, json};

@@ -1,13 +1,13 @@
 //! The startup probe. `/ready` succeeds as soon as a broker serves requests, but a rolling update must not stop the
 //! next pod until this one is an in-sync replica and a voter again.
 
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Partition;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::founding::Volume;

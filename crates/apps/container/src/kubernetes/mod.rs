@@ -24,13 +24,13 @@ mod stop_check;
 mod topics;
 mod workloads;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 use milena_client::{Client, ClientConfig};
 use milena_tools::settings;
 

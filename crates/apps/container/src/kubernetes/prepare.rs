@@ -3,8 +3,9 @@
 //! The current size is read from the StatefulSet. An upgrade that removes no node therefore does not need a working
 //! cluster, and can repair a broken one.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::api::Api;
 use super::record::{self, Record};

@@ -1,10 +1,10 @@
 //! Requests about the metadata quorum. They go to the controllers, so they work while no broker is running.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_admin::snapshot::ReplicaState;
 use milena_admin::{controller, quorum};
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
 

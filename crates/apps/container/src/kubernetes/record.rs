@@ -3,8 +3,9 @@
 //! A pod creates it, not Helm. No upgrade, rollback or `helm template` can therefore change or recreate it. Only the
 //! cluster id is required: a record from an earlier chart lacks the other keys.
 
+use std::collections::BTreeSet;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::api::Api;

@@ -1,9 +1,9 @@
 //! Replaces the outdated pods of the held StatefulSets, one at a time and only when the cluster can spare the pod.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::workloads::{Pod, StatefulSet, Workloads};
 use super::{RETRY_INTERVAL, Restarts, log, retry, stop_check};

@@ -1,12 +1,12 @@
 //! Moves all replicas and votes away from the nodes that an upgrade or a rollback will remove.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{Event, Failure, State, name};
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::snapshot::ReplicaState;
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::Client;
 

@@ -1,12 +1,12 @@
 //! Decides whether a node can stop now, and if not, whether waiting for other nodes would help.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, safe_to_stop};
 use milena_admin::snapshot::{Broker, LogDir};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 
 use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, error_text};
 

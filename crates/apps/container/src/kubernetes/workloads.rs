@@ -5,7 +5,8 @@
 //! replaced the pods. The chart does not render the strategy, so Helm leaves it alone, and `kubectl rollout` works
 //! between upgrades.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
 use serde_json::{Value, json};
 

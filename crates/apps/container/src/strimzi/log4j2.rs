@@ -1,8 +1,8 @@
 //! Translates the levels in Strimzi's `log4j2.properties` into directives of `MILENA_LOG`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use milena_base::collections::BTreeMap;
 use milena_config::Properties;
 
 use crate::log_levels::{is_logger, level};

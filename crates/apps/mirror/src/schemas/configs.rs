@@ -1,7 +1,8 @@
 //! Copies the configs of subjects, and compares the registries' global settings. Those are not copied, because they also
 //! apply to the target's own subjects.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::percent;
 use milena_http_client::Method;
 use serde_json::{Map, Value};

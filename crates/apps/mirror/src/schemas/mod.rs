@@ -10,7 +10,8 @@ mod pacing;
 mod registry;
 mod subjects;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::percent;
 use milena_http_client::Method;
 use milena_protocol::Str;

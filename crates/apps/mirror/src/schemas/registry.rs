@@ -1,8 +1,8 @@
 //! A client of the REST API that Confluent's registry defines.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::percent;
 use milena_http_client::{Client, Method, Request, Response, Url};
 use serde_json::Value;

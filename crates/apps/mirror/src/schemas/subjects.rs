@@ -1,7 +1,8 @@
 //! Follows the configs of subjects, including their aliases. A registry redirects all requests for the versions of an
 //! alias, so those would read and change another subject.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::Str;
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! `kafka-replica-verification`: reads all replicas of partitions and compares their records.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::LATEST;
 use milena_base::{BrokerId, Uuid};
 use milena_cli::filter::NameFilter;

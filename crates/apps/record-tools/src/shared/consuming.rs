@@ -1,11 +1,11 @@
 //! What the console consumers have in common: flags, how they write their output, and when they stop.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop};

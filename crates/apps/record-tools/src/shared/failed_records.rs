@@ -1,8 +1,8 @@
 //! Counts the records that a producing tool could not write, so that each reason is printed only once.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeMap;
 use milena_cli::output::{self, Stop};
 
 /// Further reasons are printed each time, so that memory stays bounded.

@@ -1,6 +1,7 @@
 //! The routes under `/schemas`.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_schemas::json::Json;
 
 use super::call::Call;

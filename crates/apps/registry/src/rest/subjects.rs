@@ -1,6 +1,7 @@
 //! The routes under `/subjects` and `/compatibility`.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_schemas::json::Json;
 
 use super::call::Call;

@@ -3,8 +3,9 @@
 //! Both are kept as JSON in one canonical form: known members only, in the order in which they are hashed, with sorted
 //! maps and sets, and without empty members. `Json::Null` means absent.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use md5::{Digest, Md5};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_schemas::json::Json;
 
 use super::error::{Error, Result, wrong_type};

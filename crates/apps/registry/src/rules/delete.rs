@@ -1,6 +1,6 @@
 //! Soft and permanent deletes.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use super::error::{Error, Result};
 use super::query::{Filter, VersionSelector};

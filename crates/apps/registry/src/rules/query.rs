@@ -1,8 +1,7 @@
 //! Reads subjects, versions and ids.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
-
-use milena_base::collections::BTreeMap;
 
 use super::definition::Guid;
 use super::error::{Error, Result};

@@ -1,6 +1,7 @@
 //! Resolves references and parses stored schemas.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_schemas::{Dependency, Limit, Schema};
 
 use super::definition::Reference;

@@ -1,6 +1,7 @@
 //! The reserved fields of `validateFields`. A schema's metadata lists them, separated by commas.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_schemas::json::Json;
 
 use super::contract;

@@ -1,9 +1,9 @@
 //! The content of `_schemas` in memory, and the replay that builds it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use imbl::{OrdMap, OrdSet};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_schemas::json::Json;
 
 use super::definition::{Definition, Guid, integer};

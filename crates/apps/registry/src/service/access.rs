@@ -1,13 +1,12 @@
 //! Who a client is and what it may do. The brokers decide both, on a connection with the client's own credentials.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use milena_base::Timestamp;
-use milena_base::collections::BTreeSet;
 use milena_client::{Client, ClientConfig, Error as KafkaError, Target, metadata_request};
 use milena_protocol::{DescribeClusterRequest, Str};
 use sha2::{Digest, Sha256};

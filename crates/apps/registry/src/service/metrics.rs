@@ -1,9 +1,9 @@
 //! The registry's metrics.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_metrics::{Counter, Family, Kind, Sink};
 
 use super::Service;

@@ -1,9 +1,9 @@
 //! Keeps the schemas of protected topics, whose records cannot be decoded without them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::ApiError;
-use milena_base::collections::BTreeSet;
 
 use super::Service;
 use super::snapshot::Snapshot;

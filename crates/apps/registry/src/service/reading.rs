@@ -1,10 +1,10 @@
 //! Evaluates a request against a snapshot with the client's permissions.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_http_client::run_on_thread;
 use tokio::time::timeout;
 

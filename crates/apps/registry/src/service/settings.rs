@@ -1,11 +1,11 @@
 //! The keys `schema.registry.*`, and the logins of a registry that runs outside a broker.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_auth::OAUTHBEARER;
 use milena_auth::oauth::UserToken;
-use milena_base::collections::BTreeMap;
 use milena_client::{ClientConfig, Error};
 use milena_config::{TLS_STORES, Url};
 use milena_http_client::Tls;

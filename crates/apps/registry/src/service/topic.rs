@@ -7,11 +7,11 @@
 //! append succeeds only if no other registry has appended since that snapshot. This fences a replaced writer, even one
 //! that was paused in the middle of a request, and it needs neither transactions nor a group.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::consumer::list_offsets;

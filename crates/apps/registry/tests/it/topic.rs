@@ -1,7 +1,8 @@
 //! The records of `_schemas`: their format, other registries' records, and compaction.
 
+use std::collections::BTreeMap;
+
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 use milena_registry::rules::{Record, Skipped, State};
 use milena_schemas::json::Json;
 

@@ -1,6 +1,6 @@
 //! Avro's schema resolution, as Java's `SchemaCompatibility` checks it.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::model::{Avro, Body, Field, Named, Primitive, Type, branch_name};
 use crate::error::{Budget, Limit, Result};

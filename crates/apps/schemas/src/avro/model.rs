@@ -1,6 +1,6 @@
 //! A parsed Avro schema. Named types are in a table, so that recursive types need no cycles of pointers.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::json::Json;
 

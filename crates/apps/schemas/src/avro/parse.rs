@@ -1,6 +1,6 @@
 //! Parses Avro's JSON form.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::{
     Avro, Body, Field, Name, Named, Primitive, Properties, Type, branch_name, java_double,

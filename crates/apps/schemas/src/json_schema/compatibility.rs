@@ -1,9 +1,8 @@
 //! Confluent's rules for JSON Schema. They compare keywords structurally, so they reject some changes that are safe.
 //! They also accept a few that are not: they ignore `if`, `contains` and changes to `patternProperties`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
-
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, is_multiple};
 use super::pattern::Pattern;

@@ -1,8 +1,7 @@
 //! Finds the target of a `$ref` in a schema, its references and the meta-schemas.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
-
-use milena_base::collections::BTreeMap;
 
 use super::dialect::{Dialect, Draft, Keywords};
 use super::meta_schemas;

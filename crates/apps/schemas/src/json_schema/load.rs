@@ -1,6 +1,6 @@
 //! Loads a JSON Schema. It works through a queue, so that chains of references use no stack.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::dialect::{Draft, Keywords};
 use super::documents::{Documents, address};

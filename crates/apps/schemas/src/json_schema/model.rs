@@ -1,6 +1,6 @@
 //! A loaded JSON Schema. Nodes are in a table and refer to each other by index.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::pattern::Pattern;
 use crate::json::Json;

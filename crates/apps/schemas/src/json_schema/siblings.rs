@@ -1,7 +1,7 @@
 //! The keywords beside a `$ref` that concern the properties of its target. Confluent's rules compare the target and
 //! those keywords separately, and would miss these changes.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use super::compatibility::Checker;
 use super::model::{Id, JsonSchema, Kind, NOTHING, Object};

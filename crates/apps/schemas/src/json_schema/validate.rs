@@ -1,6 +1,6 @@
 //! Checks a value against a JSON Schema.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use super::model::{
     Array, Criterion, Id, JsonSchema, Kind, Node, Number, Object, comparable, is_multiple,

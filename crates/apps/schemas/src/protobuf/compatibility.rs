@@ -1,6 +1,7 @@
 //! Confluent's rules for Protobuf. Fields are matched by number, and changes to enums are always compatible.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::model::Protobuf;

@@ -1,8 +1,8 @@
 //! Reduces a descriptor to what Confluent's registry stores of it, so that both arrive at the same text and GUID.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use milena_base::collections::BTreeMap;
 use prost_reflect::DescriptorPool;
 
 use super::builtin;

@@ -3,9 +3,9 @@
 //! Confluent's registry resolves a type name among all references and well-known files, whatever the file imports.
 //! Here, the imports are searched first, and a file that declares a missing type becomes an additional import.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use milena_base::collections::BTreeSet;
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,

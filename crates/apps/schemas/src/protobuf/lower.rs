@@ -1,6 +1,7 @@
 //! Converts a syntax tree to a descriptor. It keeps only the options that affect encoding or validation.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use prost_reflect::prost_types::descriptor_proto::{ExtensionRange, ReservedRange};
 use prost_reflect::prost_types::enum_descriptor_proto::EnumReservedRange;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};

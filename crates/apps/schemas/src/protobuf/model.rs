@@ -1,8 +1,9 @@
 //! A parsed Protobuf schema, linked with its imports.
 
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use milena_base::collections::BTreeSet;
 use prost_reflect::prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor};
 

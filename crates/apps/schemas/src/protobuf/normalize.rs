@@ -1,6 +1,7 @@
 //! Normalizes options and numbers.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use prost_reflect::{DescriptorPool, Kind};
 
 use super::names;

@@ -1,6 +1,7 @@
 //! Copies options between a syntax tree and a descriptor that is held as a dynamic message.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
 

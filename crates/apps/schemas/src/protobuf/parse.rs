@@ -1,6 +1,6 @@
 //! Parses the text of a `.proto` file.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::lexer::{Lexer, is_identifier};
 use super::syntax::{

@@ -1,6 +1,6 @@
 //! Prints a file in the layout of Confluent's registry, including its blank lines.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 use super::lexer::quote;
 use super::names::{self, join};

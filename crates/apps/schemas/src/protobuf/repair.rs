@@ -1,7 +1,8 @@
 //! Adapts a descriptor that Confluent's registry accepts to the stricter checks of `prost-reflect`. No change affects
 //! the binary encoding. Generated names contain `#`, so they cannot collide with declared ones.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
     FileDescriptorProto,

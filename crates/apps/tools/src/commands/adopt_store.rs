@@ -1,11 +1,11 @@
 //! `milena adopt-store`: makes a running cluster use a store that lacks its marker, or accepts that segments are lost.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::health::pluralize;
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_cli::offsets::look_up_all;

@@ -1,6 +1,7 @@
 //! `kafka-delete-records`: deletes the records of partitions below an offset.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_cli::connect;
 use milena_cli::options::{HELP, Options, Spec, VERSION, value};
 use milena_cli::output::{self, Stop, out};

@@ -1,9 +1,9 @@
 //! `milena jmx-rules`: what a node would make of a JMX exporter's file. It needs no running node.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use milena_admin::health::pluralize;
-use milena_base::collections::BTreeSet;
 use milena_cli::options::{HELP, Spec, value};
 use milena_cli::output::{Stop, help_to_stdout, out};
 use milena_jmx_exporter::{Config, Coverage, Mismatch};

@@ -1,7 +1,8 @@
 //! `kafka-leader-election`: elects preferred leaders, or unclean leaders for partitions without one.
 
+use std::collections::BTreeSet;
+
 use milena_admin::reassignments::elect_leaders;
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, TopicPartition};
 use milena_cli::connect;
 use milena_cli::exceptions::exception;

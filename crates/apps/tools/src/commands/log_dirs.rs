@@ -1,7 +1,8 @@
 //! `kafka-log-dirs`: describes the log directories of brokers as JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_admin::reassignments::describe_dirs;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect;
 use milena_cli::exceptions::exception;

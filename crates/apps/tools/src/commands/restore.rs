@@ -1,5 +1,6 @@
 //! `milena restore`: prepares a new cluster from the backup and the remote segments in a bucket.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -7,7 +8,6 @@ use milena_admin::health::{abbreviated, pluralize};
 use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Source, Target, choose, remove, require_empty_dirs, restore,
 };
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Timestamp, TopicIdPartition};
 use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop, out};

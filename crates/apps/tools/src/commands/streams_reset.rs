@@ -1,8 +1,9 @@
 //! `kafka-streams-application-reset`: resets a Kafka Streams application. It resets the offsets of its group, and deletes the
 //! internal topics that Streams has created for it.
 
+use std::collections::BTreeSet;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeSet;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_cli::connect;
 use milena_cli::offsets;

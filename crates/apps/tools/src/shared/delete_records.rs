@@ -1,7 +1,8 @@
 //! Deletes the records of partitions below an offset (DeleteRecords), with a separate result for each partition.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_cli::offsets::check_exists;
 use milena_client::consumer::TopicPartition;
 use milena_client::offsets::delete_records;

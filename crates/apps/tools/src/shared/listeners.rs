@@ -1,8 +1,9 @@
 //! The listeners of brokers, from their configs, and their certificates.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
 use milena_base::address::split_port;
-use milena_base::collections::BTreeMap;
 use milena_client::{Address, Client, Error};
 use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
 use milena_metadata::ConfigResource;

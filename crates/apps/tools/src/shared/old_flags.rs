@@ -183,8 +183,7 @@ mod tests {
 
     #[test]
     fn every_tool_has_a_class() {
-        let tools: milena_base::collections::BTreeSet<_> =
-            CLASSES.iter().map(|(_, tool)| *tool).collect();
+        let tools: std::collections::BTreeSet<_> = CLASSES.iter().map(|(_, tool)| *tool).collect();
         assert_eq!(tools, crate::NAMES.iter().copied().collect());
         for package in ["kafka.tools", "org.apache.kafka.tools.consumer"] {
             let tool = tool_of_class(&format!("{package}.ConsoleConsumer"));

@@ -1,8 +1,8 @@
 //! Finds the nodes of a cluster that are running, from the addresses in a stopped node's metadata and configuration.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::{Address, ClientConfig, Connection, connect};
 use milena_config::NodeConfig;
 use milena_node_dirs::recovery::LogContents;

@@ -1,6 +1,7 @@
 //! Deletes topics, and reports each deletion.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_cli::output;
 use milena_client::{Client, Error, topics};

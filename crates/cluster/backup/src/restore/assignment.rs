@@ -1,6 +1,7 @@
 //! Assigns the restored partitions to the new cluster's brokers.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
 use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};

@@ -3,11 +3,11 @@
 //! The deletion appends tombstones to these logs, after the last commits. So the logs are read beyond the deletion, and
 //! the tombstones that it may have caused are ignored.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_protocol::{
     GroupCoordinatorKey, GroupCoordinatorValue, ShareCoordinatorKey, ShareCoordinatorValue,

@@ -1,7 +1,8 @@
 //! Finds the deleted topics that had a name, in the backups of the metadata and in the notes of their last leaders.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::{StreamExt, stream};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Timestamp, Uuid};
 use milena_tiered::RemoteStorage;
 

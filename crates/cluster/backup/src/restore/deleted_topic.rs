@@ -1,7 +1,8 @@
 //! A deleted topic according to the bucket, and the plan of a read-only copy that has only this topic.
 
+use std::collections::BTreeMap;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::collections::BTreeMap;
 use milena_base::{Timestamp, TopicIdPartition, Uuid};
 use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image};

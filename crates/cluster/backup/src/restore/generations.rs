@@ -1,7 +1,8 @@
 //! Lists the generations in a bucket, and chooses the one to restore.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Timestamp;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::RemoteStorage;

@@ -1,10 +1,10 @@
 //! Writes the restored logs to a broker's directories.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Now, Offset, Timestamp, TopicIdPartition, TopicPartition};
 use milena_disk::Disk;
 use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, SourceLogStart, Tiering};

@@ -2,7 +2,8 @@
 //! and an interrupted deletion also leave objects without a manifest. So a segment counts only if the backup records its
 //! upload as finished, and records no deletion.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Epoch, Offset, Timestamp, Uuid};
 use milena_config::{Layers, NodeConfig, TopicSettings};
 use milena_log::LeaderEpochs;

@@ -2,8 +2,9 @@
 //! that are written there next. So would a group with an offset for a partition that is not restored, once that
 //! partition is created again. Such an offset is dropped.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{TopicIdPartition, Uuid};
 use milena_protocol::{
     GroupCoordinatorKey, GroupCoordinatorValue, ShareCoordinatorKey, ShareCoordinatorValue,

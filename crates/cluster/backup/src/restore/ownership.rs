@@ -1,8 +1,9 @@
 //! Attributes remote segments to generations. A cluster and its copy upload into the same directories, so each
 //! generation backs up `__remote_log_metadata`, which records its own uploads.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_node_dirs::recovery::{EPOCH_STEP, Origin};
 use milena_records::Batch;

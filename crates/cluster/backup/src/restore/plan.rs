@@ -1,9 +1,9 @@
 //! Finds out what a generation can restore, without writing anything. Every object of the backup is read and verified.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_log::RemoteState;

@@ -1,8 +1,8 @@
 //! Finds the remote segments of a tiered partition's log.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{Epoch, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_log::{LeaderEpochs, RemoteState};
 use milena_tiered::plan::earlier_epochs;

@@ -1,7 +1,8 @@
 //! The age of the last complete backup. The times in the keys are wall-clock times of several brokers, and any clock
 //! can be stepped. So each time is converted to this process's monotonic clock once, when its object is first listed.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Now, Timestamp};
 
 use crate::layout::Component;

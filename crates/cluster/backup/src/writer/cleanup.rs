@@ -3,11 +3,11 @@
 //! An object stays for `remote.storage.deletion.delay.ms` after it was replaced, and long enough for a restore that is
 //! reading it. The keys show when it was replaced, so a new process or leader continues the delay.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
 use milena_tiered::RemoteStorage;

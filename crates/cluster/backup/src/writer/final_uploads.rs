@@ -4,12 +4,11 @@
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
 //! or the disk is full. The segments get no record in `__remote_log_metadata`; the note stands for them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::{join_all, join4};
-use milena_base::collections::BTreeSet;
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_disk::run_blocking;
 use milena_log::{ClosedSegment, Log, SegmentSummary};

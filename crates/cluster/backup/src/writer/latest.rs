@@ -3,11 +3,11 @@
 //! The first broker lists a component when its next backup is due, and writes the times to the summary. The others
 //! read that, and list only what is overdue according to it. So they do not depend on the first broker.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use milena_base::Timestamp;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_tiered::store::ObjectInfo;
 use milena_tiered::{RemoteStorage, StoreError};
 

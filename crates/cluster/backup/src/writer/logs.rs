@@ -1,7 +1,8 @@
 //! Backs up a compacted log as a chain of pieces.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Instant, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;

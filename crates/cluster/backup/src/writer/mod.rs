@@ -20,11 +20,11 @@ mod schedule;
 mod sweep;
 mod verification;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Instant, Offset, Timestamp, TopicIdPartition};
 use milena_disk::Disk;
 use milena_log::LogReader;

@@ -1,6 +1,7 @@
 //! The other generations of this cluster id, and those of its copies or its original.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Instant, Now, Plant, Timestamp, planted};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{EPOCH_STEP, Generation, Origin};

@@ -1,9 +1,9 @@
 //! Reads the backups of this broker's logs back, to find damage that a listing cannot show. The next backup replaces a
 //! damaged copy.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, TopicIdPartition};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;

@@ -2,10 +2,11 @@
 
 mod synthetic;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_balancer::{
     BrokerState, Cluster, DirLoad, Load, Partition, Plan, PlanError, Request, plan,
 };
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Prng, TopicPartition};
 use synthetic::{MIB, Shape};
 

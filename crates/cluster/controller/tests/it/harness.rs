@@ -1,9 +1,9 @@
 //! A controller with a log. Its records are appended, replayed by the controller and by a loader, and the results are
 //! compared.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, Properties};
 use milena_controller::{

@@ -1,9 +1,9 @@
 //! Random requests to clusters with several brokers. After each batch, the index is equal to the image's, no partition
 //! has an impossible state, and other nodes have the same metadata as the controller.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Prng, Uuid};
 use milena_controller::ControllerRequest;
 use milena_metadata::{LeaderRecoveryState, MetadataVersion};

@@ -6,10 +6,10 @@ mod health;
 mod replicas;
 mod security;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_controller::{Decision, LogEnd};
 use milena_metadata::{ConfigResource, MIGRATION_UNFINISHED, MetadataVersion};

@@ -1,10 +1,10 @@
 //! Checks the `meta.properties` files of all log directories together: they have to name the same cluster and the same
 //! node, and each directory needs its own id. Kafka class: `MetaPropertiesEnsemble`.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_disk::{Disk, read_all};
 use milena_log::PartitionDir;

@@ -1,6 +1,7 @@
 //! The feature levels of a new cluster.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_metadata::{FEATURES, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, feature};
 
 use super::FormatError;

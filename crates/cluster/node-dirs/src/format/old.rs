@@ -1,13 +1,13 @@
 //! Migrates the directories of a ZooKeeper-mode broker. The logs are kept, and the old `meta.properties` is saved next
 //! to the new one.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_disk::{Disk, OpenMode, read_all, replace};
 use milena_log::names::{DirectoryKind, PARTITION_METADATA, parse_directory};
 use milena_log::{meta_properties, partition_metadata};

@@ -1,7 +1,8 @@
 //! `--add-scram`: a user's credential, with which the first controller begins. RFC 5802, Kafka class `ScramParser`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Prng, ScramMechanism};
 use milena_protocol::UserScramCredentialRecord;
 

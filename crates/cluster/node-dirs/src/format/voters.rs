@@ -1,6 +1,7 @@
 //! The first voters of a dynamic quorum. Kafka classes: `DynamicVoters`, `DynamicVoter`.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Uuid};
 use milena_raft::{Endpoint, KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
 

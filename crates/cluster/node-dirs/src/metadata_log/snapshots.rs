@@ -1,13 +1,13 @@
 //! Snapshot files: `<end offset, 20 digits>-<epoch, 10 digits>.checkpoint`. The name ends in `.part` while the file is
 //! being written, and in `.deleted` before it is removed. Kafka classes: `MetadataSnapshots`, `FileRawSnapshotWriter`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Offset};
 use milena_disk::{Disk, File, OpenMode, open_empty};
 use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, SnapshotId};

@@ -1,7 +1,8 @@
 //! Adds the topics, partitions and replicas that exist on the brokers' disks to the recovered metadata. Without that,
 //! the brokers would set those logs aside as stray.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Uuid};
 use milena_metadata::{ConfigResource, Image, Partition, REMOTE_ENABLE};
 use milena_protocol::{

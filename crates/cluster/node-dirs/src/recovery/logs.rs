@@ -1,11 +1,11 @@
 //! The partition logs of a stopped broker. They show topics and replicas that the recovered metadata lacks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Offset, TopicPartition, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{DirLock, Disk, read_all};

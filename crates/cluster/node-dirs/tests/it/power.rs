@@ -1,11 +1,11 @@
 //! Simulates a power cut at every disk write during formatting, startup, appends, rolls, snapshots and cleanup. The
 //! node must always recover all committed records and never lead the same epoch twice.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeSet;
 use milena_base::{Epoch, Prng, Timestamp};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{InitialControllers, format};

@@ -1,8 +1,8 @@
 //! Elections (KIP-595, KIP-996): pre-votes, votes, and the rules for granting them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, reached};
 use milena_protocol::vote_request::{self, VoteRequest};
 use milena_protocol::vote_response::{self, VoteResponse};

@@ -1,9 +1,9 @@
 //! A log in memory. Flushed batches survive a power cut, others do not.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Now, Offset};
 use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, ReplicatedLog, SnapshotId};
 use milena_records::ValidBatch;

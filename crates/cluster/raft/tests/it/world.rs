@@ -1,10 +1,10 @@
 //! Several replicas in one process, with a clock and a network that can be cut. All effects are carried out in order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Prng, Timestamp, Uuid};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
 use milena_protocol::{add_raft_voter_request, describe_quorum_request};

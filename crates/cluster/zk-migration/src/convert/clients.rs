@@ -1,9 +1,10 @@
 //! Users' SCRAM credentials, and the quotas of users, clients and addresses.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use milena_base::ScramMechanism;
-use milena_base::collections::BTreeMap;
 use milena_base::percent;
 use milena_protocol::client_quota_record::EntityData;
 use milena_protocol::{ClientQuotaRecord, Str, UserScramCredentialRecord};

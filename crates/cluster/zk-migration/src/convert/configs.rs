@@ -1,6 +1,7 @@
 //! Converts topic configs and dynamic broker configs to the current keys.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_config::{Key, Scope, broker_key, keys};
 use milena_metadata::ConfigResource;
 use milena_protocol::{ConfigRecord, MetadataRecord};

@@ -16,9 +16,9 @@ mod topics;
 mod tree;
 pub mod unfinished;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Timestamp};
 use milena_config::{NodeConfig, Secret, keys};
 use milena_metadata::{FEATURES, KRAFT_VERSION};

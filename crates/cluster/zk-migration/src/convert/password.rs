@@ -1,6 +1,8 @@
 //! Decrypts passwords that brokers stored in ZooKeeper, with a key derived from `password.encoder.secret` (KIP-226,
 //! Kafka class `PasswordEncoder`).
 
+use std::collections::BTreeMap;
+
 use aes::{Aes128, Aes192, Aes256};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +10,6 @@ use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
 use milena_base::ScramMechanism;
-use milena_base::collections::BTreeMap;
 use milena_config::Secret;
 
 /// This many iterations take about a second. Apache Kafka's default was 4,096.

@@ -1,11 +1,12 @@
 //! Rollback: the znodes for users, quotas, ACLs, delegation tokens and producer ids that the old brokers need. Topics
 //! and configurations are mirrored to ZooKeeper continuously.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use milena_base::ScramMechanism;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::BTreeMap;
 use milena_base::percent;
 use milena_metadata::Image;
 use milena_protocol::{DelegationTokenRecord, Str};

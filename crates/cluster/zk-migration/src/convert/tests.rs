@@ -1,6 +1,7 @@
 //! Tests the conversion of ZooKeeper trees written by Apache Kafka 2.5.0.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Timestamp};
 use milena_config::Secret;
 use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};

@@ -1,7 +1,8 @@
 //! Converts topics and partitions. Each partition starts without a leader and with a higher epoch than the old brokers
 //! used. The first in-sync replica that returns is elected.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ScramMechanism, Uuid};
 use milena_metadata::NO_LEADER;
 use milena_protocol::{PartitionRecord, TopicRecord};

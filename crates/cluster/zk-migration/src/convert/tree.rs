@@ -1,8 +1,8 @@
 //! Reads all of Apache Kafka's metadata from ZooKeeper.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::BTreeMap;
 use milena_zookeeper::nodes::{
     ADDRESSES, BROKER_CONFIGS, BROKER_TOPICS, CLIENTS, CLUSTER_ID, CONSUMERS, DELETIONS,
     LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, REASSIGNMENTS, TOKENS, TOPIC_CONFIGS, USERS,

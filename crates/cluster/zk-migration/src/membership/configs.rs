@@ -1,7 +1,8 @@
 //! Mirrors configs to ZooKeeper for old tools and brokers. While a rollback is possible, values that only the old
 //! brokers understand are preserved: encrypted passwords and obsolete keys.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_config::{Scope, broker_key};
 use milena_metadata::{ConfigResource, Image, MIGRATION_UNFINISHED};
 use milena_protocol::Str;

@@ -9,10 +9,10 @@
 //!
 //! Neither the number of nodes nor their start order has to be known.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_zookeeper::nodes::{self, Cluster, OnlyNode, Running, State};
 use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 

@@ -1,10 +1,10 @@
 //! Mirrors topics and configs to ZooKeeper for old tools. The active controller writes them and reconciles the whole
 //! tree after a disconnection. They are never read back as metadata.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_metadata::{Image, Topic};
 use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};

@@ -1,9 +1,9 @@
 //! Keeps ZooKeeper up to date for a running node: maintains its registration, mirrors metadata for old tools, and reads
 //! the addresses of the other controllers. It is called periodically and tolerates ZooKeeper outages of any length.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Now};
 use milena_config::{CONTAINERS, SecurityProtocol};
 use milena_metadata::{Endpoint, Image};

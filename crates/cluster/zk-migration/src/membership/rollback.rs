@@ -1,8 +1,9 @@
 //! Rolls a migrated cluster back. The current metadata is written to the tree, and the fence is removed once all nodes
 //! have rolled back their directories.
 
+use std::collections::BTreeSet;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Code, Tree, nodes};
 

@@ -7,7 +7,8 @@
 //! 4. The cluster is marked as running, and the other nodes join. Until then no node serves, and the old data is
 //!    unchanged.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_config::KAFKA_MIGRATION_ERROR;
 use milena_disk::Disk;
 use milena_log::names::DirectoryKind;

@@ -2,10 +2,10 @@
 //! disk write, and other nodes may interleave.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Now, Prng};
 use milena_config::Properties;
 use milena_disk::{Disk, SimDisk};

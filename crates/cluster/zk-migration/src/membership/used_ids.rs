@@ -4,8 +4,9 @@
 //! ids, so running nodes copy them to [`nodes::USED_IDS`], and new nodes skip them. A node that restores a lost tree
 //! may not have the metadata yet. It leaves that znode without data, and new nodes wait until it is filled.
 
+use std::collections::BTreeSet;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Mode, Tree, nodes};
 

@@ -1,6 +1,7 @@
 //! Lists that end with a comma, which Apache Kafka accepted up to 3.9.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::{Type, broker_key};
 
 /// Keys of the type STRING whose values are lists.

@@ -4,13 +4,13 @@
 mod lists;
 mod ports;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
 use milena_base::BrokerId;
 use milena_base::address::split_host_port;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::{
     CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperSecurity,
     refused_zookeeper_keys,

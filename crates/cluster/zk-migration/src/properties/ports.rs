@@ -1,6 +1,7 @@
 //! Chooses the controller port of a node whose properties file has no controller listener.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_config::Properties;
 
 use super::ZooKeeperStart;

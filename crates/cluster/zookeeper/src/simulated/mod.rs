@@ -3,9 +3,8 @@
 mod wire;
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use crate::code::Code;
 use crate::message::{ANY_VERSION, Mode, Request, Response, Stat};

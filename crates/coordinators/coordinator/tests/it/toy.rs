@@ -1,9 +1,9 @@
 //! A shard that keeps numbers under names.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Offset};
 use milena_coordinator::{
     KeyValue, Options, ReplyHandle, Response, Shard, ShardContextOf, ShardOperation, Write, WriteOf,

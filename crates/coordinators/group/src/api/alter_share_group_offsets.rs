@@ -3,7 +3,8 @@
 //! The reset raises the group epoch, which becomes the state epoch of the partitions. This fences the writes of a
 //! partition leader that still has the previous state (KIP-932, KAFKA-20910).
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition, Uuid};
 use milena_coordinator::{ReplyHandle, Request, RequestContext};
 use milena_protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;

@@ -1,6 +1,7 @@
 //! DeleteGroups: deletes empty groups and all their offsets.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::delete_groups_response::DeletableGroupResult;

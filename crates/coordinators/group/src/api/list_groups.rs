@@ -2,7 +2,8 @@
 //!
 //! A shard only lists its groups. Filtering, sorting and encoding run off the mailbox to avoid delaying heartbeats.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::list_groups_response::ListedGroup;

@@ -1,6 +1,6 @@
 //! Merges the topics that were rejected early with the group's results.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
 
 /// Appends `results` to `rejected`. If a topic's key occurs again, `combine` adds it to the first topic with that key.
 pub(super) fn merge_topics<T, K: Ord>(

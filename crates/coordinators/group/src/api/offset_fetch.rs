@@ -1,7 +1,8 @@
 //! OffsetFetch. v2: null selects all topics; top-level error. v7: `require_stable`. v8: several groups. v9: member id
 //! and epoch (KIP-848). v10: topic ids.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::offset_fetch_request::{

@@ -1,6 +1,7 @@
 //! Delivers the share coordinator's results to a share group. There is no response.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{ReplyHandle, ShardOperation};
 

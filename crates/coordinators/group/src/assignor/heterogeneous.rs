@@ -2,10 +2,10 @@
 //! each topic is rebalanced until no partition moves. Source: `UniformHeterogeneousAssignmentBuilder`.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 
 use crate::assignor::Partitions;
 use crate::assignor::{GroupSpec, java, member_indices_in_order};

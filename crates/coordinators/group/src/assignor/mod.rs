@@ -7,10 +7,10 @@ mod range;
 pub(crate) mod simple;
 mod uniform;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 /// Partitions by topic id. Invariant: no topic without partitions.

@@ -1,10 +1,10 @@
 //! The `range` assignor. For each topic, the subscribers are sorted by name and each gets a contiguous range of
 //! partitions. Static members come first, sorted by instance id, so that they keep their range after a restart.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 
 use crate::assignor::GroupSpec;
 use crate::assignor::Partitions;

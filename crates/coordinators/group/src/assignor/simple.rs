@@ -2,10 +2,10 @@
 //! member about the same number of partitions; otherwise assignments are sticky. Source: `SimpleAssignor` and its two
 //! builders. This follows their order, even when they assign a partition to a member twice.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 use crate::assignor::java::{self, JavaHashKey, JavaHashMap};
 use crate::assignor::{MemberSpec, Partitions, partitions_in_order};

@@ -1,10 +1,10 @@
 //! The `uniform` assignor for homogeneous subscriptions. Each member keeps its partitions up to its quota, and the rest
 //! go to members below their quota. Source: `UniformHomogeneousAssignmentBuilder`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeSet;
 
 use crate::assignor::Partitions;
 use crate::assignor::{GroupSpec, java, member_indices_in_order, partitions_in_order};

@@ -1,7 +1,8 @@
 //! The state of a classic group, with its queries and bookkeeping.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Instant};
 use milena_coordinator::ReplyHandle;
 use milena_protocol::group_metadata_value::MemberMetadata;

@@ -21,9 +21,10 @@ pub use group::{ClassicGroup, ClassicState};
 pub(crate) use member::{Member, Protocol};
 pub use static_member::StaticMemberReplacement;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;

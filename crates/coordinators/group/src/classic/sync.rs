@@ -1,8 +1,9 @@
 //! SyncGroup. v3: group instance id. v5: protocol type and name, checked both ways.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_coordinator::{ReplyHandle, client_error_for_append};
 use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 

@@ -1,7 +1,8 @@
 //! Sets of partitions by topic: a member's target (`Partitions`), and its owned partitions with their epochs (`OwnedPartitions`).
 
+use std::collections::BTreeMap;
+
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_protocol::{
     consumer_group_current_member_assignment_value as current, consumer_group_describe_response,
     consumer_group_heartbeat_request, consumer_group_heartbeat_response,

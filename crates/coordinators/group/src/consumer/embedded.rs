@@ -2,9 +2,10 @@
 //! in JoinGroup and SyncGroup. The coordinator reads it where a group has members of both protocols (Kafka's
 //! `ConsumerProtocol`).
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use milena_base::Uuid;
-use milena_base::collections::BTreeSet;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;
 use milena_protocol::{

@@ -1,11 +1,11 @@
 //! The state of a consumer group. Only records change it. The maps are persistent, so that the committed state can be
 //! kept alongside the latest one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 use crate::assignor::java;

@@ -1,9 +1,9 @@
 //! ConsumerGroupHeartbeat: joining, changing subscriptions, reporting owned partitions, and leaving. v1: regular
 //! expressions and client-generated member ids (KIP-1082).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ApiError, Now, Uuid, reached};
 use milena_coordinator::RequestContext;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};

@@ -1,9 +1,9 @@
 //! A member of a consumer group. It is immutable: a change replaces the member.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeSet;
 use milena_protocol::consumer_group_member_metadata_value::ClassicMemberMetadata;
 use milena_protocol::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, Str,

@@ -28,9 +28,9 @@ pub use assignment::{OwnedPartitions, Partitions};
 pub use group::{ConsumerGroup, ConsumerState};
 pub use member::{ConsumerMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState};
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::Str;
 

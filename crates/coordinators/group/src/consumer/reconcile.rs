@@ -2,9 +2,9 @@
 //! the partitions outside its target, then receives those that are free. It moves to the target's epoch as soon as it
 //! has nothing left to revoke; partitions that others still own follow later.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Uuid};
 
 use crate::consumer::assignment::{OwnedPartitions, Partitions, ReportedPartitions, overlaps};

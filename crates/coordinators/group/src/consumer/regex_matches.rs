@@ -1,9 +1,9 @@
 //! The topics that a regular expression matches. Each name is matched once, and a step matches a bounded number.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
-use milena_base::collections::BTreeSet;
 use milena_protocol::Str;
 
 use crate::consumer::regex::{Matcher, Regex};

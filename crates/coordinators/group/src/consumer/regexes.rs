@@ -1,9 +1,9 @@
 //! Subscriptions by regular expression. Expressions are resolved to topics when one is added, when topics are created,
 //! and periodically. Resolution is a separate write that follows the commit of the write that triggered it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::Str;
 

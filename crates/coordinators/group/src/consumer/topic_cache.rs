@@ -1,10 +1,10 @@
 //! Soft state about topics: the groups that must refresh their topic metadata, topic hashes, and settings.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use milena_base::Now;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 use crate::assignor::Assignor;

@@ -1,7 +1,8 @@
 //! Deletes the offsets of deleted topics, in steps. An index finds them, so the offsets of other topics cost nothing.
 
+use std::collections::BTreeMap;
+
 use milena_base::Offset;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::offsets::{CommittedOffset, Offsets, STEP_OFFSETS_MAX};

@@ -3,7 +3,8 @@
 //! An offset of an earlier topic with the same name is not returned. Kafka checks that only if the request has topic
 //! ids, and otherwise relies on the deletion of the topic. A topic that a quorum recovery has lost was never deleted.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};

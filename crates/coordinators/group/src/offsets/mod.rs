@@ -10,10 +10,9 @@ mod deleted_topics;
 mod expire;
 pub(crate) mod fetch;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use imbl::OrdMap;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, Uuid, reached};
 use milena_protocol::{OffsetCommitValue, Str};
 

@@ -1,9 +1,9 @@
 //! The log lines about rebalances, at a limited rate.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use milena_protocol::list_groups_response::Rebalance;
 

@@ -4,10 +4,9 @@
 mod cause;
 mod log;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use milena_protocol::list_groups_response::Rebalance;
 

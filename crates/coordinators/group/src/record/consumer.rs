@@ -1,9 +1,9 @@
 //! The records of a consumer group, at the version that Kafka 4.4 writes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeSet;
 use milena_coordinator::KeyValue;
 use milena_protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,

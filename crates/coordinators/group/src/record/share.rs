@@ -1,9 +1,9 @@
 //! The records of a share group, at the version that Kafka 4.4 writes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_coordinator::KeyValue;
 use milena_protocol::{
     EncodeError, GroupCoordinatorKey, GroupCoordinatorValue, ShareGroupCurrentMemberAssignmentKey,

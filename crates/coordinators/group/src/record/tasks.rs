@@ -1,6 +1,7 @@
 //! Tasks of a streams application: a task is one subtopology's work on one partition of its source topics.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::Str;
 
 /// A subtopology's id, and a partition.

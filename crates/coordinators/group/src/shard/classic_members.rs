@@ -3,9 +3,9 @@
 //! must revoke partitions, or can receive more, is asked to rejoin. Source: the `…ToConsumerGroup` methods of Kafka's
 //! `GroupMetadataManager`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,

@@ -2,9 +2,9 @@
 //! consumer protocol member joins, and a consumer group is downgraded when the last one leaves. All members keep their
 //! partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ApiError, ErrorCode, Uuid, reached};
 use milena_coordinator::client_error_for_append;
 use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;

@@ -12,11 +12,11 @@ mod shares;
 pub(crate) mod streams;
 mod summary;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Offset, reached};
 use milena_coordinator::{KeyValue, Options, ReplyHandle, Shard, client_error_for_append};
 use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};

@@ -1,11 +1,11 @@
 //! The state of a share group. Only records change it. The maps are persistent, so that the committed state can be kept
 //! alongside the latest one.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
 use milena_base::Uuid;
-use milena_base::collections::BTreeSet;
 use milena_protocol::{ShareGroupMetadataValue, Str};
 
 use crate::assignor::{Partitions, java, simple};

@@ -1,9 +1,9 @@
 //! ShareGroupHeartbeat: joining, session renewal, subscription changes and leaving (KIP-932).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::ApiError;
-use milena_base::collections::BTreeSet;
 use milena_coordinator::RequestContext;
 use milena_protocol::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,

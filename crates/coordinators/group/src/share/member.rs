@@ -1,8 +1,8 @@
 //! A member of a share group. It is immutable: a change replaces the member.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_protocol::share_group_describe_response as describe;
 use milena_protocol::{ShareGroupMemberMetadataValue, Str};
 

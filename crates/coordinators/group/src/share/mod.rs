@@ -19,9 +19,9 @@ pub(crate) use state_requests::{
 };
 pub use state_requests::{PostWriteAction, ShareProgress};
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::config::{ConsumerGroupSettings, GroupConfig};

@@ -1,10 +1,10 @@
 //! A share group's requests to the share coordinator, and the handling of their results. The group records its intent
 //! before it sends a request, so that the next coordinator can resume the work.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, ErrorCode, TopicIdPartition, Uuid};
 use milena_coordinator::{ReplyHandle, client_error_for_append};
 use milena_protocol::alter_share_group_offsets_response::AlterShareGroupOffsetsResponsePartition;

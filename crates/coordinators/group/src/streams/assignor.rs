@@ -2,8 +2,8 @@
 //! `StickyTaskAssignor`. Kafka breaks ties by hash map order; this implementation breaks them by id.
 
 use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 use crate::record::{MemberTasks, TargetTasks, Task};

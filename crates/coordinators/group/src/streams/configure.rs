@@ -1,9 +1,8 @@
 //! Computes a topology's internal topics and their partition counts, and validates its topics. Source: Kafka's
 //! `InternalTopicManager`, `RepartitionTopics` and `CopartitionedTopicsEnforcer`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};

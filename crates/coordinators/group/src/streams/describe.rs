@@ -1,6 +1,7 @@
 //! Describes a streams group for StreamsGroupDescribe.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,

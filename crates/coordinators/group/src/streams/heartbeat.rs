@@ -1,8 +1,8 @@
 //! StreamsGroupHeartbeat: a member joins, reports its tasks, and receives its assignment.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode, reached};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::create_topics_request::CreatableTopic;

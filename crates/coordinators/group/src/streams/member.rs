@@ -1,8 +1,8 @@
 //! A member of a streams group, which is one thread of an application. It is immutable: a change replaces the member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_coordinator::RequestContext;
 use milena_protocol::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use milena_protocol::{Str, StreamsGroupHeartbeatRequest, StreamsGroupMemberMetadataValue};

@@ -2,10 +2,10 @@
 //! outside its target, then receives those that are free. The members of a process share a state directory, so no two
 //! of them may own the same task in any role.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeSet;
 use milena_protocol::StreamsGroupHeartbeatRequest;
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 

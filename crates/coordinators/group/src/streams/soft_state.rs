@@ -1,9 +1,9 @@
 //! The soft state of streams groups. It is lost when the coordinator moves, and rebuilt from heartbeats.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use crate::config::{GroupConfig, StreamsGroupSettings};

@@ -1,9 +1,9 @@
 //! Computes a new target assignment and writes records for the changes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Now;
-use milena_base::collections::BTreeMap;
 use milena_protocol::{Str, StreamsGroupTargetAssignmentMetadataValue};
 
 use crate::record::{GroupRecord, StreamsRecord, TargetTasks, Task};

@@ -1,6 +1,7 @@
 //! The topology of a streams application, as its members send it.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 use milena_protocol::streams_group_heartbeat_request as request;

@@ -1,9 +1,9 @@
 //! Tracks when groups last refreshed their topic metadata. This is soft state of the group types with server-side
 //! assignment.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now};
 use milena_protocol::Str;
 

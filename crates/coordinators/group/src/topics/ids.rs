@@ -1,9 +1,9 @@
 //! The ids of topics that members name.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::Uuid;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_protocol::Str;
 
 use super::Topics;

@@ -1,8 +1,9 @@
 //! A consumer group of 1,000 members and 10,000 partitions: the cost of converging, and the effect of losing one
 //! member. It checks counts, not times: a rebalance writes records only for the affected members.
 
+use std::collections::BTreeMap;
+
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_group::GroupConfig;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, Str};

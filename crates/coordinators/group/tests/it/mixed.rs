@@ -2,7 +2,8 @@
 //! Invariants: no partition has two owners at once; the group's aggregates are correct; and once changes stop, every
 //! partition has an owner.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ErrorCode, Prng};
 use milena_group::{Group, GroupConfig};
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;

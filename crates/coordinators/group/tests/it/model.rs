@@ -9,8 +9,9 @@
 //! - No state is returned before a partition is loaded.
 //! - Static members keep their assignment across a restart.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Prng;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_group::{Group, GroupConfig, KeyValue, classic::ClassicState};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;

@@ -1,10 +1,10 @@
 //! Formats records and responses as single lines. Random member ids are named `m1`, `m2`… in order of appearance.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_group::KeyValue;
 use milena_protocol::{GroupCoordinatorKey, GroupCoordinatorValue, Str};
 

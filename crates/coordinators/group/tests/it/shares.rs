@@ -1,9 +1,9 @@
 //! Runs the share group transcripts in `tests/transcripts/share`. `store` completes the last request to the share
 //! coordinator.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_group::{GroupConfig, ShareProgress, StateOperation, StateTask, StateTaskResults};
 use milena_protocol::alter_share_group_offsets_request::{

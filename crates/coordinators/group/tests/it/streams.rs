@@ -6,9 +6,9 @@
 //!
 //! Without `epoch=` a member sends the epoch that it received last, or joins if it sends a topology.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeMap;
 use milena_group::{GroupConfig, StreamsGroupSettings};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::offset_commit_request::{

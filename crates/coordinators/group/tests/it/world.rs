@@ -1,9 +1,9 @@
 //! A coordinator with an in-memory log. The high watermark follows appends unless it is held back.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Now, Prng, Uuid};
 use milena_coordinator::{FakeLogs, any_request};
 use milena_group::{

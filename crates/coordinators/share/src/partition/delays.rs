@@ -1,8 +1,8 @@
 //! The clock of locks and delays, and an index of the available records by the time at which they are due.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now};
 
 use super::cell::{DUE, NEW};

@@ -1,7 +1,8 @@
 //! Acquisition locks: which member holds which records, and until when.
 
+use std::collections::BTreeMap;
+
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 /// Covers the records that one member acquires within one tick.

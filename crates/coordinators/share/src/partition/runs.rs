@@ -1,8 +1,7 @@
 //! A run-length encoded map from the offsets of a window to values.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-
-use milena_base::collections::BTreeMap;
 
 /// Offsets are grouped into blocks of 1,024.
 const BLOCK_BITS: u32 = 10;

@@ -4,9 +4,9 @@
 //! created again. If the retry went to a later coordinator epoch, the late request names an earlier one. Otherwise this
 //! shard has seen the retry's higher number. Nothing needs to be stored.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant};
 
 use super::api::PartitionError;

@@ -1,11 +1,11 @@
 //! One partition of `__share_group_state`, as a shard of the coordinator runtime.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
 use milena_coordinator::{KeyValue, Options, ReplyHandle, Shard, ShardOperation};
 use tracing::warn;

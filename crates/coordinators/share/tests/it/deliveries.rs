@@ -1,9 +1,9 @@
 //! Each record's story, whatever happens between fetch, acknowledgement, time-out and change of leader: delivered to one member at a
 //! time, counted right, ended once, and none left out.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Now, Prng};
 use milena_config::ReleaseDelays;
 use milena_protocol::Str;

@@ -8,7 +8,8 @@
 //! - Requested markers are requested again after each load until they are written.
 //! - No transaction is open at the end.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ErrorCode, Prng};
 use milena_protocol::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,

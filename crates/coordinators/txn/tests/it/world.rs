@@ -1,10 +1,10 @@
 //! A coordinator with in-memory logs. The high watermark follows appends unless it is held back, and the test controls
 //! when markers are written.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI16, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Now, Prng, TopicPartition};
 use milena_coordinator::Shard;
 use milena_coordinator::{FakeLogs, any_request};

@@ -1,6 +1,7 @@
 //! Transcripts of a node that is controller and broker. Each line changes or describes a configuration.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
 use milena_config::{ConfigEntry, Layers, NodeConfig, Properties};
 use milena_testkit::check;

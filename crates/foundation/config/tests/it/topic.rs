@@ -1,4 +1,5 @@
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_config::{CompressionType, NodeConfig, Properties, TopicSettings};
 
 fn node(extra: &[(&str, &str)]) -> NodeConfig {

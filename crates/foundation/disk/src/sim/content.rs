@@ -1,8 +1,8 @@
 //! A simulated file: its current content, and what is left of it after a power cut.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Prng, Timestamp};
 
 /// The unit of writeback, which is atomic unless the page is torn.

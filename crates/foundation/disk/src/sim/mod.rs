@@ -9,13 +9,13 @@ mod file;
 mod state;
 mod tree;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::Timestamp;
-use milena_base::collections::BTreeMap;
 
 use crate::{DirEntry, DirLock, Disk, File, FileSystem, Op, OpenFiles, OpenMode, Space, Stat};
 use content::SurvivalChance;

@@ -1,9 +1,9 @@
 //! The state of the simulated machine: faults, counters, and the planned crash.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Digest, Prng, Timestamp};
 
 use super::content::SurvivalChance;

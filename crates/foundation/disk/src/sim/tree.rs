@@ -1,9 +1,9 @@
 //! The simulated directories: the current names, the names on the disk, and the changes between them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Prng, Timestamp};
 
 use super::content::{SimFileData, SurvivalChance};

@@ -1,10 +1,10 @@
 //! Tests which data the simulated disk may lose and which it must keep.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use milena_base::Prng;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_disk::{Disk, Op, OpenMode, SimDisk, is_full, read_all, replace};
 
 const ROOT: &str = "/d";

@@ -1,12 +1,12 @@
 //! A three-node cluster whose nodes can be stopped and restarted, and a client for it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

@@ -1,12 +1,12 @@
 //! Tests group coordinator moves: after a broker failure, and back while both brokers are alive.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{ElectLeadersRequest, FindCoordinatorRequest, OffsetFetchRequest, Str};

@@ -1,10 +1,10 @@
 //! Injects seeded random faults into a cluster while the clients keep running. Nodes are killed, shut down and paused.
 
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 
 use super::archive;
 use super::stream::{Stream, TOPIC};

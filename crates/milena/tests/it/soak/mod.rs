@@ -11,12 +11,12 @@ mod table;
 mod usage;
 mod workloads;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 use milena_protocol::{ListGroupsRequest, ListTransactionsRequest};
 
 use crate::replication::cluster::Client;

@@ -1,12 +1,12 @@
 //! Writes to a compacted topic and checks that each key keeps its last value across cleanings.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::Timestamp;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Records;
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 

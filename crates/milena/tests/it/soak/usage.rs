@@ -1,9 +1,8 @@
 //! Samples a node's resource usage.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-
-use milena_base::collections::BTreeMap;
 
 use super::nodes::Nodes;
 

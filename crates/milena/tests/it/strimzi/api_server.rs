@@ -1,5 +1,6 @@
 //! A Kubernetes API server that lets one service account get Secrets by name, and nothing else.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,7 +9,6 @@ use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use milena_base::collections::BTreeMap;
 use milena_tls::ServerTls;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};

@@ -1,12 +1,12 @@
 //! Kafka's `StandardAuthorizer`: it checks the super users first, and then the ACLs of the metadata.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use milena_base::acl::ResourceType;
-use milena_base::collections::BTreeSet;
 
 use super::audit::Audit;
 use super::index::{AclIndex, Acls, Rule};

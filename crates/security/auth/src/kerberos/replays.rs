@@ -1,12 +1,12 @@
 //! Rejects replayed authenticators. A Java client proves only that it held the ticket and its key some minutes ago, so
 //! an eavesdropper could send the same message again. As in Java, each node keeps its own replay cache in memory.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeSet;
 
 /// Kerberos accepts an authenticator that is up to five minutes old, or five minutes in the future.
 const ACCEPT_WINDOW: Duration = Duration::from_secs(10 * 60);

@@ -1,7 +1,8 @@
 //! The server's side of PLAIN. Each user is an option `user_NAME="password"` in the listener's JAAS line.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 
 use super::exchange::{
     Authenticated, Exchange, ExchangeContext, Failure, Step, check_authorization_id,

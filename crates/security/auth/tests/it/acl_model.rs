@@ -1,5 +1,6 @@
 //! The authorizer decides in the same way as a naive scan of all ACLs, for any ACLs and any sequence of changes.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -7,7 +8,6 @@ use imbl::OrdMap;
 use milena_auth::{
     Authorizer, AuthorizerOptions, Operation, Principal, Resource, StandardAuthorizer,
 };
-use milena_base::collections::BTreeMap;
 use milena_base::{Prng, Uuid};
 use milena_protocol::{AccessControlEntryRecord, Str};
 

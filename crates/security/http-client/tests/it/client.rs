@@ -1,10 +1,10 @@
 //! Pooling, streaming, limits, redirects and transports. The blocking client wraps the async one, so both are covered.
 
+use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_http_client::blocking::Client;
 use milena_http_client::{Body, Error, Method, Options, Proxy, RedirectError, Request, Tls};
 

@@ -1,6 +1,7 @@
 //! The checks of validity periods, basic constraints, key usage and critical extensions.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Extension, X509Version};
 
 use super::{Link, Purpose};

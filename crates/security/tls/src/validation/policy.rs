@@ -4,7 +4,8 @@
 //! Only the existence of a valid policy matters, so this keeps the policies that the next certificate may assert
 //! instead of the RFC's policy tree, which can grow exponentially.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use x509_parser::prelude::ParsedExtension;
 
 use super::Link;

@@ -4,10 +4,10 @@
 mod chains;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_tls::{ClientTls, Error, Rejection, ServerTls, Stores};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,

@@ -4,8 +4,9 @@
 //! An unsupported version gets a version 0 response, so that the client can retry with a supported one (KIP-35,
 //! KIP-511).
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_connection::Frame;
 use milena_metadata::{Features, KRAFT_VERSION, METADATA_VERSION};
 use milena_protocol::api_versions_response::{

@@ -2,7 +2,8 @@
 //! defaults. It responds for the resources that it rejects and forwards the rest to the controller, which authorizes
 //! them again.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use milena_controller::{ConfigLinks, ControllerRequest, PolicyCheck};

@@ -2,7 +2,8 @@
 //!
 //! With `flush.messages=1`, the leader's new log start offset is durable before the response.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, LogCause, Offset};
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::delete_records_response::{

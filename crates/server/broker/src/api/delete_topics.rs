@@ -1,7 +1,8 @@
 //! DeleteTopics. v3: TOPIC_DELETION_DISABLED. v5: THROTTLING_QUOTA_EXCEEDED (KIP-599) and error messages. v6: topic
 //! ids.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_controller::ControllerRequest;
 use milena_metadata::Image;

@@ -1,7 +1,8 @@
 //! DescribeAcls. v1: resource patterns (KIP-290). Served from this node's metadata image.
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_metadata::{AclFilter, Image};
 use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
 use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};

@@ -1,6 +1,7 @@
 //! DescribeClientQuotas (KIP-546). v1: flexible. Served from the metadata image.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ApiError, ErrorCode};
 use milena_metadata::{Image, QuotaEntity};
 use milena_protocol::describe_client_quotas_request::ComponentData;

@@ -1,6 +1,7 @@
 //! DescribeConfigs. v1: sources and synonyms. v3: types and documentation. v4: flexible.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, BrokerId, ErrorCode, MirrorState};
 use milena_config::{ConfigEntry, ConfigSource, Layers, MirrorMark, Owner, Type, topic_policy};
 use milena_metadata::ConfigResource;

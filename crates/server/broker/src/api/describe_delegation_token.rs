@@ -1,8 +1,9 @@
 //! DescribeDelegationToken (KIP-48). v3: the requester of each token (KIP-373). Served from this node's metadata image.
 //! The caller sees the tokens that it owns, requested or may renew, and those that an ACL allows it to describe.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, TokenSecret};
 use milena_protocol::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use milena_protocol::describe_delegation_token_response::{

@@ -1,9 +1,9 @@
 //! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
 //! report the state of tiered storage, stuck threads, waits for memory, and problems of the JMX exporter.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
 use milena_log::names::DirectoryKind;
 use milena_log::{LogDir, LogReader};

@@ -1,7 +1,8 @@
 //! DescribeShareGroupOffsets (KIP-932). v1: lag (KIP-1226).
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as RequestTopic;
 use milena_protocol::describe_share_group_offsets_response::{

@@ -1,7 +1,8 @@
 //! DescribeUserScramCredentials (KIP-554). Returns mechanisms and iteration counts from the metadata image, but never
 //! secrets.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, ScramMechanism};
 use milena_metadata::Image;
 use milena_protocol::describe_user_scram_credentials_response::{

@@ -1,7 +1,8 @@
 //! Names the current leader in the response to a client that contacted another broker, so that the client can retry
 //! without waiting for new metadata (KIP-951).
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_protocol::{FetchResponse, ProduceResponse, Str, fetch_response, produce_response};
 

@@ -1,7 +1,8 @@
 //! ListConfigResources (KIP-1142). v0: client-metrics subscriptions only. v1: every kind that has configs.
 
+use std::collections::BTreeSet;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeSet;
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::list_config_resources_response::ConfigResource as Row;
 use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, Str};

@@ -4,10 +4,10 @@
 //!
 //! A request that has to search remote storage is parked until all its searches have finished or it times out.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Now, Offset, list_offsets};
 use milena_config::keys;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;

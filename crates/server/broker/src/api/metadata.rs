@@ -2,9 +2,9 @@
 //! offline replicas. v7: leader epochs. v8: authorized operations. v10: topic ids. v12: lookup by topic id. v13: a
 //! top-level error code.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
 use milena_coordinator::TopicAuthorizer;
 use milena_metadata::{Image, Partition, Topic};

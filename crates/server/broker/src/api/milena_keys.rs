@@ -6,7 +6,8 @@ mod marks;
 mod new_topics;
 mod whole_change;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{

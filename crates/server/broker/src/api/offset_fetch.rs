@@ -2,7 +2,8 @@
 //! members of the consumer protocol (KIP-848). v10: topic ids. Since v8, Milena tagged fields carry the lag history of
 //! the last hour.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ErrorCode, Now, Uuid};
 use milena_protocol::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,

@@ -1,6 +1,7 @@
 //! ShareAcknowledge (KIP-932). v2: lock renewal, and the lock duration in the response (KIP-1222).
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,

@@ -3,9 +3,9 @@
 //! A request first applies its acknowledgements, then fetches. The response lists the acquired offset ranges next to
 //! the records.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid};
 use milena_protocol::share_fetch_request::FetchTopic;
 use milena_protocol::share_fetch_response::{

@@ -1,8 +1,8 @@
 //! WriteTxnMarkers: a transaction coordinator writes commit or abort markers. v2: the transaction version (KIP-890).
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, TopicPartition};
 use milena_coordinator::{Attempt, Marker, Producer};
 use milena_protocol::write_txn_markers_request::{

@@ -1,8 +1,8 @@
 //! Appends to the partitions of a coordinator's internal topic that this broker leads.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, TopicIdPartition, planted, reached};
 use milena_coordinator::{Batch, Producer, build_batch, build_marker, build_transactional_batch};
 use milena_log::AppendOrigin;

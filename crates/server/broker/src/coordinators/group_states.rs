@@ -1,9 +1,9 @@
 //! Per-partition requests from share groups to the share coordinator. Describing a group also fetches each partition's
 //! end offset, locally or from its leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::LATEST;
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
 use milena_coordinator::Owner;

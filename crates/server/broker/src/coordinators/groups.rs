@@ -1,9 +1,9 @@
 //! The parts of the coordinator mailbox that are specific to groups: transactional offset commits and topic changes.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Now, Prng, Uuid};
 use milena_config::GroupSettings;
 use milena_config::{BrokerKey, GroupKey, keys};

@@ -13,11 +13,10 @@
 //! Invariant: over all lanes, at most one entry with the same key is queued or in flight. Later ones wait for it in the
 //! order of their arrival.
 
-use std::collections::VecDeque;
+use std::collections::btree_map::Entry as MapEntry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use milena_base::collections::Entry as MapEntry;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Instant};
 use milena_coordinator::Owner;
 

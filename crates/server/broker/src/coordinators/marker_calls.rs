@@ -1,9 +1,9 @@
 //! Sends WriteTxnMarkers requests for partitions that other brokers lead, and handles the responses.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, Instant, TopicPartition};
 use milena_coordinator::{Marker, Owner};
 use milena_metadata::Image;

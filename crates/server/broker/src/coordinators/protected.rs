@@ -1,7 +1,8 @@
 //! The brokers that have reported that they reject a request which arrives after its retry.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_metadata::Image;
 
 /// A report applies to one broker epoch, because the next process may be Apache Kafka.

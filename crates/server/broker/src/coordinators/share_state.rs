@@ -1,10 +1,10 @@
 //! The parts of the coordinator mailbox that are specific to the share coordinator: this broker's local and remote
 //! requests for share partition state, topic deletion, and pruning of the internal topic.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid};
 use milena_coordinator::{Effect, Response};
 use milena_metadata::Image;

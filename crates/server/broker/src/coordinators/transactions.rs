@@ -1,11 +1,10 @@
 //! The parts of the coordinator mailbox that are specific to transactions: assigning producer ids, writing markers to
 //! every partition of a transaction with retries, and verifying transactional writes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Prng, TopicPartition};
 use milena_coordinator::{Attempt, Effect, Marker, Owner, Response};
 use milena_records::Codec;

@@ -2,10 +2,10 @@
 //! transaction is being completed, they are retried until a deadline.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Instant, Now};
 use milena_coordinator::{Owner, Request, RequestContext, Response, partition_for};
 use milena_protocol::add_partitions_to_txn_response::AddPartitionsToTxnResult;

@@ -1,10 +1,10 @@
 //! Metrics of the log cleaner's latest run.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_metrics::Gauge;
 
 #[derive(Debug, Default)]

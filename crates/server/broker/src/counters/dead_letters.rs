@@ -1,8 +1,8 @@
 //! Dead letters of share groups that could not be written.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 /// The maximum number of groups counted individually. Further groups are counted together under an empty name.

@@ -1,11 +1,10 @@
 //! Tracks the free space of log directories over time.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 
 /// The window over which the fill rate is computed.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);

@@ -1,8 +1,8 @@
 //! What this node cannot apply of the JMX exporter's configuration.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::describe_log_dirs_response::ExporterProblem;
 
 /// The current problems of each `-javaagent` option, by its position.

@@ -3,11 +3,11 @@
 //! The first thousand requests of each API are timed, and one in eight after that. This is enough for quantiles, and
 //! most requests cost only two additions.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_metrics::{Counter, Histogram};
 use milena_protocol::{ApiKey, ErrorCounts};
 

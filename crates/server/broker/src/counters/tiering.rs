@@ -1,10 +1,10 @@
 //! Uploads, deletions and the health of tiered storage.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Backlog;

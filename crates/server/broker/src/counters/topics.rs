@@ -1,11 +1,11 @@
 //! Traffic metrics by topic.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, Weak};
 
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_metrics::Counter;
 
 /// A topic's partitions are spread over stripes to reduce contention between cores.

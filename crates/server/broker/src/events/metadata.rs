@@ -1,9 +1,9 @@
 //! The events of the mailboxes in `metadata/`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, Offset, TopicIdPartition, Uuid};
 use milena_connection::Reply;
 use milena_metadata::{Image, Provenance};

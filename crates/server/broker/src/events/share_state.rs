@@ -2,9 +2,9 @@
 //! sent as a partition leader or as a group coordinator.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::{ApiKey, Request, WriteShareGroupStateResponse};

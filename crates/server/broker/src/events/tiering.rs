@@ -1,7 +1,8 @@
 //! The events of the mailbox that uploads and deletes remote segments.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Offset, TopicIdPartition, Uuid};
 use milena_log::RemoteState;
 use milena_tiered::storage::NeededKey;

@@ -1,9 +1,9 @@
 //! Verifies that a transactional producer may write to partitions (KIP-890), by sending AddPartitionsToTxn to the
 //! coordinator of its transactional id.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Instant, TopicPartition};
 use milena_protocol::Str;
 use milena_protocol::add_partitions_to_txn_request::{

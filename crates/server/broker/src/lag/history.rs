@@ -1,8 +1,9 @@
 //! The lag of each group per topic, sampled once a minute for an hour. It is kept only in memory, so a new coordinator
 //! starts with none.
 
+use std::collections::BTreeMap;
+
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::offset_fetch_response::LagSample;
 
 use super::GroupPosition;

@@ -1,10 +1,9 @@
 //! The load of this broker and of its topics over the last hour, for the console's charts. It is kept in memory only.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::describe_cluster_response::LoadSample;
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);

@@ -7,10 +7,10 @@ pub(crate) mod load;
 pub(crate) mod next_record;
 pub(crate) mod uncommitted;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use milena_base::collections::BTreeMap;
 use milena_base::{Now, Timestamp};
 use milena_group::{GroupSummary, OffsetTable};
 use milena_protocol::offset_fetch_response::LagSample;

@@ -1,7 +1,8 @@
 //! The partitions in which a group has no offset, although it has one in another partition of their topic. Whether it
 //! will read their records depends on its `auto.offset.reset`, which brokers do not know, so they are counted apart.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_group::OffsetTable;
 use milena_metadata::Image;
 use milena_protocol::{Str, TopicPartition};

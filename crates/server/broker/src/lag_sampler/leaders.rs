@@ -1,8 +1,8 @@
 //! Queries partition leaders for start and end offsets, and for the next record at an offset.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Now, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};

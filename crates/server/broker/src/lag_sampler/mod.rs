@@ -6,10 +6,10 @@ mod leaders;
 mod load;
 mod next_records;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Now, Timestamp, TopicIdPartition};
 use milena_config::keys;
 use milena_group::OffsetTable;

@@ -1,8 +1,8 @@
 //! Decides for which offsets a sample looks up the next record, and looks it up in locally led partitions.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Now, Offset, TopicIdPartition};
 use milena_protocol::TopicPartition;
 use milena_replica::{Isolation, PartitionRead, ReadFrom};

@@ -8,12 +8,11 @@
 
 mod claims;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Offset, Plant, Prng, TopicIdPartition, planted};
 use milena_config::keys;
 use milena_coordinator::Owner;

@@ -28,11 +28,11 @@ mod retry;
 mod roles;
 mod tiering;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     BrokerId, Epoch, Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached,
 };

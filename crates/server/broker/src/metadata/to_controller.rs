@@ -2,12 +2,11 @@
 //! Envelope with the client's principal and address (KIP-590). A request that reaches an inactive controller or loses
 //! its connection is retried until it times out. See Kafka's `NodeToControllerChannelManager` and `ForwardingManager`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_connection::call;
 use milena_controller::ControllerResponse;

@@ -5,10 +5,10 @@
 //!
 //! With one log directory there is nothing else to serve, and the work runs on the mailbox's own thread.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeSet;
 
 use super::Partitions;
 use super::hosted::Hosted;

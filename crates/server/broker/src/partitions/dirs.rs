@@ -1,9 +1,9 @@
 //! The node's log directories: partition placement, checkpoints and failure handling.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     ErrorCode, Now, Offset, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached,
 };

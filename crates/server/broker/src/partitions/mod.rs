@@ -21,12 +21,12 @@ pub(crate) mod unopened;
 pub(crate) mod watchdog;
 pub(crate) mod workers;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockWriteGuard};
 
 use milena_backup::writer::DeletedLog;
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_disk::ReadLimit;
 use milena_health::Successors;
 

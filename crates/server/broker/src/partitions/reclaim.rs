@@ -5,10 +5,10 @@
 //! hard link or a reader keeps it. The removed bytes are therefore tracked, and no further segment is deleted while
 //! they would suffice. Appends are rejected until the space appears.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{Instant, Now, Timestamp, TopicIdPartition, Uuid};
 use milena_log::{Dropped, Fault, remove_files};
 use milena_replica::AppendFailure;

@@ -1,7 +1,8 @@
 //! Rewrites the recovery point checkpoint after truncations. Crash recovery skips everything below a log's recovery
 //! point, so the point must be lowered before new records replace truncated ones.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Offset, Plant, TopicPartition, planted};
 
 use super::Partitions;

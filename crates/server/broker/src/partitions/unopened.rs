@@ -4,10 +4,10 @@
 //! This applies to single-replica partitions. Replicated ones are opened before startup completes, because other
 //! brokers fetch them.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Now, TopicIdPartition, TopicPartition};
 use milena_config::TopicSettings;
 use milena_replica::{Assignment, Partition};

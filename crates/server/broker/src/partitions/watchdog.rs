@@ -3,11 +3,11 @@
 //! Taking a directory offline lasts until the next restart, whereas Apache Kafka resumes when the device does. So it is
 //! done only if every partition in it is known to be better off.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Instant, Now, Uuid};
 use milena_health::{DirState, Directory, Hang, PauseDetector, STALLED_AFTER, Successors};
 use milena_log::Fault;

@@ -10,10 +10,10 @@
 //!
 //! Each request contains all partitions of the query that are not complete yet.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Now, Plant, TopicIdPartition, planted};
 use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};

@@ -9,12 +9,11 @@ mod probes;
 mod raft_calls;
 mod stored_acls;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset};
 use milena_controller::{
     Controller, ControllerRequest, ControllerResponse, LogLine, QuorumFacts, Voters,

@@ -6,7 +6,8 @@
 //! the first case, a refused connection counts only if that listener responded before, because it may never have been
 //! reachable from here.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{BrokerId, Instant, Now};
 use milena_controller::ControllerRequest;
 

@@ -1,6 +1,7 @@
 //! The quorum's requests to its peers, over the channel of [`crate::events::peers`].
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Instant};
 use milena_protocol::{
     AddRaftVoterRequest, ApiKey, ApiVersionsRequest, BeginQuorumEpochRequest,

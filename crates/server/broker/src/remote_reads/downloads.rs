@@ -1,9 +1,9 @@
 //! The remote reads that are in progress or whose result was not sent yet. Readers of one offset share an entry, so a
 //! client that repeats its fetch starts no further task, and gets the result even if the cache has evicted it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 use milena_tiered::Slices;
 

@@ -1,11 +1,11 @@
 //! Presents downloaded batches as a file, for code that reads a log through a [`FileSlice`], and puts the cache's own
 //! bytes into the response instead of that file.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_connection::{FramePart, Reply};
 use milena_disk::{Advice, File, FileSlice, Generation};
 use milena_tiered::Slices;

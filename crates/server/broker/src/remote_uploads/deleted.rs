@@ -3,11 +3,11 @@
 //! The cluster metadata forgets a deletion with its next snapshot, so the list is kept in a file: the version, the
 //! cluster id, and one line with the topic id and the index of each partition.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeSet;
 use milena_disk::{Disk, read_all, replace};
 use tracing::warn;
 

@@ -3,6 +3,7 @@
 //! A tiered log keeps its remote segments. Any other log starts at that offset, and a new generation of backups begins
 //! first if the current one has its records. The partition has no leader meanwhile, also while the store cannot tell.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use milena_backup::Error;
 use milena_backup::end_offsets::{BackedUpLog, BackedUpLogs};
 use milena_backup::losses::{Cause, Loss};
 use milena_backup::topic_configs::is_mirror;
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, RemoteState};
 use milena_node_dirs::recovery::{Generation, Origin};

@@ -1,9 +1,9 @@
 //! Records failures for metrics and DescribeLogDirs, and logs outages at a bounded rate.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{error, info, warn};
 

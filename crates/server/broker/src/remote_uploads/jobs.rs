@@ -2,11 +2,10 @@
 //! counts only once it has been read back. If deletions are delayed, one job writes the first record, and a later one
 //! does the rest.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeSet;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid, reached};
 use milena_log::ClosedSegment;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};

@@ -23,12 +23,11 @@ mod store;
 mod topic;
 mod tracking;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Prng, TopicIdPartition};
 use milena_quota::Rate;
 use milena_tiered::{RemoteStorage, SegmentMetadata};

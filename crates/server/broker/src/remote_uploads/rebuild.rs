@@ -1,9 +1,9 @@
 //! Records segments again if `__remote_log_metadata` has lost their records. A leader that cannot find some of its remote
 //! offsets lists its segments in the store, and records those that hold these offsets in its own leader epochs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{Instant, Now, Plant, TopicIdPartition, planted, reached};
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted};
 use milena_tiered::catalog::{MetadataRecord, TOPIC};

@@ -4,11 +4,11 @@
 //! store that fails does not keep the partition offline. The log is then compared when the store responds again, and
 //! its lost offsets are reported as assigned again.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_backup::losses::{Cause, Loss};
 use milena_backup::topic_configs::is_mirror;
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Offset, TopicIdPartition};
 use tracing::warn;
 

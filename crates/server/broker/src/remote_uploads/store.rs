@@ -2,11 +2,11 @@
 //!
 //! The check also separates an outage of the store, which pauses all jobs, from the failure of one partition.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Offset, TopicIdPartition, reached};
 use milena_tiered::storage::{Identity, NeededKey};
 use milena_tiered::{SegmentId, SegmentMetadata, StoreError};

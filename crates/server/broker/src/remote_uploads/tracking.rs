@@ -1,10 +1,9 @@
 //! Follows the partitions that have or may get remote segments, and finds their uploads and deletions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     Epoch, Instant, Now, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted, reached,
 };

@@ -14,7 +14,8 @@ mod retry;
 mod shards;
 mod sync_wait;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Epoch, Instant, Now, TopicIdPartition};
 use milena_coordinator::Owner;
 

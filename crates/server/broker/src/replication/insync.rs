@@ -5,10 +5,10 @@
 
 mod stalls;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Plant, TopicIdPartition, planted};
 use milena_controller::ControllerResponse;
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};

@@ -1,13 +1,12 @@
 //! One share partition on the leader of its partition: its delivery state, the fetches and acknowledgements that wait
 //! for it, and its writes to the share coordinator.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::OffsetReset;
 use milena_protocol::read_share_group_state_request::PartitionData as ReadState;

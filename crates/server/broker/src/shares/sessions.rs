@@ -1,9 +1,9 @@
 //! Share sessions: the partitions that a member fetches from this broker, and its connection. A session ends when its
 //! connection closes, and the member's records are then released.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_protocol::Str;
 

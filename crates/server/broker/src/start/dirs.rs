@@ -1,10 +1,10 @@
 //! Locks, validates and loads the node's directories at startup.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, Now, Prng, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::Disk;

@@ -4,10 +4,10 @@
 //! Apache Kafka refuses to start with any empty directory. Milena accepts a newly added one, but rejects one that may
 //! have held this node's partitions until an operator formats it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{Now, TopicPartition, Uuid, reached};
 use milena_config::NodeConfig;
 use milena_disk::Disk;

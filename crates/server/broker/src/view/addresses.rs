@@ -1,5 +1,6 @@
 //! Node addresses that depend on the requesting client or come from ZooKeeper.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwapOption;
 use milena_base::BrokerId;
 use milena_base::address::{is_loopback, trim_brackets};
-use milena_base::collections::BTreeMap;
 use milena_config::CONTAINERS;
 use milena_metadata::Broker;
 use milena_protocol::Str;

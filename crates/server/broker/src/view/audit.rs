@@ -3,6 +3,7 @@
 //! The node that receives a request from a client logs its changes, with the outcomes in the response. That gives one
 //! event for each resource, however often the request is forwarded.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use milena_auth::{Actor, AuditEvent, AuditLog, EventKind, LoginResult, Outcome};
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Instant, Now};
 use milena_config::{NodeConfig, keys};
 use milena_connection::{Frame, FramePart};

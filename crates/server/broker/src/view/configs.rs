@@ -1,8 +1,8 @@
 //! The node's current configuration: the file, overridden by the cluster-wide and per-broker dynamic configs.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
     ExtensionKey, Layers, MirrorMark, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays,

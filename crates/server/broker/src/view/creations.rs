@@ -1,9 +1,9 @@
 //! Tracks pending automatic topic creations.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now};
 use milena_protocol::Str;
 

@@ -4,11 +4,11 @@
 //! replaced. Its peers return the new leaders to its probes. They come from committed metadata, but change no role:
 //! they only send clients on, until the local metadata has caught up.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_config::keys;
 use milena_metadata::{Demotions, Image, Partition};

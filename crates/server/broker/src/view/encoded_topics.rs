@@ -4,10 +4,10 @@
 //! An entry depends on the topic, the API version, the listener and the brokers' registrations. It holds nothing that
 //! depends on the client, so the authorizer is consulted for every request.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_metadata::{Cluster, Image, Topic};
 use milena_protocol::{EncodeError, EncodedTopic};
 

@@ -1,9 +1,9 @@
 //! A per-name cache of values derived from the metadata, computed once per metadata offset.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use milena_base::Offset;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use super::View;

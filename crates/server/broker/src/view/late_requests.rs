@@ -5,10 +5,10 @@
 //! and opens the next only after it has abandoned that one. A request is therefore late if its sender has already used
 //! a newer connection. If the sender is still there, closing the older one only makes it connect again and retry.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_protocol::ApiKey;
 
 use crate::events::caller::Caller;

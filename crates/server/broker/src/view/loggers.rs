@@ -3,10 +3,10 @@
 //!
 //! A logger is a crate, the audit log, the request log, or `root` for crates without their own level. The I/O layer owns the filter.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::AlterOp;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;

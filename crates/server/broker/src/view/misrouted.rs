@@ -10,11 +10,11 @@
 //! was recreated or lost its only disk, and librdkafka ends it on OUT_OF_ORDER_SEQUENCE_NUMBER. So a batch is rejected
 //! only if this broker has just rejected an earlier one, and with a retriable error.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Uuid};
 use milena_protocol::Str;
 use milena_records::{BatchHeader, sequence_distance};

@@ -3,9 +3,9 @@
 //! A broker learns them from the controller, which collects the heartbeats of the brokers that probe. Under Strimzi, a node
 //! counts the probes that arrive instead, so that it also waits for Apache Kafka's nodes, and under their controller.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, Instant};
 use milena_health::{NotReady, PeerWait, WaitChange};
 use tracing::{info, warn};

@@ -1,10 +1,10 @@
 //! The brokers that close this node's new connections before they are set up, as both Milena and Apache Kafka do at
 //! `max.connections.per.ip`. The sender keeps track, because the receiver cannot tell a broker from a client by then.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant};
 use tracing::warn;
 

@@ -142,10 +142,10 @@ fn codec(configured: CompressionType) -> Option<Codec> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::path::Path;
     use std::sync::Arc;
 
-    use milena_base::collections::BTreeMap;
     use milena_base::{Epoch, Now, TopicPartition, Uuid};
     use milena_config::{NodeConfig, Properties};
     use milena_disk::SimDisk;

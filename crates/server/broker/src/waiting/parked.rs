@@ -1,9 +1,9 @@
 //! Parked requests, such as a fetch that waits for data or a produce that waits for replication. Each is rechecked when
 //! an event that it watches occurs, and at its deadline.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 
 use super::Waiting;

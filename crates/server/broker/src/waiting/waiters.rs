@@ -6,10 +6,10 @@
 //! It has no lock that all requests take. Waiters are striped by connection, and their watches by event. A thread may
 //! lock a stripe of watches while it holds a stripe of waiters, but not the other way around.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, reached};
 
 use crate::events::reply::{ConnectionId, WaiterId};

@@ -1,7 +1,8 @@
 //! Tests the events of the audit log.
 
+use std::collections::BTreeSet;
+
 use milena_auth::Principal;
-use milena_base::collections::BTreeSet;
 use milena_broker::mailbox::{Action, ActiveController, QuorumEvent, ToControllerEvent};
 use milena_broker::requests::{is_audited_change, served_apis};
 use milena_broker::settings::ListenerKind;

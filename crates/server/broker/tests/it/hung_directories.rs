@@ -1,11 +1,11 @@
 //! The mailboxes go on with the other log directories while the work in one of them hangs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeSet;
 use milena_broker::mailbox::{Mailbox, Outbox};
 use milena_broker::monitoring::DiskUse;
 use milena_broker::peers::PeerChannel;

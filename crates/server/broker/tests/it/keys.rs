@@ -5,11 +5,11 @@ mod failures;
 mod groups;
 mod logs;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Uuid};
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
 use milena_broker::requests::ConnectionId;

@@ -1,6 +1,7 @@
 //! Tests a node's metrics.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_broker::monitoring::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 

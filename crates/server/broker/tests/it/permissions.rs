@@ -1,6 +1,7 @@
 //! Tests the error codes, at any level of the response, that each API returns to a client without permissions.
 #![allow(clippy::needless_update)] // some requests set all fields
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,7 +10,6 @@ use milena_base::ErrorCode::{
     self, ClusterAuthorizationFailed, DelegationTokenRequestNotAllowed, GroupAuthorizationFailed,
     IllegalSaslState, InvalidRequest, TopicAuthorizationFailed, TransactionalIdAuthorizationFailed,
 };
-use milena_base::collections::BTreeSet;
 use milena_broker::requests::{Authorizer, Operation, Resource, served_apis};
 use milena_broker::settings::ListenerKind;
 use milena_protocol::*;

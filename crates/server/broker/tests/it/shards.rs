@@ -1,9 +1,9 @@
 //! Tests sharded mailboxes: clients see no difference, and the broker's limits apply to all shards together.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_base::collections::BTreeSet;
 use milena_broker::mailbox::{Action, CoordinatorEvent, LagSamplerEvent, Mailbox, Outbox};
 use milena_broker::peers::PeerChannel;
 use milena_disk::OsDisk;

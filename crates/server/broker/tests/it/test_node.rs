@@ -1,6 +1,6 @@
 //! A complete node without an I/O layer. Its mailboxes run on the test's thread, and the test controls its clock.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use milena_auth::{NoKerberos, Principal};
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::each_mailbox;
 use milena_broker::mailbox::{Action, Mailbox, Outbox};

@@ -1,11 +1,11 @@
 //! Kafka's request log: one line for each request, written when its response has been sent. It is enabled by setting
 //! `kafka.request.logger` to DEBUG.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_broker::monitoring::RequestTimings;
 use milena_broker::requests::{Caller, ReplyTo, summarize_request};
 use milena_broker::settings::REQUEST_LOGGER;

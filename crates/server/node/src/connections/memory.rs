@@ -7,13 +7,13 @@
 //! always complete. Larger requests have a pool of their own, in which none is paused, because one may need all of it. As
 //! in Kafka, clients' requests thus take at most `queued.max.request.bytes` and `socket.request.max.bytes` together.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_broker::monitoring::PoolUsage;
 use milena_broker::settings::MemoryBudget;
 use milena_config::{NodeConfig, keys};

@@ -2,11 +2,10 @@
 //! or a few per API with cluster-sized responses, and one for Kerberos logins. Each starts on its first request and
 //! exits when idle.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_broker::monitoring::WorkLabel;
 use milena_broker::requests::{Caller, Deferred, DeviceRead, OffloadQueue, OffloadedReply};
 use milena_connection::{IncomingRequest, READ_AHEAD_BYTES};

@@ -1,10 +1,10 @@
 //! What a service in this process can read from its node without a request.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_broker::View;
 use milena_config::NodeConfig;
 

@@ -1,11 +1,11 @@
 //! Waits for the threads of a stopping node. A thread that hangs or panics does not keep the process alive.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::thread::{JoinHandle, sleep};
 use std::time::Duration;
 
 use milena_base::BrokerId;
-use milena_base::collections::BTreeSet;
 use milena_broker::monitoring::{DiskUse, STUCK_AFTER};
 use milena_metadata::Image;
 use tracing::{error, warn};

@@ -4,10 +4,10 @@
 //! hangs. Instead, the thread `watch` registers one operation for as long as a read is overdue and no overdue read ends.
 //! A saturated device always has an overdue read, and must not be taken offline for that.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_disk::ReadLimit;
 
 /// A read that has been in progress for this long is overdue.

@@ -10,6 +10,7 @@ pub mod mailbox_threads;
 mod memory_waits;
 pub mod network_threads;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -17,7 +18,6 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeSet;
 use milena_broker::mailbox::{Mailbox, Outbox, TickOrder};
 use milena_broker::monitoring::{DiskUse, WorkLabel};
 use milena_broker::storage::{IoWatchdog, WATCHDOG_INTERVAL_MAX, Workers};

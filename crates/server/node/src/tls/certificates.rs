@@ -1,10 +1,10 @@
 //! The TLS configurations of this node's listeners and outgoing connections. They are loaded at startup, and reloaded
 //! when settings or files change. An open connection keeps the configuration that it started with.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use milena_base::collections::BTreeSet;
 use milena_base::one_line;
 use milena_broker::monitoring::ListenerCertificate;
 use milena_broker::peers::PeerChannel;

@@ -1,11 +1,11 @@
 //! Snapshots of a listener's TLS settings and files. Comparing two snapshots shows which store must be reloaded.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use milena_base::collections::BTreeMap;
 use milena_config::{NodeConfig, Properties, SecurityProtocol, Sources, TLS_STORES};
 use milena_tls::Stores;
 

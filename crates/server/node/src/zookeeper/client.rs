@@ -1,12 +1,12 @@
 //! A blocking ZooKeeper client over a socket.
 
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::ops::Range;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_zk_migration::{AccessError, ConnectError, MembershipError, ZooKeeperStart};
 use milena_zookeeper::{Action, Address, Code, Request, Response, Session, Tree};
 

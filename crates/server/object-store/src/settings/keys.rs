@@ -1,8 +1,8 @@
 //! The keys below one prefix. Reading a key removes it, so that those without effect can be reported.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use milena_base::collections::BTreeMap;
 use milena_config::NodeConfig;
 
 use crate::OpenError;

@@ -4,10 +4,10 @@
 mod keys;
 mod plugin;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_config::{BrokerKey, keys as config_keys};
 use milena_config::{NodeConfig, SystemProperties};
 use milena_tiered::StorageSettings;

@@ -7,10 +7,10 @@ mod servers;
 mod settings;
 mod threads;
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_config::{NodeConfig, Properties};
 use milena_object_store::{OpenError, Opened, Settings};
 use milena_tiered::Store;

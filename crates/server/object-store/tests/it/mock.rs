@@ -1,11 +1,9 @@
 //! A server for the part of the S3 protocol that Milena uses, which GCS shares. Its only bucket is `bucket`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
-
-use milena_base::collections::BTreeMap;
 
 /// Makes listings take several pages.
 const PAGE_KEYS: usize = 2;

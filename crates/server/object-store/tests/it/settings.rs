@@ -1,6 +1,7 @@
 //! Every key takes effect, is named in a warning, or is an error.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_object_store::Settings;
 use milena_tiered::storage::CompressionMode;
 

@@ -1,9 +1,9 @@
 //! Client instances: the metrics requested from each, and when it may push again. As in Kafka, an instance is removed
 //! with its connection and recreated when the subscriptions change.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Instant, Prng, Uuid};
 use milena_records::Compression;
 

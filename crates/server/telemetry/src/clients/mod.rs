@@ -6,11 +6,11 @@ mod names;
 mod series;
 mod subscriptions;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Instant, Prng, Uuid};
 use milena_metrics::{Bean, Family, Kind, Sink};
 use milena_records::{Compression, DecodeLimitError, decompress};

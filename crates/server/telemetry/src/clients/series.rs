@@ -1,12 +1,12 @@
 //! Stores pushed metrics until a client has been idle for three intervals. The limits apply to the stored data,
 //! regardless of the push's contents.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::collections::Entry;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Uuid};
 use milena_metrics::{Family, Kind, Label, Sink};
 

@@ -1,7 +1,8 @@
 //! Matches clients to metrics subscriptions: the `client-metrics` configs that `kafka-client-metrics.sh` sets.
 
+use std::collections::BTreeMap;
+
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_base::java::{DEFAULT_CAPACITY, in_order, string_hash};
 use milena_config::ClientMetricsSettings;
 use regex_lite::Regex;

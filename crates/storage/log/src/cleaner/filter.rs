@@ -10,10 +10,10 @@
 //! A batch without records stays as an empty batch if it is the last one of its producer. The producer's epoch and last
 //! sequence number are read from it after a crash.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Timestamp};
 use milena_records::{Batch, BatchHeader, Limits, RecordOutline, emptied_batch, retain_records};
 

@@ -1,8 +1,9 @@
 //! Decides which transactional batches a cleaning can remove, like Kafka's `CleanedTransactionMetadata`. Aborted
 //! records are removed immediately. A transaction marker is removed when no other batch of its transaction remains.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Offset;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_records::{BatchHeader, HEADER_BYTES};
 
 use crate::marker;

@@ -19,13 +19,13 @@
 
 mod files;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use arc_swap::ArcSwap;
-use milena_base::collections::BTreeSet;
 use milena_base::{Instant, Now, Offset, Plant, TopicPartition, Uuid, planted, reached};
 use milena_disk::{Disk, Generation, read_all};
 

@@ -1,10 +1,10 @@
 //! The producer snapshot files of a log.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, Timestamp, reached};
 use milena_disk::{OpenMode, read_all};
 

@@ -5,9 +5,9 @@ mod check;
 mod entry;
 mod snapshot;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Plant, Timestamp, planted};
 
 pub(crate) use check::AppendRejection;

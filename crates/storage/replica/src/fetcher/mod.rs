@@ -23,9 +23,9 @@
 mod session;
 mod unsynced;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Epoch, ErrorCode, Instant, Offset, TopicIdPartition};
 use milena_log::LogReader;
 

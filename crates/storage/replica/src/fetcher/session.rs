@@ -1,7 +1,8 @@
 //! The follower's side of a fetch session (KIP-227). The leader remembers the partitions of the session, so a request
 //! names only those that changed.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{ErrorCode, TopicIdPartition};
 
 use super::{FetchPosition, NextFetch, PartitionFetch};

@@ -4,9 +4,9 @@
 //! the others. If a sync takes long, the fetcher continues without its partition, so that a slow disk does not delay
 //! the partitions on other disks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, TopicIdPartition};
 
 use super::Fetcher;

@@ -1,8 +1,8 @@
 //! Transcripts of a fetcher's plans (`tests/transcripts/fetcher`).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 use milena_replica::Divergence;
 use milena_replica::fetcher::{

@@ -2,12 +2,12 @@
 
 mod producers;
 
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{
     BrokerId, Epoch, ErrorCode, Now, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
 };

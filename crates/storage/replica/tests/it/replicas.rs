@@ -1,11 +1,11 @@
 //! Three replicas of one partition with their fetchers, a controller and a network that loses messages, all from one
 //! seed. No acknowledged record is lost, and all logs end up the same.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     BrokerId, Epoch, ErrorCode, Now, Offset, Prng, TopicIdPartition, TopicPartition, Uuid,
 };

@@ -12,10 +12,10 @@ pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
 
+use std::collections::BTreeMap;
 use std::sync::RwLock;
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 
 pub use record::{MetadataRecord, RecordError, SegmentUpdate, TOPIC, partition_for};
 pub use remote_log::{Entry, RemoteLog, SegmentDeletion};

@@ -1,6 +1,8 @@
 //! Replays one partition of the metadata topic. Kafka class: `RemoteLogMetadataCache`.
 
-use milena_base::collections::{BTreeMap, BTreeSet, Entry as MapEntry};
+use std::collections::btree_map::Entry as MapEntry;
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_records::{Batch, BatchError, Limits};
 

@@ -1,11 +1,11 @@
 //! The plugin's encryption: AES-256-GCM with a key for each segment, which is wrapped with an RSA key of the operator.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use milena_base::collections::BTreeMap;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
 use rsa::rand_core::{TryCryptoRng, TryRng};

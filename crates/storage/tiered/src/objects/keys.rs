@@ -1,7 +1,8 @@
 //! The keys of a segment's objects, and the custom metadata that can override them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeSet;
 use milena_base::{TopicIdPartition, Uuid, varint};
 
 use super::{Invalid, invalid};

@@ -253,7 +253,7 @@ fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetada
 #[cfg(test)]
 mod tests {
 
-    use milena_base::collections::BTreeSet;
+    use std::collections::BTreeSet;
 
     use super::*;
     use crate::objects::{CustomField, ObjectKeys, custom_metadata};

@@ -4,13 +4,12 @@
 //! no byte is downloaded twice. If leases fill the cache, new downloads wait in line until readers have consumed them.
 //! An idle lease ends as soon as a download needs its memory, so a slow reader does not stall the others.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, TopicIdPartition, Uuid};
 
 use super::budget::Budget;

@@ -105,9 +105,9 @@ pub struct Listing {
     /// One error for each manifest that is corrupt or whose other objects are missing or too short.
     pub damaged: Vec<RemoteError>,
     /// The ids of all segments that have an object, with or without a manifest.
-    pub stored_ids: milena_base::collections::BTreeSet<milena_base::Uuid>,
+    pub stored_ids: std::collections::BTreeSet<milena_base::Uuid>,
     /// The key pairs of the encrypted ones among `segments`, by segment id.
-    pub keys: milena_base::collections::BTreeMap<milena_base::Uuid, NeededKey>,
+    pub keys: std::collections::BTreeMap<milena_base::Uuid, NeededKey>,
 }
 
 /// The use of the cache.
@@ -326,7 +326,7 @@ impl RemoteStorage {
         partition: TopicIdPartition,
     ) -> Result<Listing, RemoteError> {
         let directory = self.segment_directory(topic, partition);
-        let mut sizes = milena_base::collections::BTreeMap::new();
+        let mut sizes = std::collections::BTreeMap::new();
         let mut add = |object: ObjectInfo| {
             sizes.insert(object.key, object.size);
         };

@@ -1,9 +1,9 @@
 //! The settings of [`super::RemoteStorage`], as plain values.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
 

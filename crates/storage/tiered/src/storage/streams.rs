@@ -1,10 +1,9 @@
 //! Remembers where recent reads ended. A sequential reader then needs no index, and is recognized for read-ahead.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Offset, TopicIdPartition};
 
 use super::cache::SegmentKey;

@@ -1,12 +1,12 @@
 //! A deterministic runtime. Tasks run, and time passes, only when the caller advances it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Prng, Timestamp};
 
 use super::{BoxFuture, Runtime, lock};

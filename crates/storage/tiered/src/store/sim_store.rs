@@ -1,5 +1,6 @@
 //! An object store in memory that is slow, fails, loses responses and damages data on demand.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -7,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::Prng;
-use milena_base::collections::BTreeMap;
 
 use super::{ObjectInfo, Runtime, Selection, Store, StoreError, StoreResult, Upload, lock};
 

@@ -1,6 +1,7 @@
 //! The digest of what a consumer reads: the offsets and values of each partition, in their order.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_records::{crc32c, crc32c_append};
 
 /// One record.

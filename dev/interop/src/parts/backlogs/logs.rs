@@ -228,7 +228,7 @@ impl SeededLog<'_> {
     }
 
     fn compact(&mut self) {
-        let mut seen = milena_base::collections::BTreeSet::new();
+        let mut seen = std::collections::BTreeSet::new();
         self.rows.reverse();
         self.rows
             .retain(|(key, row)| seen.insert((row.partition, *key)));

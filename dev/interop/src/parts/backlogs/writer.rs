@@ -1,9 +1,9 @@
 //! Sends batches exactly as they are built, which no client library does.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{

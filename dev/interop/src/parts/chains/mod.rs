@@ -2,9 +2,9 @@
 
 mod generate;
 
+use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
 
-use milena_base::collections::BTreeMap;
 use milena_tls::{ClientTls, Purpose, Rejection, TrustStore, verify_host};
 use rustls::pki_types::{CertificateDer, UnixTime};
 

@@ -1,10 +1,10 @@
 //! Creates topics and alters and describes configs on a running broker with Kafka's admin client, and compares the
 //! results with those of Milena's configuration layers.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use milena_base::collections::BTreeMap;
 use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
 use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
 

@@ -2,12 +2,11 @@
 //! as packages, so `dev/interop/go/lags` sends the same requests through their libraries. Each series must come from
 //! exactly one node, so that sums over the cluster are correct.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
-
-use milena_base::collections::BTreeMap;
 
 use super::nodes::{Nodes, TOPIC};
 use super::page::{self, Page, Series};

@@ -1,10 +1,9 @@
 //! Parses metrics in the Prometheus text format.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-
-use milena_base::collections::BTreeMap;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -1,8 +1,7 @@
 //! The successive runs on one directory: the data that each writes and the next must return.
 
+use std::collections::BTreeSet;
 use std::fs;
-
-use milena_base::collections::BTreeSet;
 
 use super::dump;
 use crate::parts::node_dir::NodeDir;

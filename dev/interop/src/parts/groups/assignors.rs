@@ -2,9 +2,9 @@
 //! members return with a new id, and topics gain partitions. After every step, the recorded target assignments must
 //! equal those that Kafka's group and assignors compute from the same records (`dev/interop/java/Groups.java`).
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Prng, Uuid};
 use milena_group::assignor::Assignor;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, Str};

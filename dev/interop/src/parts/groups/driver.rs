@@ -1,9 +1,9 @@
 //! Drives one group in Milena's coordinator, on a log that accepts every write.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Now, Offset, Prng, Uuid};
 use milena_group::assignor::Assignor;
 use milena_group::{

@@ -2,10 +2,10 @@
 //! subscriptions or miss a generation. Kafka's assignors read Milena's subscriptions and must compute the same
 //! assignment (`dev/interop/java/Assignors.java`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::Write;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Prng, Uuid};
 use milena_client::consumer::{Assignor, Member, TopicPartition, subscription};
 use milena_protocol::Str;

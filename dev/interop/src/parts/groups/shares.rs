@@ -2,7 +2,7 @@
 //! broker is the group coordinator, share coordinator and partition leader. Each record must be processed once,
 //! regardless of which broker delivered it.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 use super::node::Node;
 use crate::parts::server::Vendor;

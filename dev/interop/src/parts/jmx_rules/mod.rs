@@ -6,10 +6,10 @@
 
 mod page;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::node_dir::NodeDir;

@@ -1,10 +1,10 @@
 //! A page in Prometheus' text format.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use regex_lite::Regex;
 
 const TIMEOUT: Duration = Duration::from_secs(120);

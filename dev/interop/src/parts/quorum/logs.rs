@@ -1,10 +1,10 @@
 //! Checks that the nodes' metadata logs are identical wherever they overlap.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_raft::BATCH_BYTES_MAX;
 use milena_records::batches;
 

@@ -1,8 +1,6 @@
 //! Sticky assignment for members with identical subscriptions. Their partition counts differ by at most one.
 
-use std::collections::VecDeque;
-
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::TopicPartition;
 use super::sticky::AssignorInput;

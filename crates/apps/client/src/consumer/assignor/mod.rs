@@ -5,7 +5,8 @@ mod even;
 mod sticky;
 mod uneven;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_protocol::Str;
 pub use milena_protocol::TopicPartition;
 

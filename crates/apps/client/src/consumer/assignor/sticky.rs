@@ -2,7 +2,8 @@
 //! are assigned by `even` if all members have the same subscription, and by `uneven` otherwise. Ties are broken in the
 //! order of Java's `HashMap`, so that the result matches Kafka's.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::java;
 use milena_protocol::Str;
 

@@ -1,7 +1,8 @@
 //! Sticky assignment for members with different subscriptions. Members keep their partitions, and each unassigned one
 //! goes to the least loaded member. Partitions are then moved one at a time while this improves the balance.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::java;
 use milena_protocol::Str;
 

@@ -1,9 +1,9 @@
 //! Parses the start position and the filters of a record search.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use milena_base::UtcTime;
-use milena_base::collections::BTreeMap;
 use milena_client::consumer::ConsumerRecord;
 use milena_client::now_millis;
 

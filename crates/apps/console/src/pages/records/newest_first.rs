@@ -4,10 +4,8 @@
 //! A match is returned only if no unread record can be newer, which holds if timestamps grow within each partition. With
 //! other timestamps the order suffers, but each match is still returned exactly once.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-
-use milena_base::collections::BTreeMap;
 
 /// The first window of a partition has one record, so that a search progresses however large the records are.
 const WINDOW_GROWTH: i64 = 4;

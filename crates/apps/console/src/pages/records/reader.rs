@@ -1,8 +1,8 @@
 //! Reads partitions between given start and end offsets.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_client::Error;
 use milena_client::consumer::{Consumer, ConsumerConfig, ConsumerRecord, Start, Subscription};
 use milena_protocol::TopicPartition;

@@ -1,11 +1,11 @@
 //! A search through the records of a topic, forwards, or backwards from the end. It is limited
 //! in records, bytes and time.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
 use milena_protocol::TopicPartition;

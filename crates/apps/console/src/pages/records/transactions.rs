@@ -1,9 +1,9 @@
 //! Determines whether the transaction of a record was aborted. A search reads uncommitted records, so that an open
 //! transaction hides nothing, but only a read-committed fetch lists the aborted transactions.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use milena_base::collections::BTreeMap;
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
 use milena_records::BatchHeader;

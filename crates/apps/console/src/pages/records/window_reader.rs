@@ -1,11 +1,10 @@
 //! Reads a short range of offsets in each of many partitions, again and again over the same connections. A consumer
 //! would go on fetching a partition beyond its range for as long as another one is unfinished.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::{ConsumerRecord, Fetched};
 use milena_client::{Client, Error, Target};

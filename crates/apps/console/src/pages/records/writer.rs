@@ -1,7 +1,8 @@
 //! Writes one record with the user's login.
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_client::producer::{ProducerConfig, Record, WrittenBatch};
 use milena_client::{Error, Producer};
 use milena_records::{Codec, Compression};

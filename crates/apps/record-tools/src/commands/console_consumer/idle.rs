@@ -1,10 +1,10 @@
 //! Explains to a user at a terminal why the consumer has not printed a record yet.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::Options;

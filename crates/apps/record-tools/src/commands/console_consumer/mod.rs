@@ -3,9 +3,9 @@
 pub mod flags;
 mod idle;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_cli::filter::NameFilter;
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop};

@@ -1,9 +1,9 @@
 //! Dumps producer snapshots and indexes, and verifies indexes against their segment.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Offset, Timestamp};
 use milena_cli::output::{self, out};
 use milena_log::{

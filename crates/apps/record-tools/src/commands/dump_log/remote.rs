@@ -1,8 +1,9 @@
 //! Records of `__remote_log_metadata`, as Kafka's classes print themselves.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use milena_base::Uuid;
-use milena_base::collections::BTreeMap;
 use milena_protocol::{
     RemoteLogMetadataRecord, RemoteLogSegmentMetadataRecord,
     RemoteLogSegmentMetadataSnapshotRecord, RemoteLogSegmentMetadataUpdateRecord,

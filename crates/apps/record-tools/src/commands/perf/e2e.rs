@@ -1,8 +1,8 @@
 //! `kafka-e2e-latency`: sends single records and measures the time until each is read.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::LATEST;
 use milena_cli::options::{HELP, Options, Spec, VERSION, value};
 use milena_cli::output::{self, Stop, out};

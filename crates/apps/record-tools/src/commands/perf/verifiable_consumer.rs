@@ -1,8 +1,8 @@
 //! `kafka-verifiable-consumer`: reads in a group, and prints assignments, records and commits as JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::output::Stop;
 use milena_cli::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use milena_cli::{connect, flat};

@@ -1,8 +1,8 @@
 //! `kafka-verifiable-share-consumer`: reads in a share group, and prints records and acknowledgements as JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::output::Stop;
 use milena_cli::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use milena_cli::{connect, flat};

@@ -1,12 +1,12 @@
 //! The ACLs that a command line describes, by resource pattern.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_auth::{Operation, Resource};
 use milena_base::acl::{
     AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
 };
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::options::{Options, principals};
 use milena_cli::output::Stop;
 

@@ -3,10 +3,10 @@
 pub mod bindings;
 pub mod flags;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::BTreeSet;
 use milena_cli::connect;
 use milena_cli::options::{Options, principals};
 use milena_cli::output::{self, Stop, out};

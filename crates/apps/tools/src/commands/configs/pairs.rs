@@ -1,6 +1,7 @@
 //! Parses `--add-config` and `--delete-config`.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_cli::options::Options;
 use milena_cli::output::err;
 use milena_config::topic_policy;

@@ -1,7 +1,8 @@
 //! `--reset-offsets`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::options::Options;
 use milena_client::Client;
 use milena_client::consumer::TopicPartition;

@@ -5,9 +5,9 @@ pub(crate) mod change;
 pub(crate) mod flags;
 pub(crate) mod tables;
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};
 
-use milena_base::collections::BTreeMap;
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_client::groups as collect;

@@ -1,6 +1,7 @@
 //! The tables of `kafka-consumer-groups`, exactly as Kafka prints them.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_client::consumer::TopicPartition;
 
 use super::collect::{Group, GroupListing, Member};

@@ -1,12 +1,12 @@
 //! Connects to a cluster and collects the input of the checks: a snapshot, and a probe of each broker.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Quorum;
 use milena_admin::unread_deletions::UnreadDeletions;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
 use milena_cli::transactions::OpenTransaction;

@@ -1,7 +1,8 @@
 //! Upgrades, downgrades and disabling of features.
 
+use std::collections::BTreeMap;
+
 use milena_admin::controller;
-use milena_base::collections::BTreeMap;
 use milena_cli::output::out;
 use milena_cli::subcommands::Parsed;
 use milena_client::{Client, Error};

@@ -3,9 +3,9 @@
 
 mod source;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
 use milena_cli::output::{self, Stop, date, err, out};
 use milena_client::now_millis;

@@ -1,10 +1,10 @@
 //! Reads the identity and endpoints of a new voter from its properties file.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
 use milena_base::address::split_host_port;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Uuid};
 use milena_cli::connect::Properties;
 use milena_client::Address;

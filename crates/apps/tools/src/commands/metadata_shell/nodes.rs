@@ -1,9 +1,9 @@
 //! The metadata as a tree, with Kafka's names of directories and files, and their contents in Kafka's format.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use milena_base::collections::BTreeMap;
 use milena_cli::output;
 use milena_metadata::{Broker, ConfigResource, ControllerNode, Endpoint, Image, Partition, Topic};
 use milena_metadata::{LeaderRecoveryState, VersionRange};

@@ -1,12 +1,12 @@
 //! The actions of `kafka-reassign-partitions`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_admin::reassignments::{self, Reassignments};
 use milena_admin::throttles::{
     self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
 };
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition};
 use milena_cli::output::out;
 use milena_client::{Client, Error};

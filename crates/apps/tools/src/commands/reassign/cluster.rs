@@ -1,7 +1,8 @@
 //! Requests to the cluster.
 
+use std::collections::BTreeSet;
+
 use milena_admin::reassignments::describe_dirs;
-use milena_base::collections::BTreeSet;
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use milena_protocol::Str;

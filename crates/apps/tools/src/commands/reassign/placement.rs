@@ -1,7 +1,8 @@
 //! Proposes a replica placement. Leaders are assigned round-robin, and the shift between a leader and its followers
 //! grows with each round. Every rack gets a replica before any gets a second (KIP-36).
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, TopicPartition};
 
 use super::Failure;

@@ -1,8 +1,7 @@
 //! Reads and writes reassignment plans as JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-
-use milena_base::collections::{BTreeMap, BTreeSet};
 
 pub use milena_admin::Replica;
 pub use milena_admin::reassignments::Assignment;

@@ -1,7 +1,8 @@
 //! Formats the status of reassignments as Kafka does.
 
+use std::collections::BTreeMap;
+
 use milena_admin::reassignments::Reassignments;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::plan::{Assignment, Replica, joined, replica_name};

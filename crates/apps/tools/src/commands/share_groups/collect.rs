@@ -1,7 +1,8 @@
 //! Requests that describe and alter share groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self as collect, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};

@@ -4,8 +4,9 @@ mod collect;
 pub(crate) mod flags;
 mod tables;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error, now_millis};

@@ -1,6 +1,7 @@
 //! The tables of `kafka-share-groups`, exactly as Kafka prints them.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_cli::output;
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;

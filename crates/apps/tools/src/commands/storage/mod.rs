@@ -3,11 +3,11 @@
 mod back_to_zookeeper;
 mod from_zookeeper;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Timestamp, Uuid};
 use milena_cli::output::{self, out};
 use milena_cli::subcommands::{Arg, Command, Parsed, Tool, arg, flag};

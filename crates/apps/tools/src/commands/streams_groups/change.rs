@@ -1,7 +1,8 @@
 //! The commands of `kafka-streams-groups` that change offsets, groups and internal topics.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::options::Options;
 use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;

@@ -1,7 +1,8 @@
 //! Requests that describe streams groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_cli::offsets;
 use milena_client::consumer::TopicPartition;

@@ -1,8 +1,8 @@
 //! The nodes of a topology as `Topology#describe` of Kafka Streams writes them.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeSet;
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode as Node,

@@ -1,6 +1,7 @@
 //! The tables of `kafka-streams-groups`, exactly as Kafka prints them.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_client::consumer::TopicPartition;
 use milena_protocol::streams_group_describe_response::{Assignment, TaskIds};
 

@@ -1,7 +1,8 @@
 //! The tables of a small group, as text files in `tests/transcripts`.
 
+use std::collections::BTreeMap;
+
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
     Assignment, DescribedGroup, Member, Subtopology, TaskIds, TopicInfo, Topology,

@@ -1,9 +1,9 @@
 //! `kafka-topics --describe`: collects the data of topics, and prints a line for each topic and for each partition.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use milena_admin::reassignments;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, TopicPartition, Uuid};
 use milena_cli::options::Options;
 use milena_cli::output::out;

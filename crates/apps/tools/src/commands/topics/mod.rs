@@ -4,8 +4,9 @@ pub(crate) mod describe;
 pub(crate) mod flags;
 mod select;
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_cli::connect;
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};

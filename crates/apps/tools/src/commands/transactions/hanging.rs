@@ -1,6 +1,7 @@
 //! `find-hanging`: finds transactions that are open in a partition, but unknown to their coordinator.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::subcommands::Parsed;
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};

@@ -1,7 +1,8 @@
 //! What the running cluster has under the topic's name.
 
+use std::collections::BTreeMap;
+
 use milena_backup::copy_id;
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::LATEST;
 use milena_base::{MirrorState, Uuid};
 use milena_client::configs::{self, Detail, TOPIC};

@@ -1,8 +1,8 @@
 //! Compares the copied topic with the preview.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use milena_base::collections::BTreeMap;
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::groups::committed_offsets;
 use milena_client::{Client, Error, Target};

@@ -1,10 +1,10 @@
 //! What the bucket has of the deleted topic, once the cluster has written its end, and what is lost.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use milena_backup::Error;
 use milena_backup::restore::{DeletedTopic, GroupOffsets, PartitionPlan, Plan, Source};
-use milena_base::collections::BTreeMap;
 use milena_cli::output::err;
 use milena_client::now_millis;
 use milena_tiered::RemoteStorage;

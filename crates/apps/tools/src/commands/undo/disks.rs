@@ -1,8 +1,8 @@
 //! The free space of the log directories that receive the topic. Other topics share them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::output::err;
 use milena_client::{Client, Error};

@@ -1,8 +1,8 @@
 //! The command line of `milena undo`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Timestamp, Uuid};
 use milena_cli::options::{HELP, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop};

@@ -1,7 +1,8 @@
 //! Returns the offsets that groups had in the topic. Their offsets in other topics are not touched.
 
+use std::collections::BTreeMap;
+
 use milena_backup::restore::GroupOffsets;
-use milena_base::collections::BTreeMap;
 use milena_client::groups::{at_coordinator, list_all};
 use milena_client::offsets::{NAMED_VERSION_MAX, commit_request};
 use milena_client::{Client, Error, Node, Target};

@@ -1,10 +1,10 @@
 //! Finds the start offsets of share groups. The state of a share partition omits transaction markers, aborted records
 //! and compacted offsets, so these look like unfinished records until the log is read.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use milena_backup::restore::{GroupOffsets, ShareProgress};
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::EARLIEST;
 use milena_client::consumer::{Fetched, list_offsets};
 use milena_client::{Client, Error, Target};

@@ -1,6 +1,7 @@
 //! Names the transactions that were open where the returned logs end. The temporary copy has aborted them there.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_client::{Client, Error, Target};
 use milena_protocol::{ListTransactionsRequest, Str};
 

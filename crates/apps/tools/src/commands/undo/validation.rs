@@ -1,8 +1,9 @@
 //! Checks that the cluster would accept the returned topic. It uses only the topic's own name, so literal ACLs suffice.
 
+use std::collections::BTreeMap;
+
 use milena_backup::topic_configs::own_configs;
 use milena_base::ErrorCode;
-use milena_base::collections::BTreeMap;
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::{Client, Error, Target, topics};
 use milena_mirror::is_returned_config;

@@ -5,7 +5,8 @@ pub mod flags;
 pub mod offsets;
 pub mod share_offsets;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_cli::{connect, progress};

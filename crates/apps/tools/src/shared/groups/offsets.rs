@@ -1,7 +1,8 @@
 //! Partition arguments, and `--delete-offsets` of consumer and streams groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::ErrorCode;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};

@@ -1,6 +1,7 @@
 //! Changes the offsets of share groups.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_client::groups::at_coordinator;
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::alter_share_group_offsets_request::{

@@ -1,8 +1,8 @@
 //! Reset plans as CSV: `topic,partition,offset` for a single group, `group,topic,partition,offset` for several.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeMap;
 use milena_protocol::Str;
 
 use super::Plan;

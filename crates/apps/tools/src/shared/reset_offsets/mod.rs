@@ -3,7 +3,8 @@
 pub mod csv;
 pub mod times;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect;

@@ -6,8 +6,9 @@ mod responses;
 mod setup;
 mod text;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Prng, Uuid};
 use milena_raft::{CallError, Effect, Event, OffsetAndEpoch, Raft, RaftRequest, ReplicatedLog};
 use milena_testkit::Command;

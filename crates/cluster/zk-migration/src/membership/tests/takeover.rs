@@ -1,6 +1,7 @@
 //! Tests that a cluster is migrated at most once, and that its data is unchanged until the migration completes.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_protocol::MetadataRecord;
 

@@ -1,9 +1,9 @@
 //! Parses the subset of RE2 syntax that can match ASCII.
 
+use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
-use milena_base::collections::BTreeSet;
 use regex_syntax::hir::Look;
 
 use super::RegexError;

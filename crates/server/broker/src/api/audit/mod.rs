@@ -5,11 +5,11 @@ mod groups;
 mod security;
 mod topics;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_auth::{Actor, AuditEvent, AuditLog, EventKind, Outcome};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Now};
 use milena_connection::{IncomingRequest, call};
 use milena_controller::ControllerResponse;

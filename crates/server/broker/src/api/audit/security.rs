@@ -1,8 +1,9 @@
 //! The changes of ACLs, quotas, users and delegation tokens.
 
+use std::collections::BTreeMap;
+
 use milena_base::ScramMechanism;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::BTreeMap;
 use milena_protocol::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     CreateDelegationTokenRequest, DeleteAclsRequest, ExpireDelegationTokenRequest, Json,

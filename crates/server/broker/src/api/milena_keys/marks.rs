@@ -1,7 +1,8 @@
 //! Protects Milena-specific keys, above all the marks of mirrored topics, from changes to the cluster-wide broker
 //! config, in which they are stored.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{ExtensionKey, MirrorMark, topic_policy};

@@ -1,9 +1,9 @@
 //! Milena-specific configs in a CreateTopics request. They are stored just after the response, once the topic has an
 //! id.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::{ExtensionKey, MIRROR_SOURCE, Owner, RETENTION_ON_FULL, switch};
 use milena_controller::ControllerResponse;

@@ -1,7 +1,8 @@
 //! Checks the whole change of a topic or group before it is split into two resources. A controller of Apache Kafka
 //! applies one of them even if it rejects the other. Milena's controller uses [`milena_controller::ConfigLinks`].
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::{self, AlterOp, ResourceType};
 use milena_config::{RETENTION_ON_FULL, switch};

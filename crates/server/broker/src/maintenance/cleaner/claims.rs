@@ -1,11 +1,10 @@
 //! The logs that are being cleaned. Their number is limited for the whole broker, but a cleaning in a directory that is
 //! unresponsive or offline does not count, because it may never end.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 
 use crate::partitions::Partitions;
 

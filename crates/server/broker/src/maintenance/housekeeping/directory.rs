@@ -3,11 +3,11 @@
 //! Ticks and events only request jobs. A job runs in parts, each of which is an event that this shard posts to itself.
 //! The jobs thus take turns, and none can keep the others from running.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;

@@ -1,10 +1,9 @@
 //! The flushes that wait in one log directory. A flush covers the earlier ones of its log, so if the device cannot keep
 //! up, the flushes become larger and the queue does not grow.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::TopicIdPartition;
-use milena_base::collections::BTreeMap;
 use milena_log::Flush;
 
 #[derive(Default)]

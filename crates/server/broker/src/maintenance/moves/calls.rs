@@ -1,9 +1,9 @@
 //! Keeps a move whose directories hang from stopping the others. Its state is handed to a disk thread together with the
 //! work, and returns with the result (`partitions/dir_calls.rs`).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::collections::BTreeSet;
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 
 use super::Moves;

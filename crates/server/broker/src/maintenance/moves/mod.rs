@@ -11,11 +11,11 @@ mod unconfirmed;
 
 pub(crate) use request::response_per_replica;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached};
 use milena_log::names::{DirectoryKind, directory_as};
 use milena_log::{Fault, Log};

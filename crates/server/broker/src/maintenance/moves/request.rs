@@ -1,8 +1,8 @@
 //! Handles AlterReplicaLogDirs. A replica that does not exist yet is later created in the requested directory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Now, TopicIdPartition, TopicPartition, Uuid};
 use milena_log::names::{DirectoryKind, directory_as};
 use milena_log::{Log, OpenHints};

@@ -1,9 +1,9 @@
 //! Tracks directory assignments until the metadata confirms them. Without them, the controller would not move
 //! leadership when a directory fails. See Kafka's `AssignmentsManager`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Instant, TopicIdPartition};
 
 /// The resend interval. The request or its response may be lost, or the request may precede the registration.

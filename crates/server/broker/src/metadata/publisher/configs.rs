@@ -1,6 +1,7 @@
 //! Applies changed configs. A change visits only the partitions that it can affect.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{Now, TopicIdPartition, Uuid};
 use milena_config::{ExtensionKey, MirrorMark, TopicSettings};
 use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE, Delta, Image};

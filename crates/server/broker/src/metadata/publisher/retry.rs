@@ -1,10 +1,10 @@
 //! Retries opening logs that failed for lack of space, so that a briefly full disk needs no restart. Changes to
 //! partitions in an unresponsive directory are retried in the same way.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Duration;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, reached};
 use milena_metadata::PartitionDelta;
 

@@ -1,6 +1,7 @@
 //! The lag of this broker's follower replicas.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;

@@ -1,8 +1,9 @@
 //! Group metrics under kafka_exporter's names, plus lag in time. Each group is exported by its coordinator, as of the
 //! last sample.
 
+use std::collections::BTreeMap;
+
 use milena_base::Now;
-use milena_base::collections::BTreeMap;
 use milena_group::GroupSummary;
 use milena_metrics::{Family, Kind, Label, Sink};
 

@@ -1,6 +1,7 @@
 //! Collects the facts from which the node's status decides `/live` and `/ready`.
 
-use milena_base::collections::BTreeSet;
+use std::collections::BTreeSet;
+
 use milena_base::{BrokerId, Instant, Offset};
 use milena_health::{Liveness, NodeFacts, NotReady, ThreadFacts};
 use milena_metadata::Image;

@@ -1,9 +1,9 @@
 //! Uploads, deletions, lag and sizes of tiered storage, and its health. Sizes and lag come from partition leaders.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_metrics::{Family, Kind, Label, Sink};
 use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 

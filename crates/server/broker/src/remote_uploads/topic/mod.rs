@@ -13,11 +13,10 @@ mod local;
 mod opening;
 mod peers;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{
     BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition, Uuid,
 };

@@ -8,10 +8,10 @@
 //!
 //! After any failure, the partition is fetched again after a backoff, and the leader's response starts over.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_config::keys;

@@ -1,7 +1,8 @@
 //! Replicates partitions from their leaders. It sends the requests that the fetchers plan ([`milena_replica::fetcher`])
 //! and applies the responses.
 
-use milena_base::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::{BrokerId, Epoch, Instant, Now, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};

@@ -1,6 +1,7 @@
 //! The requests that a follower sends to its leader.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{Epoch, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};

@@ -1,7 +1,8 @@
 //! Applies a leader's responses on a follower: appends, truncates, or restarts the log.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchResponse, ListOffsetsResponse, Records, Str};

@@ -100,8 +100,9 @@ pub(super) fn fetcher_of(id: TopicIdPartition, owner: Owner, fetchers: u16) -> u
 #[cfg(test)]
 mod tests {
 
+    use std::collections::BTreeSet;
+
     use milena_base::Uuid;
-    use milena_base::collections::BTreeSet;
 
     use super::*;
 

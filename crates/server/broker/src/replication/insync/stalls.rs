@@ -1,8 +1,8 @@
 //! Finds the followers that hold back a high watermark, for this broker's health reports.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{Epoch, Instant, Offset, TopicIdPartition};
 use milena_health::PauseDetector;
 

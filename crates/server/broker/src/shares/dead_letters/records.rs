@@ -1,6 +1,7 @@
 //! Builds dead letters: Kafka's headers and, if the group is configured for it, a copy of the original record.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{ErrorCode, Now, Offset};
 use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
 use milena_replica::{Isolation, PartitionRead, ReadFailure, ReadFrom};

@@ -1,8 +1,8 @@
 //! Resolves a client's quota: the most specific match, in Kafka's order of precedence.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use milena_base::collections::BTreeMap;
 use milena_metadata::{QuotaEntity, Quotas};
 use milena_protocol::Str;
 

@@ -1,10 +1,10 @@
 //! The partitions that a fetch request names, and what a session remembers in order to find them without a search.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_metadata::Image;
 use milena_protocol::{FetchRequest, Str};

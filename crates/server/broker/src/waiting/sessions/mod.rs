@@ -29,11 +29,11 @@ mod keys;
 mod session;
 mod table;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use milena_auth::Principal;
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 

@@ -1,12 +1,12 @@
 //! One fetch session: each partition's fetch parameters and last sent state, and the queues of partitions to read.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_auth::Groups;
 use milena_base::Instant;
-use milena_base::collections::BTreeMap;
 use milena_protocol::fetch_response::PartitionData;
 
 use super::keys::{FetchKey, FetchParameters, RequestedPartition, ResolvedKey};

@@ -5,11 +5,11 @@
 //! follower's session also replaces those of consumers, because every write with acks=all pays for a follower that has
 //! no session.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_auth::Principal;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Instant, Prng};
 
 use super::{SessionStats, SharedSession, lock};

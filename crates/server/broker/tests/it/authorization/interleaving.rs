@@ -5,8 +5,9 @@
 //! - It contains a topic's name or id only if the principal may describe the topic, or has named it in the same request
 //!   or session.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_base::Prng;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_broker::requests::ConnectionId;
 use milena_connection::call;
 use milena_testkit::{Arbitrary, for_each_seed};

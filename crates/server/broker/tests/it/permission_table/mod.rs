@@ -5,9 +5,9 @@
 mod requests;
 mod users;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use milena_base::collections::BTreeMap;
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::{CreateAclsRequest, Json, Request, authorization_message};
 

@@ -1,9 +1,9 @@
 //! The files in a partition's directory. Before they are listed, interrupted work is finished or removed: files that
 //! wait for their deletion, and the output of a cleaning.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{Offset, reached};
 use milena_disk::DirEntry;
 

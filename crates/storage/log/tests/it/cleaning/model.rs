@@ -1,6 +1,7 @@
 //! A simple model of a compacted log: it has all records that were ever appended, and says which ones have to stay.
 
-use milena_base::collections::BTreeMap;
+use std::collections::BTreeMap;
+
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_log::{Log, LogReader};
 use milena_records::{Limits, batches};

@@ -1,10 +1,11 @@
 //! Transactions that have been open for long, usually because their producer was killed. Their coordinator aborts them
 //! only after their timeout, which is an hour by default in Flink. Until then they block `read_committed` consumers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_cli::output::shell_word;
 use milena_cli::transactions::partitions_of;
 use milena_protocol::describe_transactions_response::TransactionState;

@@ -20,9 +20,10 @@ pub mod stuck_transactions;
 mod timestamps;
 pub mod transactions;
 
+use std::collections::BTreeMap;
+
 use milena_admin::health::{self, CommandLine, Report, abbreviated};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 
 use super::cluster::Cluster;
 use super::probe::Partial;

@@ -1,10 +1,10 @@
 //! Keys in properties files that a dynamic config overrides.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use milena_admin::health::{CommandLine, Report, abbreviated};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_cli::settings;
 use milena_config::{ConfigSource, Scope, broker_key, keys};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;

@@ -1,7 +1,8 @@
 //! Properties that have no effect because they are misspelled, do not apply to Milena, or have a stronger synonym.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_admin::health::{CommandLine, Report, abbreviated};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, is_startup_only, keys};
 
 use crate::commands::doctor::cluster::Cluster;

@@ -1,11 +1,12 @@
 //! Addresses that are meant to belong to one cluster, but report different quorums. A restore or a recovery on several
 //! nodes has this result.
 
+use std::collections::BTreeSet;
+
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, abbreviated};
 use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_base::address::split_host_port;
-use milena_base::collections::BTreeSet;
 use milena_client::{Address, ClientConfig};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -2,9 +2,10 @@
 //! unstable. Missing causes are therefore reported only for such a group: a cluster is not unhealthy because its
 //! brokers are older, or because the user may not describe its groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_admin::health::{Report, pluralize};
 use milena_base::BrokerId;
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_client::Error;
 use milena_protocol::ListGroupsRequest;
 use milena_protocol::list_groups_response::{ListedGroup, Rebalance};

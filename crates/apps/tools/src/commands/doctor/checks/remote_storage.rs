@@ -1,7 +1,8 @@
 //! The remote storage settings of a properties file. No request is sent: a running broker reports whether they work.
 
+use std::collections::BTreeMap;
+
 use milena_admin::health::Report;
-use milena_base::collections::BTreeMap;
 use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
 use milena_object_store::Settings;

@@ -1,10 +1,11 @@
 //! Stuck transactional ids: the outcome of their transaction is decided, but its markers are not written. Their
 //! producers receive CONCURRENT_TRANSACTIONS until then.
 
+use std::collections::BTreeMap;
+
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
-use milena_base::collections::BTreeMap;
 use milena_cli::output::shell_word;
 use milena_cli::transactions::partitions_of;
 use milena_protocol::ListTransactionsRequest;

@@ -1,9 +1,10 @@
 //! Hanging transactions: open in a partition, but unknown to every coordinator. They block `read_committed` consumers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::collections::{BTreeMap, BTreeSet};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
 use milena_client::{Connection, Error};
