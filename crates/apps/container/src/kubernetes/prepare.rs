@@ -113,7 +113,9 @@ fn leaving_without_set(
             );
         }
     }
-    let brokers = existing.range(BrokerId(release.brokers()?)..FIRST_CONTROLLER_ID);
+    let brokers = existing
+        .range(BrokerId(release.brokers()?)..)
+        .take_while(|id| **id < FIRST_CONTROLLER_ID);
     let leaving = LeavingNodes {
         brokers: brokers.copied().collect(),
         voters: &voters - &release.voters,
