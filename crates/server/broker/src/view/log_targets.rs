@@ -1,5 +1,8 @@
-//! Keeps log filters working when modules move. A log target is a module path, and users have these paths in
-//! `MILENA_LOG`.
+//! Keeps log filters working that name a module by a path from before 0.5.0. A log target is a module path, and users
+//! have these paths in `MILENA_LOG`.
+//!
+//! The table is frozen, because log targets are not stable: a module that moves gets no new row. If an existing row
+//! points to that module, update the row's current path.
 
 /// The former and the current path of each module that has moved. A row also covers the submodules, so a submodule that
 /// was renamed needs a row for each former path of its parent.
