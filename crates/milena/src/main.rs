@@ -2,6 +2,8 @@
 //!
 //! `milena` without arguments runs a broker with defaults, and `milena kafka-topics …` runs that tool.
 #![forbid(unsafe_code)]
+// The print macros panic on a closed pipe, as with `| head`. Use `output::out` and `output::err`.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod balancer;
 mod local;

@@ -88,7 +88,7 @@ const EDGE_CRATES: &[&str] = &[
     "web",
 ];
 /// Third-party crates that a deterministic crate may not use.
-const EDGE_DEPENDENCIES: &[&str] = &["tokio"];
+const EDGE_DEPENDENCIES: &[&str] = &["getrandom", "rand", "tokio", "tokio-rustls"];
 
 pub fn shipped_crates() -> impl Iterator<Item = &'static str> {
     let levels = GROUPS.iter().flat_map(|group| group.levels);

@@ -3,6 +3,8 @@
 //!
 //! Start at [`options`] and [`subcommands`] for flags, and at [`connect`] for clients.
 #![forbid(unsafe_code)]
+// The print macros panic on a closed pipe, as with `| head`. Use `output::out` and `output::err`.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod connect;
 pub mod exceptions;

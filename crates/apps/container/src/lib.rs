@@ -9,6 +9,8 @@
 //! The Helm chart does not use these stages. Its commands are in `kubernetes`. Neither does Strimzi's image, whose
 //! settings are read in [`strimzi`].
 #![forbid(unsafe_code)]
+// The print macros panic on a closed pipe, as with `| head`. Use `output::out` and `output::err`.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod binary;
 mod bitnami;

@@ -5,6 +5,8 @@
 //! The tools use `client` for requests to a cluster, and the file format crates to read files. This crate does not
 //! define the meaning of any record or request. Start at [`run`].
 #![forbid(unsafe_code)]
+// The print macros panic on a closed pipe, as with `| head`. Use `output::out` and `output::err`.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod commands;
 pub mod completion;

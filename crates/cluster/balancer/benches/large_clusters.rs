@@ -1,4 +1,5 @@
 //! How long planning takes for large synthetic clusters: `cargo bench --package milena-balancer`.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 #[path = "../tests/it/synthetic.rs"]
 mod synthetic;

@@ -2,6 +2,7 @@
 //!
 //! Usage: `cargo bench -p milena-tiered --bench startup -- [SEGMENTS [PARTITIONS]]` (defaults: 1,000,000 and
 //! 10,000). The program applies the records and writes a snapshot, and a second process loads it.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::error::Error;
 use std::path::Path;

@@ -1,8 +1,6 @@
-//! `cargo xtask tidy`: checks the style rules that can be automated.
+//! `cargo xtask tidy`: checks the style rules that can be automated, and that Clippy cannot express.
 
-mod dialect;
 mod disabled_tests;
-mod identifiers;
 mod packing;
 mod profiles;
 mod ratchet;
@@ -10,22 +8,7 @@ mod source;
 
 use crate::arrows::{self, is_deterministic};
 use milena_xtask::files::{self, TextFile};
-use source::is_word;
 
-/// Names that deterministic code may not use. It receives time, randomness and messages as inputs.
-const BANNED_BELOW_EDGE: &[&str] = &[
-    "Instant::now",
-    "SystemTime::now",
-    "rand::",
-    "getrandom",
-    "RandomState",
-    "HashMap",
-    "HashSet",
-    "TcpStream",
-    "TcpListener",
-    "ToSocketAddrs",
-    "tokio",
-];
 /// Tiered storage waits for the object store in futures. They use only the ports of `tiered`, which the simulator implements.
 const USES_FUTURES: &[&str] = &[
     "crates/cluster/backup/",
@@ -33,14 +16,6 @@ const USES_FUTURES: &[&str] = &[
     "crates/server/broker/src/remote_reads/",
     "crates/server/broker/src/remote_uploads/",
 ];
-const FUTURES: &[&str] = &["async fn", ".await"];
-/// Deterministic code may not start threads either. Its tests may, in order to check lock-free readers.
-const THREADS: &[&str] = &["thread::"];
-/// Banned everywhere: placeholders, debug output, and tests that are ignored without a reason.
-const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
-/// Macros that panic on a closed pipe, as with `| head`. Tools use `output::out` and `output::err` instead.
-const PRINT_MACROS: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
-const TOOLS: &[&str] = &["cli", "record-tools", "tools", "container", "milena"];
 /// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
     ["/ho", "me/"],
@@ -88,12 +63,11 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let mut violations = Vec::new();
     for file in files {
         violations.extend(machine_paths(file));
-        violations.extend(dialect::check(file));
+        violations.extend(lifted_bans(file));
         if file.is_rust() {
             let code = source::code(&file.text);
-            violations.extend(banned_words(file, &code));
+            violations.extend(futures(file, &code));
             violations.extend(packing::check(file, &code));
-            violations.extend(identifiers::check(file));
             violations.extend(crate_header(file));
             violations.extend(unauthorized_access(file));
         }
@@ -124,34 +98,32 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
     lines.map(describe).collect()
 }
 
-fn banned_words(file: &TextFile, code: &str) -> Vec<String> {
-    let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
-    let tests = file.path.contains("/tests/");
-    let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
+/// Reports futures in deterministic code, which the simulator calls synchronously.
+fn futures(file: &TextFile, code: &str) -> Vec<String> {
+    let is_simulated =
+        file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
     let may_wait = USES_FUTURES.iter().any(|path| file.path.starts_with(path));
-    let futures = if below_edge && !may_wait {
-        FUTURES
-    } else {
-        &[]
-    };
-    let threads = if below_edge && !tests { THREADS } else { &[] };
-    let is_tool = file.krate().is_some_and(|krate| TOOLS.contains(&krate));
-    let print_macros = if is_tool && !tests { PRINT_MACROS } else { &[] };
-    let mut violations = Vec::new();
-    for (at, line) in code.lines().enumerate() {
-        let words = BANNED
-            .iter()
-            .chain(edge_words)
-            .chain(threads)
-            .chain(print_macros);
-        for word in words
-            .chain(futures)
-            .filter(|word| contains_word(line, word))
-        {
-            violations.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
-        }
+    if !is_simulated || may_wait {
+        return Vec::new();
     }
-    violations
+
+    let has_future = |line: &str| {
+        let mut words = line.split(|c| !source::is_word(c));
+        words.any(|word| matches!(word, "async" | "await"))
+    };
+    (1..)
+        .zip(code.lines())
+        .filter(|(_, line)| has_future(line))
+        .map(|(number, _)| format!("{}:{number}: this code must be synchronous", file.path))
+        .collect()
+}
+
+/// Reports a `clippy.toml` in a deterministic crate. Clippy reads only the nearest one, so it would lift the bans of
+/// `crates/clippy.toml`.
+fn lifted_bans(file: &TextFile) -> Option<String> {
+    let lifts_bans =
+        file.path.ends_with("clippy.toml") && file.krate().is_some_and(is_deterministic);
+    lifts_bans.then(|| format!("{}: it replaces crates/clippy.toml", file.path))
 }
 
 fn unauthorized_access(file: &TextFile) -> Vec<String> {
@@ -168,16 +140,6 @@ fn unauthorized_access(file: &TextFile) -> Vec<String> {
         .map(|call| format!("{}: {call} needs a ReadPermit or WritePermit", file.path))
         .chain(lookup.then(|| format!("{}: look_up needs an OffsetSource", file.path)))
         .collect()
-}
-
-/// Whether the line contains `word` as a whole word.
-fn contains_word(line: &str, word: &str) -> bool {
-    line.match_indices(word).any(|(at, _)| {
-        let (before, after) = (&line[..at], &line[at + word.len()..]);
-        let inside_left = word.starts_with(is_word) && before.ends_with(is_word);
-        let inside_right = word.ends_with(is_word) && after.starts_with(is_word);
-        !inside_left && !inside_right
-    })
 }
 
 /// Checks that a crate starts with a doc comment on its responsibility and forbids unsafe code.
@@ -242,14 +204,6 @@ mod tests {
     }
 
     #[test]
-    fn only_whole_words_match() {
-        assert!(contains_word("use std::thread::spawn;", "thread::"));
-        assert!(!contains_word("operand::new()", "rand::"));
-        assert!(!contains_word("MyHashMap::new()", "HashMap"));
-        assert!(contains_word("{BTreeMap, HashMap}", "HashMap"));
-    }
-
-    #[test]
     fn violations_are_found() {
         let file = |path: &str, text: &str| TextFile {
             path: path.into(),
@@ -257,18 +211,14 @@ mod tests {
         };
         let bad = file(
             "crates/storage/log/src/lib.rs",
-            "fn f() { let t = Instant::now(); }",
+            "async fn f() {\n g().await;\n self.awaited();\n}",
         );
-        assert_eq!(banned_words(&bad, &bad.text).len(), 1);
+        assert_eq!(futures(&bad, &bad.text).len(), 2);
         assert_eq!(crate_header(&bad).len(), 2);
-        let edge = file(
-            "crates/server/node/src/x.rs",
-            "// todo!\nfn f() { Instant::now(); }",
-        );
-        assert_eq!(
-            banned_words(&edge, &source::code(&edge.text)),
-            Vec::<String>::new()
-        );
+        let edge = file("crates/server/node/src/x.rs", &bad.text);
+        assert_eq!(futures(&edge, &edge.text), Vec::<String>::new());
+        assert!(lifted_bans(&file("crates/storage/log/clippy.toml", "")).is_some());
+        assert!(lifted_bans(&file("crates/server/node/clippy.toml", "")).is_none());
         let path = file("README.md", &MACHINE_PATHS[0].concat());
         assert_eq!(machine_paths(&path).len(), 1);
     }

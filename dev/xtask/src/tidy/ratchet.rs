@@ -1,6 +1,6 @@
-//! Enforces the size limits of 70 lines per function and 800 per file. Code that was larger when the rule was
-//! introduced is listed with its size and may only shrink. `cargo xtask tidy --update` regenerates the list; review the
-//! diff afterwards.
+//! Enforces the size limits of 70 lines per function and 800 per file. Comments and blank lines do not count, so that
+//! no limit discourages an explanation. Code that was larger when the rule was introduced is listed with its size and
+//! may only shrink. `cargo xtask tidy --update` regenerates the list; review the diff afterwards.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,12 @@ type Sizes = BTreeMap<String, usize>;
 fn too_big(files: &[TextFile]) -> Sizes {
     let mut sizes = Sizes::new();
     for file in files.iter().filter(|file| file.is_rust()) {
-        let lines = file.text.lines().count();
+        let code = source::counted_lines(&file.text);
+        let lines = code.lines().count();
         if lines > FILE_LINES_MAX {
             sizes.insert(file.path.clone(), lines);
         }
-        for function in source::functions(&source::code(&file.text)) {
+        for function in source::functions(&code) {
             if function.lines > FUNCTION_LINES_MAX {
                 let name = format!("{} {}", file.path, function.name);
                 let size = sizes.entry(name).or_default();

@@ -2,6 +2,18 @@
 
 /// The same text with comments, strings and characters blanked out, line for line.
 pub fn code(text: &str) -> String {
+    blank_out(text, ' ')
+}
+
+/// Like [`code`], but without the lines that are blank or only a comment. The lines of a long string remain.
+pub fn counted_lines(text: &str) -> String {
+    let code = blank_out(text, '"');
+    let lines = code.split_inclusive('\n');
+    lines.filter(|line| !line.trim().is_empty()).collect()
+}
+
+/// Replaces the characters of comments with spaces, and those of literals with `literal_filler`.
+fn blank_out(text: &str, literal_filler: char) -> String {
     let chars: Vec<char> = text.chars().collect();
     let mut code = String::with_capacity(text.len());
     let mut at = 0;
@@ -12,7 +24,9 @@ pub fn code(text: &str) -> String {
             at += 1;
             continue;
         }
-        let blank = |c: &char| if *c == '\n' { '\n' } else { ' ' };
+        let is_comment = chars[at] == '/';
+        let filler = if is_comment { ' ' } else { literal_filler };
+        let blank = |c: &char| if *c == '\n' { '\n' } else { filler };
         code.extend(chars[at..end].iter().map(blank));
         at = end;
     }
@@ -137,6 +151,14 @@ mod tests {
         let expected = "a( ); let c = ; let r = ; fn f<'a>() {}";
         assert_eq!(words.join(" "), expected);
         assert_eq!(blanked.lines().count(), text.lines().count());
+    }
+
+    #[test]
+    fn comments_and_blank_lines_are_not_counted() {
+        let text = "/// Doc.\nfn f() {\n\n  // Why.\n  g(\"a\n  // b\n  \"); // Why.\n}\n";
+        let counted = counted_lines(text);
+        assert_eq!(counted.lines().count(), 5);
+        assert_eq!(functions(&counted)[0].lines, 5);
     }
 
     #[test]

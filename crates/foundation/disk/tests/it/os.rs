@@ -1,4 +1,5 @@
 //! Tests that only the operating system's disk can run.
+#![allow(clippy::disallowed_methods, reason = "these tests need threads")]
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
 //! Tests which threads wait for a device when a fetch misses the page cache. The read queue is held by the test.
+#![allow(clippy::disallowed_methods, reason = "these tests need threads")]
 
 use std::sync::{Arc, Barrier};
 

@@ -1,5 +1,6 @@
 //! Readers take no lock. They never see a partition's offsets out of order, nor records that are not written yet, while
 //! a writer appends, ends transactions and deletes records.
+#![allow(clippy::disallowed_methods, reason = "these tests need threads")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
