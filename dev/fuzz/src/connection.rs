@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_auth::{AuthResult, Handshake, Session};
-use milena_base::{Instant, Now};
+use milena_base::Now;
 use milena_connection::{Connection, IncomingRequest, Limits, Reply};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, DecodeError, Message, Request, SaslAuthenticateRequest,
@@ -64,7 +64,7 @@ pub fn serve(input: &[u8]) {
             Ok(false) => Reply::Close("it is refused, or is in".into()),
             Err(error) => Reply::Close(error.to_string()),
         };
-        connection.set_reply(sequence, reply, Instant::ZERO);
+        connection.set_reply(sequence, reply);
     }
 }
 

@@ -199,7 +199,7 @@ impl World {
         let Some(end) = conn.and_then(|conn| conn.end.as_mut()) else {
             return false;
         };
-        end.set_reply(sequence, reply, Instant(self.now));
+        end.set_reply(sequence, reply);
         true
     }
 
@@ -234,7 +234,7 @@ impl World {
     pub fn send_deferred_response(&mut self, to: ReplyTo, reply: Reply) {
         let id = to.connection.0;
         if let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
-            end.set_reply(to.sequence, reply, Instant(self.now));
+            end.set_reply(to.sequence, reply);
             self.serve(id);
         }
     }

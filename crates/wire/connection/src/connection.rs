@@ -7,8 +7,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_base::{Instant, reached};
 use milena_protocol::{ApiKey, Message, Reader, RequestHeader, Str};
 
-use crate::produce_window::{ParkedProduce, ProduceWindow, WindowLimit};
 use crate::{Frame, InputBuffer, ProtocolError};
+
+/// A connection executes another request only while its parked Produce requests have fewer bytes than this.
+///
+/// A parked request is already appended, and waits for followers or a sync. If it times out, its retry is appended
+/// again, so a backlog has to wait in the client. Apache Kafka ensures that by executing one request at a time. This
+/// limit, one default batch of Java's producer, does the same for large requests. Small ones still share a round trip
+/// or a sync, which matters because librdkafka sends a request for each record of a quiet topic.
+const PARKED_PRODUCE_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -87,9 +94,9 @@ enum ResponseSlot {
     /// Later requests can be executed while this one waits.
     Pipelined,
     /// A Produce request that has no reply yet.
-    ExecutingProduce { bytes: u32 },
-    /// Later requests can be executed while the [`ProduceWindow`] is open.
-    ParkedProduce(ParkedProduce),
+    ExecutingProduce { bytes: usize },
+    /// A Produce request that counts against [`PARKED_PRODUCE_BYTES_MAX`].
+    ParkedProduce { bytes: usize },
     /// `None`: nothing is sent (acks=0).
     Done(Option<Frame>),
 }
@@ -98,17 +105,10 @@ impl ResponseSlot {
     fn for_request(request: &IncomingRequest) -> ResponseSlot {
         match request.api {
             ApiKey::Produce => ResponseSlot::ExecutingProduce {
-                bytes: request.body.len() as u32,
+                bytes: request.body.len(),
             },
             _ if is_pipelined(request) => ResponseSlot::Pipelined,
             _ => ResponseSlot::Blocking,
-        }
-    }
-
-    fn parked_produce(&self) -> Option<ParkedProduce> {
-        match self {
-            ResponseSlot::ParkedProduce(request) => Some(*request),
-            _ => None,
         }
     }
 }
@@ -127,7 +127,7 @@ pub struct Connection {
     response_slots: VecDeque<ResponseSlot>,
     output_bytes: usize,
     blocking_requests: usize,
-    produce_window: ProduceWindow,
+    parked_produce_bytes: usize,
     mute: Option<MuteState>,
     /// Whether the next request holds memory that other connections share.
     has_reservation: bool,
@@ -138,7 +138,6 @@ pub struct Connection {
 pub struct IdleState {
     next_sequence: u64,
     read_ahead_bytes: u32,
-    produce_limit: WindowLimit,
 }
 
 /// The state of a throttled client, whose requests are not read (KIP-219).
@@ -161,7 +160,7 @@ impl Connection {
             response_slots: VecDeque::new(),
             output_bytes: 0,
             blocking_requests: 0,
-            produce_window: ProduceWindow::new(WindowLimit::default()),
+            parked_produce_bytes: 0,
             mute: None,
             has_reservation: false,
         }
@@ -174,7 +173,6 @@ impl Connection {
         connection
             .input
             .set_read_ahead_bytes(state.read_ahead_bytes as usize);
-        connection.produce_window = ProduceWindow::new(state.produce_limit);
         connection
     }
 
@@ -188,7 +186,6 @@ impl Connection {
         IdleState {
             next_sequence: self.first_sequence,
             read_ahead_bytes: self.input.read_ahead_bytes() as u32,
-            produce_limit: self.produce_window.limit,
         }
     }
 
@@ -212,16 +209,16 @@ impl Connection {
     /// Whether another request can be executed now. This is false while an earlier request must complete first, too
     /// many requests are in flight, too many bytes are unsent or unreplicated, or the client is throttled.
     pub fn accepts_requests(&self) -> bool {
-        let is_paused = self.is_muted() || !self.produce_window.is_open();
         self.close_reason.is_none()
-            && (!is_paused || self.has_reservation)
+            && (!self.is_muted() || self.has_reservation)
+            && self.parked_produce_bytes < PARKED_PRODUCE_BYTES_MAX
             && self.blocking_requests == 0
             && self.response_slots.len() < self.limits.requests_in_flight_max
             && self.output_bytes < self.limits.output_bytes_max
     }
 
     /// Reports whether the next request holds memory that other connections share. Such a request is read and executed
-    /// even if the client is throttled or its replication lags, because the others would otherwise wait as long.
+    /// even if the client is throttled, because the others would otherwise wait as long.
     pub fn set_has_reservation(&mut self, has_reservation: bool) {
         self.has_reservation = has_reservation;
     }
@@ -326,19 +323,14 @@ impl Connection {
     ///
     /// # Panics
     /// Panics if the request already has a response.
-    pub fn set_reply(&mut self, sequence: u64, reply: Reply, now: Instant) {
+    pub fn set_reply(&mut self, sequence: u64, reply: Reply) {
         match reply {
-            Reply::Now(frame) => {
-                if let Some(request) = self.slot(sequence).and_then(ResponseSlot::parked_produce) {
-                    self.produce_window.on_response(request, now);
-                }
-                self.complete(sequence, Some(frame));
-            }
+            Reply::Now(frame) => self.complete(sequence, Some(frame)),
             Reply::NoResponse(throttle_time) => {
                 self.mute(throttle_time);
                 self.complete(sequence, None);
             }
-            Reply::Parked => self.park_if_produce(sequence, now),
+            Reply::Parked => self.park_if_produce(sequence),
             Reply::ParkedBlocking => self.block_later_requests(sequence),
             Reply::Close(reason) => {
                 if sequence > self.first_sequence {
@@ -359,16 +351,11 @@ impl Connection {
         self.response_slots[(sequence - self.first_sequence) as usize] = slot;
     }
 
-    fn park_if_produce(&mut self, sequence: u64, now: Instant) {
-        let Some(&ResponseSlot::ExecutingProduce { bytes }) = self.slot(sequence) else {
-            return;
-        };
-        let mut slots = self.response_slots.iter();
-        if let Some(oldest) = slots.find_map(ResponseSlot::parked_produce) {
-            self.produce_window.shrink_if_late(oldest, now);
+    fn park_if_produce(&mut self, sequence: u64) {
+        if let Some(&ResponseSlot::ExecutingProduce { bytes }) = self.slot(sequence) {
+            self.parked_produce_bytes += bytes;
+            self.set_slot(sequence, ResponseSlot::ParkedProduce { bytes });
         }
-        let request = self.produce_window.park(bytes, now);
-        self.set_slot(sequence, ResponseSlot::ParkedProduce(request));
     }
 
     /// Blocks later requests until this one is complete.
@@ -389,7 +376,7 @@ impl Connection {
         match self.slot(sequence) {
             Some(ResponseSlot::Blocking) => self.blocking_requests -= 1,
             Some(ResponseSlot::Pipelined | ResponseSlot::ExecutingProduce { .. }) => {}
-            Some(&ResponseSlot::ParkedProduce(request)) => self.produce_window.release(request),
+            Some(&ResponseSlot::ParkedProduce { bytes }) => self.parked_produce_bytes -= bytes,
             Some(ResponseSlot::Done(_)) | None => panic!("request {sequence} awaits no response"),
         }
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);

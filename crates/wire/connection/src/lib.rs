@@ -13,7 +13,6 @@ mod input;
 mod link;
 mod login;
 mod peer;
-mod produce_window;
 mod request;
 mod versions;
 

@@ -1,6 +1,5 @@
 //! Tests the server side of a connection at the wire level.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
@@ -190,11 +189,7 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     };
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
-    connection.set_reply(
-        third.sequence,
-        Reply::NoResponse(Duration::from_secs(1)),
-        Instant::ZERO,
-    );
+    connection.set_reply(third.sequence, Reply::NoResponse(Duration::from_secs(1)));
     assert!(
         next_request(&mut connection).is_none(),
         "also without an answer"
@@ -229,14 +224,10 @@ fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);
     let first = next_request(&mut connection).unwrap();
-    connection.set_reply(
-        first.sequence,
-        Reply::Now(heartbeat_frame(1)),
-        Instant::ZERO,
-    );
+    connection.set_reply(first.sequence, Reply::Now(heartbeat_frame(1)));
     send(&mut connection, &FetchRequest::default(), 12, 2);
     let parked = next_request(&mut connection).unwrap();
-    connection.set_reply(parked.sequence, Reply::Parked, Instant::ZERO);
+    connection.set_reply(parked.sequence, Reply::Parked);
     close(&mut connection);
     send(&mut connection, &MetadataRequest::default(), 12, 4);
     assert!(
@@ -274,11 +265,7 @@ fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
     check_responses_before_close(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
         let failing_request = next_request(connection).unwrap();
-        connection.set_reply(
-            failing_request.sequence,
-            Reply::Close("it failed".into()),
-            Instant::ZERO,
-        );
+        connection.set_reply(failing_request.sequence, Reply::Close("it failed".into()));
     });
     check_responses_before_close(|connection| {
         let mut unsupported = call::encode(&MetadataRequest::default(), 12, 3, None)
@@ -309,7 +296,6 @@ fn requests_received_before_a_half_close_get_responses() {
         connection.set_reply(
             incoming.sequence,
             Reply::Now(heartbeat_frame(correlation_id)),
-            Instant::ZERO,
         );
         assert_ne!(connection.next_step(), NextConnectionStep::Close);
         assert!(next_sent_bytes(&mut connection).is_some());
@@ -333,11 +319,7 @@ fn a_throttled_client_finishes_only_the_request_that_holds_memory() {
         send(&mut connection, &ProduceRequest::default(), 9, id);
     }
     let first = next_request(&mut connection).unwrap();
-    connection.set_reply(
-        first.sequence,
-        Reply::NoResponse(Duration::from_secs(1)),
-        Instant::ZERO,
-    );
+    connection.set_reply(first.sequence, Reply::NoResponse(Duration::from_secs(1)));
     assert!(!connection.accepts_input());
     connection.set_has_reservation(true);
     assert!(connection.accepts_input() && next_request(&mut connection).is_some());
@@ -361,94 +343,65 @@ fn requests_between_brokers_do_not_wait_for_each_others_replication() {
     assert_eq!(executed::<milena_protocol::AddPartitionsToTxnRequest>(3), 1);
 }
 
-/// A producer that always has another request.
-struct BusyProducer {
-    connection: Connection,
-    request: ProduceRequest,
-    parked: VecDeque<u64>,
-    now: Instant,
+/// Executes and parks a Produce request with this many bytes of records, and returns its sequence.
+fn park_produce(connection: &mut Connection, record_bytes: usize) -> u64 {
+    let topic = TopicProduceData {
+        partition_data: vec![PartitionProduceData {
+            index: 0,
+            records: Some(Records::Bytes(vec![0; record_bytes].into())),
+        }],
+        ..Default::default()
+    };
+    let request = ProduceRequest {
+        topic_data: vec![topic],
+        ..Default::default()
+    };
+    send(connection, &request, 9, 0);
+
+    let sequence = next_request(connection).unwrap().sequence;
+    connection.set_reply(sequence, Reply::Parked);
+    sequence
 }
 
-impl BusyProducer {
-    fn new(request_bytes: usize) -> BusyProducer {
-        let topic = TopicProduceData {
-            partition_data: vec![PartitionProduceData {
-                index: 0,
-                records: Some(Records::Bytes(vec![0; request_bytes].into())),
-            }],
-            ..Default::default()
-        };
-        BusyProducer {
-            connection: Connection::new(Limits::default()),
-            request: ProduceRequest {
-                topic_data: vec![topic],
-                ..Default::default()
-            },
-            parked: VecDeque::new(),
-            now: Instant::ZERO,
-        }
+/// Parks as many requests as the connection admits, responds to them, and returns their number.
+fn requests_in_one_round_trip(connection: &mut Connection, record_bytes: usize) -> usize {
+    let mut parked = Vec::new();
+    while connection.accepts_requests() {
+        parked.push(park_produce(connection, record_bytes));
     }
 
-    fn park_one(&mut self) {
-        send(&mut self.connection, &self.request, 9, 0);
-        let sequence = next_request(&mut self.connection).unwrap().sequence;
-        self.connection.set_reply(sequence, Reply::Parked, self.now);
-        self.parked.push_back(sequence);
+    for sequence in &parked {
+        connection.set_reply(*sequence, Reply::Now(heartbeat_frame(0)));
+        connection.poll_transmit().unwrap();
     }
+    assert!(connection.is_idle());
+    parked.len()
+}
 
-    /// Returns how many requests are admitted. They get their responses after this time, which leaves the connection idle.
-    fn round_trip(&mut self, millis: u64) -> usize {
-        while self.connection.accepts_requests() {
-            self.park_one();
-        }
-        let count = self.parked.len();
-        self.now += Duration::from_millis(millis);
-        for sequence in self.parked.drain(..) {
-            let reply = Reply::Now(heartbeat_frame(0));
-            self.connection.set_reply(sequence, reply, self.now);
-            self.connection.poll_transmit().unwrap();
-        }
-        assert!(self.connection.is_idle());
-        self.connection = Connection::resume(Limits::default(), self.connection.idle_state());
-        count
+#[test]
+fn only_small_produce_requests_share_a_round_trip() {
+    let mut connection = Connection::new(Limits::default());
+    for (record_bytes, expected) in [
+        (100, 100),
+        (5_000, 4),
+        (16_000, 2),
+        (16_384, 1),
+        (300_000, 1),
+    ] {
+        let admitted = [(); 3].map(|()| requests_in_one_round_trip(&mut connection, record_bytes));
+        assert_eq!(admitted, [expected; 3], "{record_bytes} bytes");
     }
 }
 
 #[test]
-fn produce_requests_are_pipelined_only_while_replication_keeps_up() {
-    let mut producer = BusyProducer::new(300_000);
-    let mut admitted = |millis| [(); 5].map(|()| producer.round_trip(millis));
-    assert_eq!(admitted(100), [3, 12, 48, 100, 100]);
-    assert_eq!(admitted(4000), [100, 1, 1, 1, 1]);
-    assert_eq!(admitted(600), [1, 4, 14, 47, 100], "a distant follower");
-}
+fn a_response_for_a_quiet_topic_admits_no_second_large_request() {
+    let mut connection = Connection::new(Limits::default());
+    let small = park_produce(&mut connection, 100);
+    let large = park_produce(&mut connection, 300_000);
 
-#[test]
-fn a_late_produce_request_pauses_its_connection_before_its_response() {
-    let mut producer = BusyProducer::new(300_000);
-    assert_eq!([(); 3].map(|()| producer.round_trip(1)), [3, 12, 48]);
-    producer.park_one();
-    producer.now += Duration::from_secs(3);
-    producer.park_one();
-    assert!(!producer.connection.accepts_requests());
-    producer.connection.set_has_reservation(true);
-    assert!(
-        producer.connection.accepts_requests(),
-        "others wait for that memory"
-    );
-}
+    connection.set_reply(small, Reply::Now(heartbeat_frame(0)));
+    assert!(!connection.accepts_requests());
 
-#[test]
-fn the_small_requests_of_a_quiet_producer_share_a_slow_round_trip() {
-    let mut producer = BusyProducer::new(100);
-    assert_eq!([(); 3].map(|()| producer.round_trip(5000)), [100; 3]);
-}
-
-#[test]
-fn a_small_limit_shrinks_only_if_replication_takes_three_times_the_target() {
-    let mut producer = BusyProducer::new(20_000);
-    let mut settled = |millis| [(); 10].map(|()| producer.round_trip(millis))[9];
-    assert_eq!(settled(500), 100);
-    assert!((2..=7).contains(&settled(3000)));
-    assert_eq!(settled(10_000), 1);
+    connection.set_reply(large, Reply::Now(heartbeat_frame(0)));
+    assert!(connection.accepts_requests());
 }

@@ -451,11 +451,10 @@ impl ConnectionTask {
 
     fn set_replies(&mut self, replies: Replies) {
         self.peer.had_activity = true;
-        let now = self.peer.node.clock.mono();
         for (sequence, reply) in replies {
             self.request_times
                 .on_response(sequence, &self.peer.node.clock);
-            self.connection.set_reply(sequence, reply, now);
+            self.connection.set_reply(sequence, reply);
             self.record_login_outcome();
         }
     }
@@ -560,7 +559,7 @@ impl ConnectionTask {
             .waiting
             .offload_queue(&caller, &incoming)
         {
-            connection.set_reply(sequence, Reply::ParkedBlocking, now.mono);
+            connection.set_reply(sequence, Reply::ParkedBlocking);
             return self
                 .peer
                 .node
@@ -570,7 +569,7 @@ impl ConnectionTask {
             .peer
             .node
             .handle_request(&caller, incoming, &mut self.outbox);
-        connection.set_reply(sequence, reply, now.mono);
+        connection.set_reply(sequence, reply);
         self.deliver_outbox();
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);

@@ -255,7 +255,7 @@ impl NodeContext {
             let is_for_caller =
                 |(reply_to, _): &mut (ReplyTo, Reply)| reply_to.connection == caller;
             for (reply_to, reply) in out.replies.extract_if(.., is_for_caller) {
-                connection.set_reply(reply_to.sequence, reply, self.clock.mono());
+                connection.set_reply(reply_to.sequence, reply);
             }
             self.send_replies(out);
         };
