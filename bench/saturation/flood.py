@@ -15,8 +15,10 @@ from .producers import (
     PARTITIONS,
     TIMEOUT_S,
     VALUE,
+    Config,
     Load,
     Producers,
+    beside_second_topic,
     commits,
     java,
     librdkafka,
@@ -25,7 +27,13 @@ from .producers import (
 )
 
 BALANCED = ["1:2:3", "2:3:1", "3:1:2"] * (PARTITIONS // 3)
-LINK_MB = 4
+ONE_PARTITION = ("1:2:3",)
+# What the manual recommends for a quick recovery from a sick broker.
+SHORT_TIMEOUTS: Config = {
+    "socket.timeout.ms": 5000,
+    "request.timeout.ms": 5000,
+    "topic.metadata.refresh.interval.ms": 5000,
+}
 CONTROL_BATCH = 1 << 5
 
 
@@ -36,6 +44,8 @@ class Scene:
     # The MB/s of the nodes' disks. Without any, the links are capped.
     disks: dict[int, int] = field(default_factory=dict)
     assignment: tuple[str, ...] = tuple(BALANCED)
+    # The MB/s that each node can send, and that it can receive from producers.
+    links: tuple[int, int] = (4, 4)
 
     @property
     def sick_brokers(self) -> set[int]:
@@ -49,7 +59,10 @@ LINK_SCENES = {
     "flood-commits": Scene(commits, burst_mb=200),
     "flood-java": Scene(java),
     "flood-mirror": Scene(mirror),
-    "flood-100": Scene(librdkafka({}, count=100, steady_mb=1)),
+    "flood-100": Scene(librdkafka({}, count=100, steady_mb=1), burst_mb=400),
+    "flood-one-partition": Scene(librdkafka({}, count=1, steady_mb=0), 240, assignment=ONE_PARTITION, links=(8, 8)),
+    "flood-second-topic": Scene(beside_second_topic, 80, assignment=ONE_PARTITION, links=(8, 100)),
+    "flood-short-timeouts": Scene(librdkafka({**SHORT_TIMEOUTS, "enable.idempotence": True}), burst_mb=200),
     "flood-acks-1": Scene(librdkafka({"acks": 1})),
 }
 # The last scene may leave its broker demoted.
@@ -101,7 +114,7 @@ class Observer(Background):
 
     def begin(self) -> None:
         if not self.scene.disks:
-            self.cluster.cap_links(LINK_MB)
+            self.cluster.cap_links(*self.scene.links)
         for node_id, megabytes in self.scene.disks.items():
             self.cluster.volumes[node_id].cap(megabytes, 300)
         self.spawn(self._watch)
@@ -137,7 +150,8 @@ def measure(cluster: LimitedCluster, topic: str) -> Figures:
     scene = (LINK_SCENES | DISK_SCENES)[topic]
     cluster.create_topic(topic, list(scene.assignment))
     with Observer(cluster, topic, scene) as observer:
-        records = scene.produce(Load(cluster, topic, scene.burst_mb * 10**6 // len(VALUE), observer.begin))
+        burst = scene.burst_mb * 10**6 // len(VALUE)
+        records = scene.produce(Load(cluster, topic, len(scene.assignment), burst, observer.begin))
         rate = records * len(VALUE) / 1e6 / (time.monotonic() - observer.began)
         wait_until(f"{topic} is replicated", observer.is_replicated, TIMEOUT_S, 0.2)
         recovery = time.monotonic() - observer.began

@@ -59,12 +59,13 @@ class LimitedCluster(Cluster):
         (group / "memory.limit_in_bytes").write_text(str(mib * MIB))
         return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(group / "cgroup.procs")]
 
-    def cap_links(self, megabytes: float) -> None:
-        """Caps what each node sends from its port to followers and consumers, and separately what it receives there."""
+    def cap_links(self, sent_mb: float, received_mb: float) -> None:
+        """Caps the MB/s that each node sends from its port to followers and consumers, and that it receives there."""
         run(["ip", "link", "set", "lo", "mtu", 9000, "gso_max_size", 16384])
         commands = ["qdisc replace dev lo root handle 1: htb"]
-        ports = (f"{side} {node.port}" for side in ("sport", "dport") for node in self.nodes.values())
-        for flow, port in enumerate(ports, 1):
+        sides = {"sport": sent_mb, "dport": received_mb}
+        caps = ((f"{side} {node.port}", rate) for side, rate in sides.items() for node in self.nodes.values())
+        for flow, (port, megabytes) in enumerate(caps, 1):
             commands += [
                 f"class add dev lo parent 1: classid 1:{flow} htb rate {megabytes}mbps burst 128k cburst 128k",
                 f"filter add dev lo parent 1: protocol ip u32 match ip {port} 0xffff flowid 1:{flow}",

@@ -18,35 +18,43 @@ PARTITIONS = 12
 TIMEOUT_S = 400
 BURST_S = 10
 
+Config = dict[str, object]
+
 
 @dataclass(frozen=True)
 class Load:
     cluster: LimitedCluster
     topic: str
+    partitions: int
     records: int
     # Caps the cluster.
     begin: Callable[[], None]
 
 
+def require_delivery(error: object, _: object) -> None:
+    if error:
+        raise LaunchError(f"a record was not delivered: {error}")
+
+
 class Producers:
     """librdkafka's, with room for a whole burst."""
 
-    def __init__(self, cluster: Cluster, topic: str, count: int, config: dict[str, object]) -> None:
+    def __init__(self, cluster: Cluster, topic: str, count: int, config: Config, partitions: int = PARTITIONS) -> None:
         common = {"bootstrap.servers": cluster.bootstrap, "log_level": 0, "on_delivery": self._on_delivery}
         self.all = [Producer({**common, **config}) for _ in range(count)]
         self.topic = topic
+        self.partitions = partitions
         self.sent = 0
         self.acknowledged = 0
 
-    def _on_delivery(self, error: object, _: object) -> None:
-        if error:
-            raise LaunchError(f"a record was not delivered: {error}")
+    def _on_delivery(self, error: object, message: object) -> None:
+        require_delivery(error, message)
         self.acknowledged += 1
 
     def send_up_to(self, total: float) -> None:
         while self.sent < total:
             turn, index = divmod(self.sent, len(self.all))
-            self.all[index].produce(self.topic, VALUE, partition=(turn + index) % PARTITIONS)
+            self.all[index].produce(self.topic, VALUE, partition=(turn + index) % self.partitions)
             self.sent += 1
         for producer in self.all:
             producer.poll(0)
@@ -57,12 +65,12 @@ class Producers:
         return self.acknowledged
 
 
-def librdkafka(config: dict[str, object], count: int = 6, steady_mb: float = 2) -> Callable[[Load], int]:
+def librdkafka(config: Config, count: int = 6, steady_mb: float = 2) -> Callable[[Load], int]:
     """A burst, and then a steady rate until less than three seconds of it are waiting."""
     steady_rate = steady_mb * 1e6 / len(VALUE)
 
     def produce(load: Load) -> int:
-        producers = Producers(load.cluster, load.topic, count, config)
+        producers = Producers(load.cluster, load.topic, count, config, load.partitions)
         load.begin()
         began = time.monotonic()
 
@@ -75,6 +83,22 @@ def librdkafka(config: dict[str, object], count: int = 6, steady_mb: float = 2) 
         return producers.flush()
 
     return produce
+
+
+def beside_second_topic(load: Load) -> int:
+    """One producer with a timeout of 6 s also sends a tiny record to another topic of the same leader every 20 ms."""
+    second_topic = f"second-{load.topic}"
+    load.cluster.create_topic(second_topic, ["1:2:3"])
+    producers = Producers(load.cluster, load.topic, 1, {"request.timeout.ms": 6000}, load.partitions)
+    load.begin()
+
+    def is_drained() -> bool:
+        producers.send_up_to(min(load.records, producers.sent + 100))
+        producers.all[0].produce(second_topic, b"x", on_delivery=require_delivery)
+        return producers.acknowledged == load.records
+
+    wait_until(f"the backlog of {load.topic} is gone", is_drained, TIMEOUT_S, 0.02)
+    return producers.flush()
 
 
 def transactions(load: Load) -> int:
