@@ -5,8 +5,11 @@ use std::io::{self, Write};
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::Any;
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+};
 
+use super::empty_any;
 use super::model::Protobuf;
 use super::names::join;
 use crate::error::{Budget, Error, Limit, Result, bad_data};
@@ -32,8 +35,8 @@ pub fn decode(schema: &Protobuf, mut payload: &[u8], notation: Notation) -> Resu
         descriptor = child.ok_or_else(missing)?;
     }
     let budget = &mut Budget::for_conversion();
-    let message = decode_message(descriptor, payload, budget)?;
-    check_message(&message, 0, budget)?;
+    let mut message = decode_message(descriptor, payload, budget)?;
+    prepare_message(&mut message, 0, budget)?;
     let mut out = Bounded {
         bytes: Vec::new(),
         is_full: false,
@@ -46,7 +49,8 @@ pub fn decode(schema: &Protobuf, mut payload: &[u8], notation: Notation) -> Resu
         return Err(Error::Limit(Limit::RecordBytes));
     }
     result.map_err(bad_data)?;
-    String::from_utf8(out.bytes).map_err(bad_data)
+    let json = String::from_utf8(out.bytes).map_err(bad_data)?;
+    Ok(empty_any::remove_placeholders(json))
 }
 
 /// Two bytes of input can become a message in memory, so the input is charged before it is decoded.
@@ -60,37 +64,56 @@ fn decode_message(
 }
 
 /// `prost` limits the nesting of one message, but printing an `Any` decodes its content with a new limit. This walk
-/// bounds the total nesting first.
-fn check_message(message: &DynamicMessage, depth: usize, budget: &mut Budget) -> Result<()> {
+/// bounds the total nesting first. It also makes each empty `Any` printable.
+fn prepare_message(message: &mut DynamicMessage, depth: usize, budget: &mut Budget) -> Result<()> {
     Limit::Depth.check(depth)?;
     let descriptor = message.descriptor();
     if descriptor.full_name() == "google.protobuf.Any"
-        && let Ok(any) = message.transcode_to::<Any>()
-        && let Some(name) = any.type_url.rsplit('/').next()
-        && let Some(inner) = descriptor.parent_pool().get_message_by_name(name)
+        && let Ok(mut any) = message.transcode_to::<Any>()
     {
-        return check_message(
-            &decode_message(inner, &any.value, budget)?,
-            depth + 1,
-            budget,
-        );
+        prepare_any(&mut any, descriptor.parent_pool(), depth, budget)?;
+        message.clear();
+        return message.transcode_from(&any).map_err(bad_data);
     }
-    let mut values = message
-        .fields()
-        .map(|(_, value)| value)
-        .chain(message.extensions().map(|(_, value)| value));
-    values.try_for_each(|value| check_value(value, depth + 1, budget))
+
+    for (_, value) in message.fields_mut() {
+        prepare_value(value, depth + 1, budget)?;
+    }
+    for (_, value) in message.extensions_mut() {
+        prepare_value(value, depth + 1, budget)?;
+    }
+    Ok(())
 }
 
-fn check_value(value: &Value, depth: usize, budget: &mut Budget) -> Result<()> {
+fn prepare_any(
+    any: &mut Any,
+    pool: &DescriptorPool,
+    depth: usize,
+    budget: &mut Budget,
+) -> Result<()> {
+    if *any == Any::default() {
+        any.type_url = empty_any::TYPE_URL.into();
+        return budget.spend(any.type_url.len());
+    }
+
+    let name = any.type_url.rsplit('/').next().unwrap_or_default();
+    if let Some(descriptor) = pool.get_message_by_name(name) {
+        let mut content = decode_message(descriptor, &any.value, budget)?;
+        prepare_message(&mut content, depth + 1, budget)?;
+        any.value = content.encode_to_vec();
+    }
+    Ok(())
+}
+
+fn prepare_value(value: &mut Value, depth: usize, budget: &mut Budget) -> Result<()> {
     match value {
-        Value::Message(message) => check_message(message, depth, budget),
+        Value::Message(message) => prepare_message(message, depth, budget),
         Value::List(items) => items
-            .iter()
-            .try_for_each(|it| check_value(it, depth, budget)),
+            .iter_mut()
+            .try_for_each(|item| prepare_value(item, depth, budget)),
         Value::Map(map) => map
-            .values()
-            .try_for_each(|it| check_value(it, depth, budget)),
+            .values_mut()
+            .try_for_each(|item| prepare_value(item, depth, budget)),
         _ => Ok(()),
     }
 }

@@ -23,6 +23,13 @@ pub fn is_identifier(word: &str) -> bool {
         && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
+/// Unlike protoc, Confluent's registry accepts hyphens and a leading digit. Kafka Connect's converter relies on that,
+/// because it derives packages from the names of servers and tables.
+fn is_package_part(word: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
+    !word.is_empty() && word.chars().all(is_allowed)
+}
+
 impl<'a> Lexer<'a> {
     pub fn new(text: &'a str) -> Lexer<'a> {
         Lexer::with_line_ends(text, false)
@@ -116,12 +123,20 @@ impl<'a> Lexer<'a> {
         Ok(name)
     }
 
-    /// A dotted name, which can start with a dot.
+    /// The name of a type or an option, which can start with a dot and a package.
     pub fn path(&mut self) -> Result<String> {
+        self.dotted_name(is_identifier)
+    }
+
+    pub fn package(&mut self) -> Result<String> {
+        self.dotted_name(is_package_part)
+    }
+
+    fn dotted_name(&mut self, is_last_part: fn(&str) -> bool) -> Result<String> {
         let start = self.rest;
         let name = self.dotted()?;
         let mut parts = name.strip_prefix('.').unwrap_or(&name).split('.');
-        if !parts.all(is_identifier) {
+        if !parts.next_back().is_some_and(is_last_part) || !parts.all(is_package_part) {
             self.rest = start;
             return Err(self.expected("a name"));
         }

@@ -13,7 +13,7 @@ use prost_reflect::prost_types::{
 
 use super::names::{file_of, join, search};
 use super::syntax::File;
-use super::{builtin, lower, model, repair};
+use super::{builtin, empty_any, lower, model, repair};
 use crate::error::{Error, Limit, Result, invalid};
 use crate::format::{Dependency, abridge};
 
@@ -202,12 +202,13 @@ impl<'a> Linker<'a> {
             return Ok(true);
         }
         if let Some(well_known) = DescriptorPool::global().get_file_by_name(path) {
-            let proto = well_known.file_descriptor_proto();
+            let mut proto = well_known.file_descriptor_proto().clone();
+            empty_any::declare_placeholder(&mut proto);
             for import in &proto.dependency {
                 self.import(import)?;
             }
             self.pool
-                .add_file_descriptor_proto(proto.clone())
+                .add_file_descriptor_proto(proto)
                 .map_err(invalid)?;
             return Ok(true);
         }

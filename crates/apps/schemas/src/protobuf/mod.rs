@@ -8,6 +8,7 @@ mod builtin;
 mod compatibility;
 mod confluent;
 mod data;
+mod empty_any;
 mod lexer;
 mod lift;
 mod link;

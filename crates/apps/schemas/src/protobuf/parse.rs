@@ -36,7 +36,7 @@ fn declarations(lexer: &mut Lexer) -> Result<File> {
     }
     while !lexer.peek().is_empty() {
         if file.package.is_none() && lexer.eat("package") {
-            file.package = Some(lexer.path()?);
+            file.package = Some(lexer.package()?);
             lexer.expect(";")?;
         } else if lexer.eat("import") {
             let list = if lexer.eat("public") {

@@ -146,3 +146,53 @@ fn a_descriptor_is_stored_as_confluents_registry_stores_it() {
     );
     assert!(options(&texts[0]).starts_with("[lazy=true,") && texts[0].contains("(a.b.pii) = true"));
 }
+
+#[test]
+fn a_package_can_have_hyphens_and_leading_digits() {
+    for package in ["my-db.public.t", "db.2024", "1st.db"] {
+        let text = format!(
+            "syntax = \"proto3\"; package {package}; message M {{ N n = 1; }} message N {{}}"
+        );
+        let schema = parse(Protobuf, &text);
+        assert_round_trip(&schema, r#"{"n":{}}"#);
+
+        // These forms also have the package in the names of types.
+        let normalized = schema.normalized_text().unwrap();
+        assert!(
+            normalized.contains(&format!(".{package}.N n = 1;")),
+            "{normalized}"
+        );
+        for form in [normalized, schema.formatted("serialized").unwrap().unwrap()] {
+            assert_eq!(reasons(&parse(Protobuf, &form), &schema), "");
+        }
+    }
+    for invalid in [
+        "package a..b;",
+        "package a+b;",
+        "package ;",
+        "message my-message {}",
+    ] {
+        assert!(Schema::parse(Protobuf, invalid, &[]).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn an_empty_any_is_an_empty_object() {
+    let declarations =
+        "import \"google/protobuf/any.proto\"; message M { google.protobuf.Any one = 1;
+        repeated google.protobuf.Any list = 2; map<string, google.protobuf.Any> named = 3; }";
+    let schema = parse(Protobuf, &proto3(declarations));
+    for (payload, json) in [
+        (&b"\0\x0a\0"[..], r#"{"one":{}}"#),
+        (b"\0\x12\0\x12\0", r#"{"list":[{},{}]}"#),
+        (b"\0\x1a\x03\x0a\x01k", r#"{"named":{"k":{}}}"#),
+        (
+            b"\0\x0a\x0d\x0a\x07t/a.b.M\x12\x02\x0a\0",
+            r#"{"one":{"@type":"t/a.b.M","one":{}}}"#,
+        ),
+    ] {
+        assert_eq!(schema.decode(payload).unwrap(), json);
+    }
+    // Content without a type must not disappear.
+    assert!(schema.decode(b"\0\x0a\x03\x12\x01x").is_err());
+}
