@@ -113,6 +113,19 @@ impl Schema {
         }
     }
 
+    /// Whether the schema itself has Confluent's inline tags, by which rules select fields. A text that only quotes
+    /// such a tag counts too.
+    pub fn has_tags(&self) -> bool {
+        let text = self.text();
+        match self.format() {
+            Format::Avro | Format::Json => text.contains(r#""confluent:tags":"#),
+            Format::Protobuf => {
+                text.contains("_meta).tags")
+                    || (text.contains("_meta)") && text.contains(" tags: "))
+            }
+        }
+    }
+
     /// The additional checks of `validateFields`: a Protobuf schema must be valid for protoc, and the name of a JSON
     /// property must not start with `$$`.
     pub fn validate_fields(&self) -> Result<()> {

@@ -40,15 +40,14 @@ pub struct Proposal {
     pub normalize: bool,
     /// Registers the schema without checking its compatibility.
     pub force: bool,
+    /// Requests that the schema inherits the inline tags of the latest version.
+    pub propagates_tags: bool,
 }
 
 impl Proposal {
     pub fn from_json(json: &Json, normalize: bool) -> Result<Proposal> {
         let has_items = |key| json.get(key).is_some_and(|it| !it.items().is_empty());
-        if has_items("schemaTagsToAdd")
-            || has_items("schemaTagsToRemove")
-            || json.get("propagateSchemaTags") == Some(&Json::Bool(true))
-        {
+        if has_items("schemaTagsToAdd") || has_items("schemaTagsToRemove") {
             return Err(Error::NotPermitted(
                 "Editing the tags of a schema is not supported".into(),
             ));
@@ -64,7 +63,18 @@ impl Proposal {
                 .transpose()?,
             normalize,
             force: false,
+            propagates_tags: json.get("propagateSchemaTags") == Some(&Json::Bool(true)),
         })
+    }
+
+    /// Whether a version has the id and the number that the proposal requires, if any.
+    pub fn selects(&self, version: &Version, latest: &Version) -> bool {
+        let has_number = match self.version {
+            None => true,
+            Some(VersionSelector::Latest) => version.number == latest.number,
+            Some(VersionSelector::Number(number)) => version.number == number,
+        };
+        has_number && self.id.is_none_or(|id| id == version.schema.id)
     }
 }
 
@@ -176,17 +186,28 @@ impl State {
     /// Finds the version of a subject that has the proposed schema.
     pub fn look_up(&self, subject: &str, proposal: &Proposal, filter: Filter) -> Result<&Version> {
         self.require_subject(subject, filter)?;
+        let versions: Vec<&Version> = self.versions(subject, filter).collect();
+        self.look_up_among(subject, proposal, &versions)
+    }
+
+    /// Like [`State::look_up`], for some of the subject's versions, oldest first.
+    pub fn look_up_among<'a>(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        versions: &[&'a Version],
+    ) -> Result<&'a Version> {
         if proposal.definition.text.trim().is_empty() {
             return Err(Error::SchemaNotFound(None));
         }
         let config = self.config_in_effect(subject);
         let mut search = self.search(subject, proposal, &config)?;
-        if let Some(found) = self.find(self.versions(subject, filter), &search) {
+        if let Some(found) = self.find(versions.iter().copied(), &search) {
             return Ok(found);
         }
         let latest = self.versions(subject, Filter::Live).next_back();
         inherit(&mut search.definition, latest, &config)?;
-        self.find(self.versions(subject, filter), &search)
+        self.find(versions.iter().copied(), &search)
             .ok_or(search.error.unwrap_or(Error::SchemaNotFound(None)))
     }
 
@@ -315,7 +336,11 @@ impl State {
                 ..proposal.definition
             };
         }
-        if let Some(existing) = self.find_existing(subject, &proposal, &config)? {
+        let existing = self.find_existing(subject, &proposal, &config)?;
+        if let Some(latest) = latest.filter(|_| proposal.propagates_tags) {
+            self.require_no_tags_to_propagate(latest, existing)?;
+        }
+        if let Some(existing) = existing {
             return Ok(Decision {
                 records: Vec::new(),
                 result: existing.clone(),
@@ -347,23 +372,46 @@ impl State {
         })
     }
 
-    /// An import needs only valid syntax, so that it can copy whatever another registry has accepted.
+    /// Tags cannot be copied into another schema. Dropping them instead could turn off a rule that encrypts a field.
+    fn require_no_tags_to_propagate(
+        &self,
+        latest: &Version,
+        existing: Option<&Version>,
+    ) -> Result<()> {
+        let is_repeat = existing.is_some_and(|version| version.number == latest.number);
+        if is_repeat || !self.parse(latest)?.has_tags() {
+            return Ok(());
+        }
+        Err(Error::NotPermitted(format!(
+            "Propagating the tags of version {} is not supported: add them to the new schema, and turn off \
+             propagate.schema.tags",
+            latest.number
+        )))
+    }
+
+    /// An import stores a text that cannot be parsed as it is, so that it can copy whatever another registry has.
     fn import_definition(
         &self,
         subject: &str,
         proposal: &Proposal,
         config: &Config,
     ) -> Result<Definition> {
-        let mut definition = self.with_versions(subject, proposal, Filter::All)?;
-        match self.candidate(subject, proposal, config, false) {
-            Ok(candidate) => self.with_known_text(subject, candidate),
-            Err(error @ Error::InvalidSchema(_)) => {
-                definition.text = Schema::unchecked_text(definition.format, &definition.text)
-                    .map_err(|_| error)?;
-                Ok(definition)
-            }
-            Err(error) => Err(error),
+        let sent = self.with_versions(subject, proposal, Filter::All)?;
+        if let Ok(candidate) = self.candidate(subject, proposal, config, false) {
+            return self.with_known_text(subject, candidate);
         }
+        // Earlier releases stored such a schema in its printed form, if its syntax was valid.
+        let printed = Schema::unchecked_text(sent.format, &sent.text);
+        let mut users = proposal
+            .id
+            .into_iter()
+            .flat_map(|id| self.users(subject::context(subject), id));
+        Ok(match (printed, users.next()) {
+            (Ok(text), Some(known)) if known.schema.definition.text == text => {
+                Definition { text, ..sent }
+            }
+            _ => sent,
+        })
     }
 
     /// The definition and the number of a new version, if it is valid and compatible.
@@ -423,15 +471,12 @@ impl State {
             return Ok(None);
         };
         let mut search = self.search(subject, proposal, config)?;
+        // If a subject has only the text that is not normalized, Confluent's registry adds the normalized one.
+        search.matches_sent_text =
+            search.error.is_some() || !self.normalizes(subject, proposal, config);
         let eligible = || {
-            let with_id = self
-                .versions(subject, Filter::Live)
-                .filter(|it| proposal.id.is_none_or(|id| id == it.schema.id));
-            with_id.filter(|it| match proposal.version {
-                None => true,
-                Some(VersionSelector::Latest) => it.number == latest.number,
-                Some(VersionSelector::Number(number)) => it.number == number,
-            })
+            let live = self.versions(subject, Filter::Live);
+            live.filter(|version| proposal.selects(version, latest))
         };
         let settings = [
             "defaultMetadata",

@@ -34,6 +34,8 @@ pub(super) struct Search {
     pub definition: Definition,
     /// Why the schema cannot be parsed, if it cannot.
     pub error: Option<Error>,
+    /// Whether a version matches if it has the bytes that were sent, even if they are not among `texts`.
+    pub matches_sent_text: bool,
     /// The texts that may have been stored, in order of precedence.
     texts: Vec<String>,
     /// The definition before it was printed and normalized.
@@ -71,6 +73,7 @@ impl State {
                 comparable: candidate.schema.comparable_text().map(hash),
                 definition: candidate.definition,
                 error: None,
+                matches_sent_text: true,
                 sent,
             },
             Err(error) => Search {
@@ -80,6 +83,7 @@ impl State {
                 comparable: None,
                 definition: sent.clone(),
                 error: Some(error),
+                matches_sent_text: true,
                 sent,
             },
         })
@@ -133,7 +137,7 @@ impl State {
         };
         let by_bytes = || {
             newest(&sent.references, &|it| {
-                it.schema.definition.text == sent.text
+                search.matches_sent_text && it.schema.definition.text == sent.text
             })
         };
         let by_equivalence = || {

@@ -65,15 +65,107 @@ fn an_unparsable_version_is_found_and_listed_but_never_compatible() {
 }
 
 #[test]
-fn an_import_needs_only_valid_syntax() {
+fn an_import_stores_an_unparsable_text_as_it_is() {
+    for (kind, text) in [
+        ("AVRO", r#" "Missing""#),
+        ("JSON", r#"{ "$ref": "x" }"#),
+        ("JSON", "{"),
+        ("JSON", &"[".repeat(300)),
+        ("PROTOBUF", "edition = \"2023\";"),
+    ] {
+        let mut registry = Registry::default();
+        let import = format!(
+            r#"POST /subjects/s/versions {{"id":4,{}"#,
+            &body(kind, text).to_string()[1..]
+        );
+        registry.check(r#"PUT /mode {"mode":"IMPORT"} => .."#);
+        for _ in 0..2 {
+            registry.check(&format!(r#"{import} => {{"version":1,"id":4,.."#));
+        }
+        assert_eq!(registry.call("GET /schemas/ids/4/schema"), text);
+
+        registry.check(r#"PUT /mode {"mode":"READWRITE"} => .."#);
+        registry.assert_finds("s", kind, text, "4");
+        assert_eq!(registry.id("s/versions?normalize=true", kind, text), "4");
+    }
+}
+
+#[test]
+fn an_import_keeps_the_printed_text_that_its_id_already_has() {
     Registry::default().check(
         r#"
         PUT /mode {"mode":"IMPORT"} => ..
         POST /subjects/s/versions {"id":4,"schemaType":"JSON","schema":"{\"$ref\":\"x\"}"} => {"version":1,"id":4,..
         POST /subjects/s {"schemaType":"JSON","schema":"{ \"$ref\": \"x\" }"} => .."id":4..
-        POST /subjects/s/versions {"id":5,"schemaType":"JSON","schema":"{"} => error 42201
+        POST /subjects/t/versions {"id":4,"schemaType":"JSON","schema":"{ \"$ref\": \"x\" }"} => {"version":1,"id":4,..
         "#,
     );
+}
+
+#[test]
+fn registering_a_stored_text_with_normalize_adds_the_normalized_version() {
+    for (kind, text) in [
+        ("JSON", r#"{"type":"object","title":"T"}"#),
+        (
+            "PROTOBUF",
+            "message M { optional int32 b = 2; optional int32 a = 1; }",
+        ),
+    ] {
+        let mut registry = Registry::default();
+        assert_eq!(registry.id("s/versions", kind, text), "1");
+        let stored = registry.call("GET /schemas/ids/1/schema");
+        assert_eq!(registry.id("s?normalize=true", kind, &stored), "1");
+
+        for target in [
+            "s/versions?normalize=true",
+            "s/versions?normalize=true",
+            "s?normalize=true",
+        ] {
+            assert_eq!(registry.id(target, kind, &stored), "2", "{target}");
+        }
+        registry.assert_finds("s", kind, &stored, "1");
+    }
+}
+
+#[test]
+fn propagating_tags_fails_only_if_there_are_any() {
+    let message = |option: &str| {
+        format!(
+            "import \"confluent/meta.proto\"; message M {{ optional int32 tags = 1 [{option}]; }}"
+        )
+    };
+    let documented = message(r#"(confluent.field_meta) = { doc: "d" }"#);
+    for (kind, plain, tagged) in [
+        (
+            "AVRO",
+            r#""int""#,
+            r#"{"type":"int","confluent:tags":["PII"]}"#,
+        ),
+        ("JSON", "{}", r#"{"confluent:tags":["PII"]}"#),
+        (
+            "PROTOBUF",
+            &documented,
+            &message(r#"(confluent.field_meta).tags = "PII""#),
+        ),
+        (
+            "PROTOBUF",
+            &documented,
+            &message(r#"(confluent.field_meta)={tags:["PII"]}"#),
+        ),
+    ] {
+        let mut registry = Registry::default();
+        for (text, response) in [
+            (plain, r#"{"version":1,.."#),
+            (tagged, r#"{"version":2,.."#),
+            (tagged, r#"{"version":2,.."#),
+            (plain, "error 42205"),
+        ] {
+            let members = &body(kind, text).to_string()[1..];
+            registry.check(&format!(
+                r#"POST /subjects/s/versions {{"propagateSchemaTags":true,{members} => {response}"#
+            ));
+        }
+    }
 }
 
 #[test]

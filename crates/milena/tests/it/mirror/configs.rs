@@ -138,3 +138,20 @@ fn a_config_that_only_the_target_has_is_kept() {
     );
     assert_contains(&output, "Subject s has a config only in the target");
 }
+
+#[test]
+fn a_schema_that_cannot_be_parsed_is_copied_and_stops_no_records() {
+    let (pair, [from, to], flags) = with_registries();
+    let text = "edition = \"2023\"; message M {}";
+    let body = json!({"id": 7, "schemaType": "PROTOBUF", "schema": text});
+    call(from, "PUT /mode", "", r#"{"mode": "IMPORT"}"#);
+    assert_eq!(
+        call(from, "POST /subjects/s/versions", "", &body.to_string())["id"],
+        7
+    );
+    write(&mut pair.wires().0, "t", "a");
+
+    let _mirror = pair.mirror(&flags);
+    pair.wait_for_offset("t", LATEST, 1);
+    assert_eq!(call(to, "GET /schemas/ids/7", "", "")["schema"], text);
+}
