@@ -90,8 +90,11 @@ impl State {
         {
             return Err(Error::ContextNotEmpty(context.into()));
         }
+        let tombstones = self.tombstones(&Key::Context(context.into())).into_iter();
         Ok(Decision {
-            records: self.tombstones(&Key::Context(context.into())),
+            records: tombstones
+                .map(|record| self.check_size(record))
+                .collect::<Result<_>>()?,
             result: (),
         })
     }

@@ -151,7 +151,10 @@ fn stopped() -> KafkaError {
 pub fn failure(error: KafkaError) -> Error {
     if error.is_retriable() {
         Error::StoreTimeout(error.to_string())
-    } else if error.code() == Some(ErrorCode::MessageTooLarge) {
+    } else if matches!(
+        error.code(),
+        Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+    ) {
         Error::TooLargeForTopic
     } else {
         Error::Store(error.to_string())

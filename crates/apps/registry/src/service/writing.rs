@@ -7,6 +7,7 @@ use bytes::Bytes;
 use milena_base::ErrorCode;
 use milena_client::now_millis;
 use milena_http_client::{Method, Request as PeerRequest, Url};
+use tokio::sync::MutexGuard;
 use tokio::time::sleep;
 
 use super::Service;
@@ -95,7 +96,7 @@ impl Service {
                 sleep(RETRY_PAUSE / 5).await;
                 continue;
             }
-            let _write_guard = self.write_lock.lock().await;
+            let write_guard = self.write_lock.lock().await;
             let latest = self.store.current();
             if latest.next_offset != snapshot.next_offset {
                 if latest.writer != writer || latest.next_offset < snapshot.next_offset {
@@ -109,7 +110,7 @@ impl Service {
                 return Ok(outcome.response);
             }
             let event = self.begin_audit(request, change.origin, &outcome.response);
-            let appended = self.append(&snapshot, outcome.records).await;
+            let appended = self.append(&snapshot, outcome.records, write_guard).await;
             event.finish(appended == Ok(true));
             if appended? {
                 return Ok(outcome.response);
@@ -133,7 +134,12 @@ impl Service {
     }
 
     /// Appends records directly after `base`. Returns false if another batch took that place.
-    async fn append(&self, base: &Snapshot, mut records: Vec<Record>) -> Result<bool> {
+    async fn append(
+        &self,
+        base: &Snapshot,
+        mut records: Vec<Record>,
+        write_guard: MutexGuard<'_, ()>,
+    ) -> Result<bool> {
         let is_takeover = base.writer.as_ref() != Some(&self.identity);
         // Compaction removes tombstones, but the last batch must remain, because it shows the next sequence number.
         if is_takeover || records.last().is_some_and(|it| it.value.is_none()) {
@@ -141,6 +147,7 @@ impl Service {
         }
         let sequence = base.next_sequence;
         let records = Arc::<[Record]>::from(records);
+        let mut write_guard = Some(write_guard);
         let current = loop {
             let conflicts = [
                 ErrorCode::OutOfOrderSequenceNumber,
@@ -155,6 +162,9 @@ impl Service {
             if current.next_sequence != sequence || current.topic != base.topic {
                 break current;
             }
+            // The batch itself may be the cause, for example if it exceeds socket.request.max.bytes. Other changes
+            // need not wait for it, because the sequence number admits only one of the competing batches.
+            drop(write_guard.take());
             sleep(RETRY_PAUSE).await;
         };
         let receipt = current.receipts.iter().find(|it| it.sequence == sequence);

@@ -254,3 +254,38 @@ fn a_version_takes_little_more_memory_than_its_text() {
         used.bytes_current / VERSIONS
     );
 }
+
+/// `Registry::call` panics if replay skips a record that a request has produced.
+#[test]
+fn any_text_in_a_change_is_stored_or_refused() {
+    let requests = [
+        r#"POST /subjects/TEXT/versions {"schema":"\"int\""}"#,
+        r#"POST /contexts/.TEXT/subjects/s/versions {"schema":"\"int\""}"#,
+        r#"POST /subjects/s/versions {"schema":"\"int\"","metadata":{"properties":{"TEXT":"TEXT"}}}"#,
+        r#"POST /subjects/s/versions {"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"r","type":"TEXT"}]}}"#,
+        r#"PUT /config/TEXT {"compatibility":"NONE"}"#,
+        r#"PUT /config/s {"alias":"TEXT"}"#,
+        r#"PUT /mode/TEXT {"mode":"READONLY"}"#,
+        "DELETE /config/TEXT",
+        "DELETE /mode/TEXT",
+        "DELETE /contexts/.TEXT",
+        "DELETE /subjects/TEXT",
+    ];
+    let record_bytes_max = 50_000;
+    for text in [
+        "x".repeat(32_768),
+        "x".repeat(record_bytes_max),
+        "%FF".repeat(1000),
+        "\\u0000%00".into(),
+    ] {
+        for request in requests {
+            let mut registry = Registry::default();
+            registry.state.options.record_bytes_max = record_bytes_max;
+            registry.call(&request.replace("TEXT", &text));
+            for record in &registry.topic {
+                let bytes = record.key.len() + record.value.as_ref().map_or(0, Vec::len);
+                assert!(bytes <= record_bytes_max, "{request}: {bytes}");
+            }
+        }
+    }
+}
