@@ -121,6 +121,7 @@ pub fn start(
     let tls_listener = tls_listener.to_owned();
     let settings = settings.with_current_tls(move |key| broker.tls_setting(&tls_listener, key));
     let settings = settings.with_audit(node_audit(ready));
+    let settings = settings.with_memory_budget(ready.view.memory_budget_bytes());
     let has_acls = config.has_authorizer();
     Registry::start(
         settings,

@@ -299,6 +299,7 @@ impl Parser<'_> {
             }
             items.push(self.value(depth + 1)?);
         }
+        items.shrink_to_fit();
         Ok(Json::Array(items))
     }
 
@@ -315,6 +316,8 @@ impl Parser<'_> {
             }
             members.push((key, self.value(depth + 1)?));
         }
+        // Most objects of a schema have fewer members than the smallest capacity of a vector.
+        members.shrink_to_fit();
         Ok(Json::Object(without_repeated_keys(members)))
     }
 

@@ -530,3 +530,70 @@ fn a_separate_registry_is_the_writer_until_it_ends() {
     assert_eq!(register(embedded, "third", "", "c")["id"], 3);
     node_dir.wait_for_log(takeover);
 }
+
+#[test]
+fn a_record_that_the_broker_rejects_fails_only_its_request() {
+    let [port] = free_ports();
+    let node_dir = with_registry(NodeDir::new(), port).with("socket.request.max.bytes", "100000");
+    let node = node_dir.start();
+    assert_eq!(register(port, "first", "", "a")["id"], 1);
+    run(
+        &node,
+        "kafka-configs",
+        "--alter --topic _schemas --add-config max.message.bytes=10000",
+    );
+    until("the topic has its limit", || {
+        run(&node, "kafka-configs", "--describe --topic _schemas")
+            .contains("=10000 ")
+            .then_some(())
+    });
+    let register_large = move |bytes: usize| {
+        let schema = json!({"type": "int", "note": "x".repeat(bytes)});
+        let body = json!({"schema": schema.to_string()}).to_string();
+        http(port, "POST /subjects/large/versions", "", &body)
+    };
+    let (_, rejection) = register_large(20_000).unwrap();
+    assert!(rejection.contains("42209"), "{rejection}");
+
+    // The broker closes the connection without a reason, so the registry retries until the request times out.
+    let retried = std::thread::spawn(move || register_large(200_000));
+    node_dir.wait_for_log("invalid frame size");
+    assert_eq!(register(port, "second", "", "b")["id"], 2);
+    assert_eq!(get(port, "/subjects"), json!(["first", "second"]));
+    node.kill();
+    assert_eq!(retried.join().unwrap(), None);
+}
+
+#[test]
+fn large_schemas_take_turns_or_are_refused() {
+    let [port] = free_ports();
+    let node_dir =
+        with_registry(NodeDir::new(), port).with_variable("MILENA_MEMORY_BYTES", "134217728");
+    let node = node_dir.start();
+    let check = |field_count: usize| {
+        let fields: Value = (0..field_count)
+            .map(|index| json!({"name": format!("f{index}"), "type": "int"}))
+            .collect();
+        let schema = json!({"type": "record", "name": "Order", "fields": fields});
+        let body = json!({"schema": schema.to_string()}).to_string();
+        // On a busy machine, a request can time out before its turn.
+        (0..4)
+            .map(|_| call(port, "POST /compatibility/subjects/s/versions", "", &body))
+            .find(|response| response["error_code"] != 50002)
+            .expect("a response in time")
+    };
+    assert_eq!(check(10)["is_compatible"], true);
+    let idle_mib = node.peak_mib();
+
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| assert_eq!(check(35_000)["is_compatible"], true));
+        }
+    });
+    assert_eq!(check(100_000)["error_code"], 42209);
+    assert!(
+        node.peak_mib() < idle_mib + 64,
+        "{idle_mib} MiB grew to {}",
+        node.peak_mib()
+    );
+}

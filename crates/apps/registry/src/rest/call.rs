@@ -1,15 +1,54 @@
 //! What all handlers share: parameters, the body, authorization, paging, and the JSON form of a version.
 
-use milena_schemas::Limit;
-use milena_schemas::json::Json;
+use std::cell::Cell;
+use std::collections::BTreeSet;
 
+use milena_schemas::json::Json;
+use milena_schemas::{Format, Limit};
+
+use super::imports;
 use super::message::{Authorize, Operation, Outcome, Resource};
 use crate::rules::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
-use crate::rules::{Definition, Error, Filter, Proposal, Reference, Result, State, Version};
+use crate::rules::{
+    Definition, Error, Filter, Proposal, Reference, Result, State, Version, memory_to_parse,
+};
+
+/// The memory that one request may use for parsing.
+#[derive(Debug)]
+pub struct MemoryLimit {
+    bytes: usize,
+    is_exceeded: Cell<bool>,
+}
+
+impl MemoryLimit {
+    pub fn new(bytes: usize) -> MemoryLimit {
+        MemoryLimit {
+            bytes,
+            is_exceeded: Cell::new(false),
+        }
+    }
+
+    /// Whether a higher limit could have changed the response.
+    pub fn is_exceeded(&self) -> bool {
+        self.is_exceeded.get()
+    }
+
+    fn require(&self, needed: usize) -> Result<()> {
+        if needed <= self.bytes {
+            return Ok(());
+        }
+        self.is_exceeded.set(true);
+        Err(Error::TooLargeForMemory {
+            needed,
+            available: self.bytes,
+        })
+    }
+}
 
 pub struct Call<'a> {
     pub state: &'a State,
     pub authorize: Authorize<'a>,
+    pub memory: &'a MemoryLimit,
     /// From the path prefix `/contexts/NAME`.
     pub context: Option<String>,
     pub parameters: Vec<(String, String)>,
@@ -68,6 +107,10 @@ impl Call<'_> {
     }
 
     pub fn json(&self) -> Result<Json> {
+        // The format is not known yet. Plain JSON takes no more memory than Avro, which is parsed from it.
+        self.memory
+            .require(memory_to_parse(Format::Avro, self.body))?;
+
         let malformed =
             |reason: String| Error::BadRequest(format!("The request body is malformed: {reason}"));
         let text = str::from_utf8(self.body).map_err(|error| malformed(error.to_string()))?;
@@ -81,27 +124,87 @@ impl Call<'_> {
         }
     }
 
-    /// The schema in the body, after checking that the user may read what it refers to.
+    /// The schema in the body, after checking that the user may use what it refers to, and that it fits into memory.
     pub fn proposal(&self, subject: &str) -> Result<Proposal> {
         let proposal = Proposal::from_json(&self.json()?, self.flag("normalize"))?;
-        self.require_references(subject::context(subject), &proposal.definition.references)?;
+        let context = subject::context(subject);
+        let references = &proposal.definition.references;
+        Limit::References.check(references.len())?;
+
+        // A new reference opens its target to the subject's readers, so access through another schema is not enough.
+        let added = self.added_references(subject, references);
+        self.require_references(context, &added, |version| self.can_read(&version.subject))?;
+        self.require_references(context, references, |version| {
+            self.can_read_version(version)
+        })?;
+
+        self.require_memory(subject, &proposal.definition)?;
         Ok(proposal)
     }
 
-    fn require_references(&self, context: &str, references: &[Reference]) -> Result<()> {
-        Limit::References.check(references.len())?;
-        // Direct references are authorized before they are resolved, so that an error does not reveal which exist.
+    /// The references that no live version of the subject has.
+    fn added_references(&self, subject: &str, references: &[Reference]) -> Vec<Reference> {
+        let live = self.state.versions(subject, Filter::Live);
+        let kept: BTreeSet<_> = live.flat_map(Version::targets).collect();
+        let is_added = |reference: &&Reference| {
+            let target = self
+                .state
+                .target(subject::context(subject), reference, Filter::All);
+            !target.is_ok_and(|target| kept.contains(&target.version_key()))
+        };
+        references.iter().filter(is_added).cloned().collect()
+    }
+
+    /// Requires DESCRIBE for each direct or indirect reference whose target is missing or not `is_allowed`. Both cases
+    /// have the same error, so that it does not reveal which versions exist.
+    fn require_references(
+        &self,
+        context: &str,
+        references: &[Reference],
+        is_allowed: impl Fn(&Version) -> bool,
+    ) -> Result<()> {
         for reference in references {
-            self.require(
-                Operation::Describe,
-                &subject::within(context, &reference.subject),
-            )?;
+            let target = self.state.target(context, reference, Filter::All);
+            if !target.is_ok_and(&is_allowed) {
+                self.require(
+                    Operation::Describe,
+                    &subject::within(context, &reference.subject),
+                )?;
+            }
         }
+
         // If the references do not resolve, the rules report that in their own order of checks.
-        let resolved = self.state.resolve(context, references).unwrap_or_default();
-        resolved
-            .iter()
-            .try_for_each(|(_, version)| self.require(Operation::Describe, &version.subject))
+        for (_, version) in self.state.resolve(context, references).unwrap_or_default() {
+            if !is_allowed(version) {
+                self.require(Operation::Describe, &version.subject)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A proposed schema is compared with one stored version at a time.
+    fn require_memory(&self, subject: &str, proposed: &Definition) -> Result<()> {
+        let state = self.state;
+        let own = memory_to_parse(proposed.format, self.body);
+        let referenced =
+            state.memory_for_references(subject::context(subject), &proposed.references);
+        let stored = state.versions(subject, self.filter());
+        let largest = stored
+            .map(|version| state.memory_for_version(version))
+            .max();
+        self.memory.require(own + referenced + largest.unwrap_or(0))
+    }
+
+    pub fn can_read_version(&self, version: &Version) -> bool {
+        self.can_read(&version.subject) || self.is_readable_import(version)
+    }
+
+    /// Whether the user may read a version because a readable one refers to it.
+    pub fn is_readable_import(&self, version: &Version) -> bool {
+        let mut subjects = imports::importing_subjects(self.state, version);
+        // This does not stop at the first match, so that the caller can load all missing ACLs with one request.
+        subjects.retain(|subject| self.can_read(subject));
+        !subjects.is_empty()
     }
 
     pub fn can_read(&self, subject: &str) -> bool {
@@ -120,10 +223,15 @@ impl Call<'_> {
             return Ok(());
         }
         let operation = format!("{operation:?}").to_uppercase();
-        Err(Error::Forbidden(match resource {
+        let mut action = match resource {
             Resource::Topic(topic) => format!("{operation} the topic {topic}"),
             Resource::Cluster => format!("{operation} the cluster"),
-        }))
+        };
+        let (_, name) = subject::split(scope);
+        if !name.is_empty() {
+            action += &format!(", which the subject '{scope}' requires");
+        }
+        Err(Error::Forbidden(action))
     }
 
     /// Applies `offset` and `limit`. A limit that is absent, not positive or above `limit_max` means `limit_max`.
@@ -161,8 +269,11 @@ impl Call<'_> {
         let mut definition = version.schema.definition.clone();
         if let Some(format) = self.parameter("format").filter(|it| !it.trim().is_empty()) {
             if format.eq_ignore_ascii_case("resolved") {
-                self.require_references(version.context(), &definition.references)?;
+                let is_allowed = |target: &Version| self.can_read_version(target);
+                self.require_references(version.context(), &definition.references, is_allowed)?;
             }
+            self.memory
+                .require(self.state.memory_for_version(version))?;
             definition.text = self
                 .state
                 .parse(version)?

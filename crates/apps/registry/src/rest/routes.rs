@@ -3,7 +3,7 @@
 use milena_schemas::Format;
 use milena_schemas::json::Json;
 
-use super::call::Call;
+use super::call::{Call, MemoryLimit};
 use super::message::{Authorize, BODY_BYTES_MAX, Outcome, Request, Response};
 use super::{schemas, settings, subjects};
 use crate::rules::{Error, Result, State};
@@ -54,6 +54,7 @@ const ROUTES: &[(&str, &str, Handler)] = &[
     ("DELETE", "mode/*", settings::delete_mode),
     ("GET", "contexts", settings::contexts),
     ("DELETE", "contexts/*", settings::delete_context),
+    ("GET", "associations/resources/*/*", associations),
     ("GET", "v1/metadata/id", cluster_id),
     ("GET", "v1/metadata/version", version),
     ("GET", "", root),
@@ -63,13 +64,28 @@ const ROUTES: &[(&str, &str, Handler)] = &[
 /// Handles one request against the current state. An error response never comes with records. `HEAD` is handled as
 /// `GET`, and the HTTP server omits the body.
 pub fn handle(state: &State, request: &Request, authorize: Authorize) -> Outcome {
-    route(state, request, authorize).unwrap_or_else(|error| Outcome {
+    handle_within(state, request, authorize, &MemoryLimit::new(usize::MAX))
+}
+
+/// Like [`handle`], but fails instead of parsing schemas that would exceed the limit.
+pub fn handle_within(
+    state: &State,
+    request: &Request,
+    authorize: Authorize,
+    memory: &MemoryLimit,
+) -> Outcome {
+    route(state, request, authorize, memory).unwrap_or_else(|error| Outcome {
         records: Vec::new(),
         response: Response::error(&error),
     })
 }
 
-fn route(state: &State, request: &Request, authorize: Authorize) -> Result<Outcome> {
+fn route(
+    state: &State,
+    request: &Request,
+    authorize: Authorize,
+    memory: &MemoryLimit,
+) -> Result<Outcome> {
     if request.body.len() > BODY_BYTES_MAX {
         return Err(Error::BodyTooLarge(BODY_BYTES_MAX));
     }
@@ -98,6 +114,7 @@ fn route(state: &State, request: &Request, authorize: Authorize) -> Result<Outco
                 &Call {
                     state,
                     authorize,
+                    memory,
                     context,
                     parameters,
                     body: request.body,
@@ -127,6 +144,11 @@ fn arguments<'a>(pattern: &str, segments: &'a [String]) -> Option<[&'a str; 2]> 
 
 fn root(_: &Call, _: [&str; 2]) -> Result<Outcome> {
     Ok(Outcome::read("{}"))
+}
+
+/// Confluent's serializers request the subjects that are associated with a topic. Without any, they use its name.
+fn associations(_: &Call, _: [&str; 2]) -> Result<Outcome> {
+    Ok(Outcome::read("[]"))
 }
 
 fn types(_: &Call, _: [&str; 2]) -> Result<Outcome> {

@@ -16,10 +16,19 @@ const LIST_BYTES_MAX: usize = 64 << 20;
 /// The first of a schema's versions that the user may read.
 fn readable<'a>(
     call: &Call,
-    mut versions: impl Iterator<Item = &'a Version>,
+    versions: impl Iterator<Item = &'a Version>,
     id: &str,
 ) -> Result<&'a Version> {
-    let found = versions.find(|it| call.can_read(&it.subject));
+    let mut denied = Vec::new();
+    for version in versions {
+        if call.can_read(&version.subject) {
+            return Ok(version);
+        }
+        denied.push(version);
+    }
+    let found = denied
+        .into_iter()
+        .find(|version| call.is_readable_import(version));
     found.ok_or_else(|| Error::Forbidden(format!("DESCRIBE any subject of schema {id}")))
 }
 

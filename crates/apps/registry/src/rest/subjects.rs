@@ -37,6 +37,36 @@ fn find<'a>(call: &Call<'a>, [name, selector]: [&str; 2], filter: Filter) -> Res
     })
 }
 
+/// Like [`find`], but also finds an import in a subject that the user may not read.
+fn find_readable<'a>(call: &Call<'a>, path: [&str; 2]) -> Result<&'a Version> {
+    let [name, selector] = path;
+    let selector = VersionSelector::parse(selector)?;
+    let Err(denial) = authorized(call, Operation::Describe, name) else {
+        return find(call, path, call.filter());
+    };
+    let found = call
+        .state
+        .version(&call.subject(name), selector, call.filter());
+    found
+        .ok()
+        .filter(|version| call.is_readable_import(version))
+        .ok_or(denial)
+}
+
+/// Looks up the request's schema among the subject's versions that the user may read as imports. A miss has no reason,
+/// because that could reveal something about the other versions.
+fn look_up_import<'a>(call: &Call<'a>, subject: &str, filter: Filter) -> Option<&'a Version> {
+    let versions = call.state.versions(subject, filter);
+    let mut imports: Vec<&Version> = versions
+        .filter(|version| call.is_readable_import(version))
+        .collect();
+    let latest = *imports.last()?;
+
+    let proposal = call.proposal(subject).ok()?;
+    imports.retain(|version| proposal.selects(version, latest));
+    call.state.look_up_among(subject, &proposal, &imports).ok()
+}
+
 pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
     let prefix = call.subject_prefix();
     call.list(
@@ -73,13 +103,13 @@ pub fn versions(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 }
 
 pub fn version(call: &Call, path: [&str; 2]) -> Result<Outcome> {
-    call.describe_without(find(call, path, call.filter())?, &[])
+    call.describe_without(find_readable(call, path)?, &[])
         .map(Outcome::read)
 }
 
 pub fn text(call: &Call, path: [&str; 2]) -> Result<Outcome> {
     Ok(Outcome::read(
-        call.definition(find(call, path, call.filter())?)?.text,
+        call.definition(find_readable(call, path)?)?.text,
     ))
 }
 
@@ -108,6 +138,11 @@ pub fn by_metadata(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 }
 
 pub fn look_up(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
+    if let Err(denial) = authorized(call, Operation::Describe, name) {
+        let import = look_up_import(call, &call.subject(name), call.filter()).ok_or(denial)?;
+        return call.describe_without(import, &[]).map(Outcome::read);
+    }
+
     let found = search(call, name, |subject| {
         call.state
             .look_up(subject, &call.proposal(subject)?, call.filter())
@@ -116,7 +151,15 @@ pub fn look_up(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 }
 
 pub fn register(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
-    let subject = authorized(call, Operation::Write, name)?;
+    let subject = call.subject(name);
+    if let Err(denial) = call.require(Operation::Write, &subject) {
+        // A serializer registers each import of its schema, even if the import exists.
+        let import = look_up_import(call, &subject, Filter::Live).ok_or(denial)?;
+        return call
+            .describe_without(import, &["subject"])
+            .map(Outcome::read);
+    }
+
     let mut proposal = call.proposal(&subject)?;
     proposal.force = call.flag("force");
     if proposal.force {

@@ -68,8 +68,13 @@ pub enum Error {
     InvalidSubject(String),
     #[error("The schema is too large: its record would exceed {0} bytes")]
     TooLarge(usize),
-    #[error("The schema is too large for max.message.bytes of the registry's topic")]
+    #[error(
+        "The schema is too large for max.message.bytes or segment.bytes of the registry's topic"
+    )]
     TooLargeForTopic,
+    #[error("The schema is too large for this node: with its references and the subject's largest version, it needs \
+             about {} MiB of memory, and a request may use {} MiB", .needed >> 20, .available >> 20)]
+    TooLargeForMemory { needed: usize, available: usize },
     #[error("Invalid rule set: {0}")]
     InvalidRuleSet(String),
     #[error("The context '{0}' is not empty")]
@@ -107,9 +112,10 @@ impl Error {
             Error::ModeNotFound(_) => 40409,
             Error::Incompatible { .. } => 40901,
             Error::InvalidSchema(_) => 42201,
-            Error::Limit(Limit::SchemaBytes) | Error::TooLarge(_) | Error::TooLargeForTopic => {
-                42209
-            }
+            Error::Limit(Limit::SchemaBytes)
+            | Error::TooLarge(_)
+            | Error::TooLargeForTopic
+            | Error::TooLargeForMemory { .. } => 42209,
             Error::Limit(_) => 42201,
             Error::InvalidVersion(_) => 42202,
             Error::InvalidLevel(_) => 42203,

@@ -10,6 +10,7 @@ mod contract;
 mod definition;
 mod delete;
 mod error;
+mod memory;
 mod query;
 mod record;
 mod references;
@@ -23,6 +24,7 @@ mod values;
 
 pub use definition::{Definition, Guid, Reference};
 pub use error::{Error, Result};
+pub use memory::memory_to_parse;
 pub use query::{Filter, VersionSelector};
 pub use record::{Decision, Record, Skipped};
 pub use register::Proposal;

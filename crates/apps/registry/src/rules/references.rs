@@ -51,12 +51,8 @@ pub(super) fn dependencies<'a>(resolved: &Resolved<'a>) -> Vec<Dependency<'a>> {
 }
 
 impl State {
-    pub(super) fn target(
-        &self,
-        context: &str,
-        reference: &Reference,
-        filter: Filter,
-    ) -> Result<&Version> {
+    /// The version that a reference of a schema in `context` names.
+    pub fn target(&self, context: &str, reference: &Reference, filter: Filter) -> Result<&Version> {
         let Reference {
             subject, version, ..
         } = reference;
@@ -86,6 +82,21 @@ impl State {
         };
         resolver.visit(context, references, 0)?;
         Ok(resolver.resolved)
+    }
+
+    /// The bytes of memory that these references add to a schema. If they do not resolve, nothing is parsed.
+    pub fn memory_for_references(&self, context: &str, references: &[Reference]) -> usize {
+        let resolved = self.resolve(context, references).unwrap_or_default();
+        resolved
+            .iter()
+            .map(|(_, version)| version.schema.memory_to_parse)
+            .sum()
+    }
+
+    /// The bytes of memory that [`State::parse`] needs.
+    pub fn memory_for_version(&self, version: &Version) -> usize {
+        let references = &version.schema.definition.references;
+        version.schema.memory_to_parse + self.memory_for_references(version.context(), references)
     }
 
     /// The live versions that cannot be parsed, with the reasons.

@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use milena_schemas::json::Json;
 
 use super::definition::{Definition, Guid, integer};
+use super::memory::memory_to_parse;
 use super::record::{self, Key, Record, Skipped, missing};
 use super::search::Hashes;
 use super::subject::{self, GLOBAL_SCOPE};
@@ -39,6 +40,8 @@ pub struct Stored {
     pub id: i32,
     pub guid: Guid,
     pub definition: Definition,
+    /// In bytes, without its references.
+    pub(super) memory_to_parse: usize,
     /// Computed by the first search that needs them.
     pub(super) hashes: OnceLock<Hashes>,
 }
@@ -48,6 +51,7 @@ impl Stored {
         Arc::new(Stored {
             id,
             guid: definition.guid(),
+            memory_to_parse: memory_to_parse(definition.format, definition.text.as_bytes()),
             definition,
             hashes: OnceLock::new(),
         })
@@ -363,7 +367,7 @@ impl Version {
         subject::context(&self.subject)
     }
 
-    pub(super) fn version_key(&self) -> VersionKey {
+    pub(crate) fn version_key(&self) -> VersionKey {
         (self.subject.clone(), self.number)
     }
 
@@ -371,7 +375,8 @@ impl Version {
         Key::Schema(self.subject.to_string(), self.number)
     }
 
-    fn targets(&self) -> impl Iterator<Item = VersionKey> {
+    /// The versions that it refers to directly.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = VersionKey> {
         let references = self.schema.definition.references.iter();
         references.map(|it| {
             (

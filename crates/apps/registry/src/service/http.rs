@@ -15,7 +15,7 @@ use super::writing::{CLIENT_HEADER, Change, WRITER_HEADER, WRITER_PREFIX};
 use crate::rest::{BODY_BYTES_MAX, MEDIA_TYPE, Request, Response, is_supported_media_type};
 use crate::rules::{Error, Result};
 
-/// A larger body, or one of unknown size, needs one of a few slots.
+/// A larger body, or one of unknown size, waits until the other large bodies leave room for it.
 const SMALL_BODY_BYTES: usize = 64 * 1024;
 
 const METRICS_PATH: &str = "/metrics";
@@ -114,12 +114,9 @@ async fn serve(
     if matches!(http.method(), "POST" | "PUT") && !is_supported {
         return Err(Error::UnsupportedMediaType);
     }
-    let length = http.header("content-length").map_or(Ok(0), str::parse);
-    let is_small = length.is_ok_and(|it: usize| it <= SMALL_BODY_BYTES);
-    let _slot = if is_small && http.header("transfer-encoding").is_none() {
-        None
-    } else {
-        service.large_bodies.acquire().await.ok()
+    let _room = match body_bytes_max(http) {
+        ..=SMALL_BODY_BYTES => None,
+        bytes => service.large_bodies.acquire_many(bytes as u32).await.ok(),
     };
     let body = http.body(BODY_BYTES_MAX).await.map_err(|rejection| {
         if rejection.status() == 413 {
@@ -145,6 +142,15 @@ async fn serve(
         origin,
     };
     service.write(&change).await
+}
+
+/// The most bytes that reading the body keeps in memory.
+fn body_bytes_max(http: &HttpRequest) -> usize {
+    if http.header("transfer-encoding").is_some() {
+        return BODY_BYTES_MAX;
+    }
+    let length = http.header("content-length").map_or(Ok(0), str::parse);
+    length.unwrap_or(BODY_BYTES_MAX).min(BODY_BYTES_MAX)
 }
 
 /// A registry that runs without a broker has no other listener for its metrics.

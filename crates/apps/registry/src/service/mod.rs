@@ -8,6 +8,7 @@ mod access;
 mod audit;
 mod audit_events;
 mod http;
+mod large_requests;
 mod local;
 mod login;
 mod metrics;
@@ -29,6 +30,7 @@ use tokio::sync::{Mutex, Semaphore};
 use access::Logins;
 pub use access::{LoginFuture, Users};
 pub use audit_events::Audit;
+use large_requests::LargeRequests;
 pub use local::{Local, LocalUser};
 pub use login::{Credentials, Login, has_expired};
 pub use settings::{ClusterUsers, Settings};
@@ -40,10 +42,10 @@ pub use writing::require_same_delete;
 const CONNECTIONS_MAX: usize = 2000;
 /// Enough for an OAuth token with as many and as long groups as a broker accepts.
 const TOKEN_HEAD_BYTES_MAX: usize = 256 * 1024;
-/// Requests that are evaluated at the same time, with a body and without one.
+/// Small requests that are evaluated at the same time, with a body and without one.
 const EVALUATIONS_MAX: usize = 4;
-/// Large request bodies that are in memory at the same time.
-const LARGE_BODIES_MAX: usize = 8;
+/// The total size of the large request bodies that are in memory at the same time.
+const LARGE_BODY_BYTES_MAX: usize = 3 * crate::rest::BODY_BYTES_MAX;
 
 /// A running registry. It stops when it is dropped.
 pub struct Registry {
@@ -59,12 +61,16 @@ struct Service {
     logins: Logins,
     /// How the topic names this node while it is the writer.
     identity: Writer,
-    /// Held from the decision about a change until its records have been replayed.
+    /// Held from the decision about a change until its records have been replayed, or its first append has failed.
     write_lock: Mutex<()>,
     peers: milena_http_client::Client,
     evaluations: Arc<Semaphore>,
     reads: Arc<Semaphore>,
+    /// Has a permit for each byte.
     large_bodies: Semaphore,
+    large_requests: LargeRequests,
+    /// The bytes of memory that a large request may use.
+    request_memory_max: usize,
     counters: metrics::Counters,
     audit: Option<Audit>,
 }
@@ -114,7 +120,9 @@ impl Registry {
             write_lock: Mutex::new(()),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             reads: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
-            large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+            large_bodies: Semaphore::new(LARGE_BODY_BYTES_MAX),
+            large_requests: LargeRequests::start().map_err(failed)?,
+            request_memory_max: settings.request_memory_max,
             counters: metrics::Counters::default(),
             audit: settings.audit.clone(),
         });

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +12,13 @@ use tokio::time::timeout;
 use super::Service;
 use super::access::{Access, Permissions};
 use super::snapshot::Snapshot;
-use crate::rest::{Outcome, Request, Response, handle};
+use crate::rest::{MemoryLimit, Outcome, Request, Resource, Response, handle_within};
 use crate::rules::{Error, Result, State};
 
 /// The limit on a whole request. It is below the 30 seconds after which most clients give up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+/// A request that needs more bytes of memory is evaluated again as a large one.
+const SMALL_REQUEST_MEMORY: usize = 4 << 20;
 
 pub async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(REQUEST_TIMEOUT, work).await.unwrap_or_else(|_| {
@@ -35,23 +38,67 @@ fn is_id_lookup(request: &Request) -> bool {
         && !request.query.contains("fetchMaxId=true")
 }
 
-/// Returns the outcome, and the resources whose ACLs it needed but did not have. `assumed` stands in for those.
+/// One evaluation of a request.
+struct Attempt {
+    outcome: Outcome,
+    /// The resources whose ACLs it needed but did not have.
+    missing: BTreeSet<String>,
+    needs_more_memory: bool,
+}
+
+/// `assumed` stands in for the missing ACLs.
 fn attempt(
     state: &State,
     request: &Request,
     permissions: &Permissions,
     assumed: bool,
-) -> (Outcome, BTreeSet<String>) {
+    memory_bytes: usize,
+) -> Attempt {
     let missing = RefCell::new(BTreeSet::new());
-    let outcome = handle(state, request, &|operation, resource| {
+    let authorize = |operation, resource: Resource<'_>| {
         permissions
             .allows(operation, resource)
             .unwrap_or_else(|name| {
                 missing.borrow_mut().insert(name.to_owned());
                 assumed
             })
-    });
-    (outcome, missing.into_inner())
+    };
+    let memory = MemoryLimit::new(memory_bytes);
+    let outcome = handle_within(state, request, &authorize, &memory);
+    Attempt {
+        outcome,
+        missing: missing.into_inner(),
+        needs_more_memory: memory.is_exceeded(),
+    }
+}
+
+/// Copies the arguments of [`attempt`], so that another thread can make it.
+fn prepare_attempt(
+    snapshot: &Arc<Snapshot>,
+    request: &Request,
+    permissions: &Permissions,
+    assumed: bool,
+    memory_bytes: usize,
+) -> impl FnOnce() -> Attempt + Send + use<> {
+    let snapshot = snapshot.clone();
+    let permissions = permissions.clone();
+    let [method, path, query] = [request.method, request.path, request.query].map(String::from);
+    let body = request.body.to_vec();
+    move || {
+        let request = Request {
+            method: &method,
+            path: &path,
+            query: &query,
+            body: &body,
+        };
+        attempt(
+            &snapshot.state,
+            &request,
+            &permissions,
+            assumed,
+            memory_bytes,
+        )
+    }
 }
 
 impl Service {
@@ -84,11 +131,21 @@ impl Service {
         // permission, so that they find all references at once.
         let mut assumed = false;
         loop {
-            let (outcome, missing) = if is_id_lookup(request) && !parses {
-                attempt(&snapshot.state, request, &permissions, assumed)
+            let Attempt {
+                outcome, missing, ..
+            } = if is_id_lookup(request) && !parses {
+                attempt(
+                    &snapshot.state,
+                    request,
+                    &permissions,
+                    assumed,
+                    SMALL_REQUEST_MEMORY,
+                )
             } else {
-                self.attempt_on_thread(snapshot.clone(), request, permissions.clone(), assumed)
-                    .await?
+                let attempt = self.attempt_on_thread(snapshot, request, &permissions, assumed);
+                attempt
+                    .await
+                    .map_err(|error| Error::Store(error.to_string()))?
             };
             if missing.is_empty() {
                 return Ok(outcome);
@@ -100,11 +157,14 @@ impl Service {
 
     async fn attempt_on_thread(
         &self,
-        snapshot: Arc<Snapshot>,
+        snapshot: &Arc<Snapshot>,
         request: &Request<'_>,
-        permissions: Permissions,
+        permissions: &Permissions,
         assumed: bool,
-    ) -> Result<(Outcome, BTreeSet<String>)> {
+    ) -> io::Result<Attempt> {
+        let prepare =
+            |memory_bytes| prepare_attempt(snapshot, request, permissions, assumed, memory_bytes);
+
         // Only requests with a schema in their body can be slow, and reads must not queue behind them.
         let slots = if request.body.is_empty() {
             &self.reads
@@ -112,18 +172,18 @@ impl Service {
             &self.evaluations
         };
         let permit = slots.clone().acquire_owned().await;
-        let [method, path, query] = [request.method, request.path, request.query].map(String::from);
-        let body = request.body.to_vec();
-        let work = run_on_thread(move || {
+        let work = prepare(SMALL_REQUEST_MEMORY);
+        let small = run_on_thread(move || {
             let _permit = permit;
-            let request = Request {
-                method: &method,
-                path: &path,
-                query: &query,
-                body: &body,
-            };
-            attempt(&snapshot.state, &request, &permissions, assumed)
+            work()
         });
-        work.await.map_err(|error| Error::Store(error.to_string()))
+        let attempt = small.await?;
+        if !attempt.needs_more_memory || !attempt.missing.is_empty() {
+            return Ok(attempt);
+        }
+
+        self.large_requests
+            .run(|| prepare(self.request_memory_max))
+            .await
     }
 }

@@ -34,6 +34,7 @@ pub struct Settings {
     pub(super) level: Level,
     pub(super) client: ClientConfig,
     pub(super) audit: Option<super::Audit>,
+    pub(super) request_memory_max: usize,
     tls: TlsKeys,
 }
 
@@ -93,8 +94,15 @@ impl Settings {
             level: level.map_err(|error| invalid("compatibility.level", &error))?,
             client,
             audit: None,
+            request_memory_max: usize::MAX,
             tls: Arc::new(move |key| tls.get(key).cloned()),
         })
+    }
+
+    /// Refuses a request that would need more than half of the node's memory, which leaves the rest to the broker.
+    pub fn with_memory_budget(mut self, bytes: u64) -> Settings {
+        self.request_memory_max = usize::try_from(bytes / 2).unwrap_or(usize::MAX);
+        self
     }
 
     /// Writes changes and denials to an audit log.

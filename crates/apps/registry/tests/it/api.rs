@@ -26,7 +26,8 @@ fn registers_and_reads() {
         GET /schemas/ids/3 => error 40403
         GET /schemas?latestOnly=true&limit=1 => [{"subject":"a/b","version":2,.."\"long\""}]
         GET /schemas/types => ["JSON","PROTOBUF","AVRO"]
-        GET /associations/resources/-/orders => error 404
+        GET /associations/resources/-/orders?resourceType=topic => []
+        GET /exporters => error 404
         PUT /subjects => error 405
         POST /subjects/c/versions {"schema": "{"} => error 42201
         POST /subjects/c/versions {$int, "schemaType": "XML"} => error 42201

@@ -1,7 +1,9 @@
 //! Tests of the registry through its REST layer.
 
 mod api;
+mod imports;
 mod inherited;
+mod memory;
 mod replay;
 mod resolver;
 mod security;

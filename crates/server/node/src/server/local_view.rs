@@ -22,6 +22,10 @@ impl LocalView {
         self.0.active_controller() == self.0.node()
     }
 
+    pub fn memory_budget_bytes(&self) -> u64 {
+        self.0.memory_budget().0
+    }
+
     /// Reads the effective configuration, including its dynamic values.
     pub fn with_config<T>(&self, read: impl FnOnce(&NodeConfig) -> T) -> T {
         read(self.0.layers().current())
