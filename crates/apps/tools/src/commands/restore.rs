@@ -410,6 +410,12 @@ fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
     ]
 }
 
+const STATIC_QUORUM_STEPS: &str = "\
+The quorum is static, so no controller can be added yet. First start the restored nodes, and raise metadata.version to at
+least 3.9 and kraft.version to 1 with kafka-features. Then replace controller.quorum.voters by
+controller.quorum.bootstrap.servers on all nodes.
+";
+
 fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
     let node = config.node_id();
     let id = target.cluster_id(plan);
@@ -423,6 +429,9 @@ fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
     }
     if target.is_read_only && config.is_controller() && target.brokers == [node] {
         return out("Next, start this node. It changes nothing in the bucket.\n");
+    }
+    if !config.voters().is_empty() {
+        out(STATIC_QUORUM_STEPS);
     }
     out(format_args!(
         "Next:\n  1. Format every other node: milena kafka-storage format -c server.properties -t {id} \
