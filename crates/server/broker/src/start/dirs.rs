@@ -176,7 +176,7 @@ fn check_dir_identities(
             ));
         }
     }
-    check_metadata_location(config, disk, locked)?;
+    check_metadata_location(config, disk)?;
     Ok(cluster_id)
 }
 
@@ -227,21 +227,24 @@ fn has_metadata_log(disk: &dyn Disk, path: &Path) -> bool {
 }
 
 /// Detects swapped disks. Otherwise the node would not find its metadata log and would start a new one.
-fn check_metadata_location(
+pub(super) fn check_metadata_location(
     config: &NodeConfig,
     disk: &dyn Disk,
-    locked: &[LogDir],
 ) -> Result<(), StartError> {
     let expected = config.metadata_log_dir();
     if has_metadata_log(disk, expected) {
         return Ok(());
     }
-    match locked.iter().find(|dir| has_metadata_log(disk, dir.path())) {
+    match config
+        .log_dirs()
+        .iter()
+        .find(|dir| has_metadata_log(disk, dir))
+    {
         None => Ok(()),
         Some(dir) => fail(format!(
             "the metadata log is in {}, but is expected in {}: have two disks changed places? If not, set \
              metadata.log.dir={0}",
-            dir.path().display(),
+            dir.display(),
             expected.display()
         )),
     }

@@ -1,5 +1,6 @@
 //! Assembles a node: locks and checks its directories, opens its quorum replica, and creates its mailboxes.
 
+mod checks;
 mod damaged_log;
 mod dirs;
 mod logins;
@@ -55,6 +56,7 @@ use dirs::{LockedDirs, lock_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
 use parts::{Context, Prepared};
 
+pub use checks::dry_run;
 pub use parts::Parts;
 
 /// The retry backoff for a failed marker write.
@@ -109,16 +111,12 @@ pub fn start(
     now: Now,
     out: &mut Outbox,
 ) -> Result<Parts, StartError> {
-    check_replica_selector(&config)?;
-    crate::remote_uploads::check(&config).map_err(StartError::Other)?;
-    let listener_logins = logins::listener_logins(&config, host)?;
-    let peer_logins = PeerLogins::new(&config, host.random_seed, &host.kerberos);
-    let peer_logins = peer_logins.map_err(StartError::Other)?;
+    let logins = checks::check_config(&config, host)?;
     let mut prng = Prng::new(seed);
     let (reserving_disk, locked) = lock_dirs_with_reserves(&config, disk, &mut prng, now)?;
     let disk: Arc<dyn Disk> = reserving_disk.clone();
-    let mut settings = settings(&config, host, &locked.cluster_id, peer_logins);
-    for (listener, logins) in settings.listeners.iter_mut().zip(listener_logins) {
+    let mut settings = settings(&config, host, &locked.cluster_id, logins.peers);
+    for (listener, logins) in settings.listeners.iter_mut().zip(logins.listeners) {
         listener.logins = logins;
     }
     let metadata_dir = settings.metadata_dir.clone();
@@ -275,16 +273,6 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
     Retention {
         bytes_max: config.get(keys::METADATA_MAX_RETENTION_BYTES),
         age_ms_max: config.get(keys::METADATA_MAX_RETENTION_MS),
-    }
-}
-
-/// Only Kafka's built-in selectors are supported, because Java classes cannot be loaded.
-fn check_replica_selector(config: &NodeConfig) -> Result<(), StartError> {
-    match config.get(keys::REPLICA_SELECTOR_CLASS) {
-        None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
-        Some(other) => fail(format!(
-            "replica.selector.class={other}: the supported selectors are {RACK_SELECTOR} and {LEADER_SELECTOR}"
-        )),
     }
 }
 

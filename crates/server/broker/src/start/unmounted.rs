@@ -64,6 +64,10 @@ pub(super) fn check_single_broker(
 ) -> Result<(), StartError> {
     let image = load_local_image(config, disk, now)
         .map_err(|fault| StartError::Other(format!("the metadata log can't be read: {fault}")))?;
+    require_single_broker(config, &image)
+}
+
+pub(super) fn require_single_broker(config: &NodeConfig, image: &Image) -> Result<(), StartError> {
     let node_id = config.node_id();
     match image.cluster.brokers.keys().find(|id| **id != node_id) {
         None => Ok(()),

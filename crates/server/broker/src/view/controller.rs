@@ -64,14 +64,9 @@ impl View {
         let server_logins = listeners
             .iter()
             .filter_map(|listener| listener.logins.as_ref());
-        let client_logins = [peer_logins.to_brokers(), peer_logins.to_controllers()];
-        let client_logins = client_logins
-            .into_iter()
-            .flatten()
-            .filter_map(|logins| logins.refresher());
         server_logins
             .flat_map(|logins| logins.refreshers())
-            .chain(client_logins)
+            .chain(peer_logins.refreshers())
             .collect()
     }
 

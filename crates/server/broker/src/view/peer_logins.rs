@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use milena_auth::oauth::Refresher;
 use milena_auth::{Kerberos, Logins, ServerLogins, listener_key};
 use milena_base::ScramMechanism;
 use milena_config::NodeConfig;
@@ -121,6 +122,14 @@ impl PeerLogins {
                 Err(reason) => warn!("keeping the previous login to other nodes: {reason}"),
             }
         }
+    }
+
+    pub(crate) fn refreshers(&self) -> impl Iterator<Item = Arc<dyn Refresher>> + use<> {
+        let logins = [self.to_brokers(), self.to_controllers()];
+        logins
+            .into_iter()
+            .flatten()
+            .filter_map(|logins| logins.refresher())
     }
 }
 

@@ -25,23 +25,23 @@ const RECOVERY: u8 = 2;
 const RUNNING: u8 = 3;
 const PENDING_CONTROLLED_SHUTDOWN: u8 = 6;
 
-/// The bound ports.
-pub struct StrimziAgent {
-    readiness: Sockets,
-    state: Sockets,
+/// The contents of the agent's file, with the certificates that it names.
+pub struct AgentSettings {
+    readiness: Address,
+    state: Address,
     tls: Arc<ServerTls>,
 }
 
-impl StrimziAgent {
+impl AgentSettings {
     /// Returns `None` unless the node runs under Strimzi. This waits for the Kubernetes API server.
-    pub fn bind(config: &NodeConfig) -> Result<Option<StrimziAgent>, String> {
+    pub fn read(config: &NodeConfig) -> Result<Option<AgentSettings>, String> {
         let Some(path) = &config.system_properties().strimzi_agent else {
             return Ok(None);
         };
         let agent = std::fs::read(path)
             .map_err(|error| error.to_string())
             .and_then(|bytes| Properties::parse(&bytes).map_err(|error| error.to_string()))
-            .and_then(|settings| StrimziAgent::from_settings(&settings));
+            .and_then(|settings| AgentSettings::from_properties(&settings));
         let in_file = |reason| {
             format!(
                 "Strimzi's agent in KAFKA_OPTS: {}: {reason}",
@@ -51,16 +51,35 @@ impl StrimziAgent {
         agent.map(Some).map_err(in_file)
     }
 
-    fn from_settings(settings: &Properties) -> Result<StrimziAgent, String> {
-        let bind = |(key, default): (&str, &str)| {
-            let text = settings.get(key).unwrap_or(default);
-            let address: Address = text.parse()?;
-            address.bind().map_err(|error| format!("{text}: {error}"))
+    fn from_properties(settings: &Properties) -> Result<AgentSettings, String> {
+        let address =
+            |(key, default): (&str, &str)| settings.get(key).unwrap_or(default).parse::<Address>();
+        Ok(AgentSettings {
+            tls: Arc::new(server_tls(settings)?),
+            readiness: address(READINESS_LISTENER)?,
+            state: address(STATE_LISTENER)?,
+        })
+    }
+}
+
+/// The bound ports.
+pub struct StrimziAgent {
+    readiness: Sockets,
+    state: Sockets,
+    tls: Arc<ServerTls>,
+}
+
+impl StrimziAgent {
+    pub fn bind(settings: AgentSettings) -> Result<StrimziAgent, String> {
+        let bind = |address: Address| {
+            address
+                .bind()
+                .map_err(|error| format!("Strimzi's agent in KAFKA_OPTS: {address}: {error}"))
         };
         Ok(StrimziAgent {
-            tls: Arc::new(server_tls(settings)?),
-            readiness: bind(READINESS_LISTENER)?,
-            state: bind(STATE_LISTENER)?,
+            readiness: bind(settings.readiness)?,
+            state: bind(settings.state)?,
+            tls: settings.tls,
         })
     }
 

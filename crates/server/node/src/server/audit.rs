@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use milena_broker::View;
-use milena_config::NodeConfig;
 
 use super::ServerError;
 use crate::observe::audit::{AuditSettings, AuditWriter};
 use crate::os::clock::Clock;
 
 pub(super) fn start(
-    config: &NodeConfig,
+    settings: Option<AuditSettings>,
     view: &Arc<View>,
     clock: Clock,
 ) -> Result<Option<AuditWriter>, ServerError> {
-    let settings = AuditSettings::read(|key| config.originals().get(key).map(String::as_str));
-    let settings = settings.map_err(ServerError::InvalidConfig)?;
     let Some((settings, log)) = settings.zip(view.audit_log().cloned()) else {
         return Ok(None);
     };

@@ -3,6 +3,7 @@
 mod audit;
 mod auth_refresh;
 mod certificate_watch;
+mod config_checks;
 mod error;
 mod local_broker;
 mod local_view;
@@ -37,14 +38,15 @@ use crate::os::signals::listen_for_stop;
 use crate::os::socket::SocketOptions;
 use crate::os::{limits, memory, thread};
 use crate::peers::{self, CallSender};
+use crate::server::config_checks::{check_config, check_refreshers};
 use crate::server::local_broker::InProcessBroker;
 use crate::server::stopping::ShutdownProgress;
 use crate::threads::mailbox_threads::{self, RunningMailboxes};
 use crate::threads::network_threads::NetworkRuntime;
 use crate::threads::{self, NETWORK_THREADS};
-use crate::tls::certificates::Certificates;
 use crate::zookeeper;
 
+pub use config_checks::dry_run;
 pub use error::ServerError;
 pub use local_view::LocalView;
 
@@ -88,13 +90,11 @@ pub fn run_with(
     let clock = Clock::start();
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
     milena_disk::set_open_files_max(files.logs);
-    let certificates = Certificates::read(&config, unresolved_properties)?;
-    let budget = memory::budget(&config).map_err(ServerError::InvalidConfig)?;
-    memory::limit_arenas(budget, limits::cores());
-    let remote = remote_storage::open(&config, clock, budget)?;
-    let agent = StrimziAgent::bind(&config).map_err(ServerError::InvalidConfig)?;
+    let checked = check_config(&config, unresolved_properties, clock)?;
+    let agent = checked.agent.map(StrimziAgent::bind).transpose();
+    let agent = agent.map_err(ServerError::InvalidConfig)?;
     let listeners = bind(&config, membership.as_ref())?;
-    let storage = remote.as_ref().map(|remote| remote.storage.clone());
+    let storage = checked.remote.as_ref().map(|remote| remote.storage.clone());
     let host_info = host_info(&config, &listeners, storage)?;
     let seed = limits::seed().map_err(ServerError::Random)?;
     let mut out = Outbox::default();
@@ -107,21 +107,19 @@ pub fn run_with(
         clock.now(),
         &mut out,
     )?;
-    for refresher in parts.broker.view.refreshers() {
-        milena_http_client::refresh::check(&*refresher)?;
-    }
+    check_refreshers(&parts.broker.view.refreshers())?;
     if let Some(membership) = &membership {
         enter_zookeeper_mode(&parts, membership)?;
     }
-    let _audit_writer = audit::start(&config, &parts.broker.view, clock)?;
+    let _audit_writer = audit::start(checked.audit, &parts.broker.view, clock)?;
     parts.broker.view.set_loggers(loggers);
-    parts.broker.view.set_memory_budget(budget);
+    parts.broker.view.set_memory_budget(checked.budget);
     let workers = Arc::new(threads::LogThreads);
     parts.broker.partitions.set_workers(workers);
     let process = ProcessResources {
         clock,
         files,
-        certificates,
+        certificates: checked.certificates,
     };
     let mut node = Node::new(&config, process, parts, &mut out)?;
     node.signal_guard = membership.as_mut().and_then(|it| it.signal_guard.take());
@@ -131,7 +129,7 @@ pub fn run_with(
         .map(register)
         .transpose()
         .map_err(ServerError::Threads)?;
-    if let Some(remote) = &remote {
+    if let Some(remote) = &checked.remote {
         remote_storage::start_background_tasks(remote, &node.context);
     }
     let agent = agent.map(|agent| agent.serve(&node.context));
