@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use milena_auth::jaas::JaasFile;
 use milena_base::{Prng, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener};
@@ -13,6 +12,7 @@ use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
 use milena_node::{Clock, ReadyNode, ServerError};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
+use milena_tools::commands::doctor::Refusal;
 use milena_tools::settings;
 use milena_zk_migration::ZooKeeperStart;
 use tracing::{info, warn};
@@ -173,9 +173,7 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
     strimzi::prepare(&properties, &log.loggers)?;
     let unresolved = properties.clone();
     settings::resolve(&mut properties)?;
-    if let Some(path) = settings::system_properties().login_config {
-        read_jaas_file(&path)?.complete(&mut properties);
-    }
+    milena_tools::apply_jaas_file(&mut properties)?;
     if let Some((mut start, warnings)) =
         ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?
     {
@@ -203,6 +201,18 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
             Some(file) => error.is_dir_in_use().then(|| dir_remedy(file)),
         };
         remedy.map_or_else(|| error.to_string(), |remedy| format!("{error}. {remedy}"))
+    })
+}
+
+/// Runs the checks of a start for `milena doctor`, without writing or binding anything.
+pub fn dry_run(config: &NodeConfig, unresolved: Properties) -> Result<(), Refusal> {
+    if let Some(plugin) = strimzi::required_plugin(&unresolved) {
+        return Err(Refusal::Properties(plugin));
+    }
+    milena_node::dry_run(config, unresolved).map_err(|error| match error {
+        ServerError::Tls(_) => Refusal::Certificates(error.to_string()),
+        ServerError::RemoteStorage(_) => Refusal::RemoteStorage(error.to_string()),
+        _ => Refusal::Properties(error.to_string()),
     })
 }
 
@@ -282,18 +292,6 @@ fn start_apps(
     let console = Console::start(config, &own_listeners, ready.broker.clone(), schemas).transpose();
     let console = console.inspect_err(|reason| warn!("{CONSOLE_FAILED}{reason}"));
     (console.ok().flatten(), registry)
-}
-
-/// Reads the JAAS file, which may define users and the node's own login.
-fn read_jaas_file(path: &Path) -> Result<JaasFile, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
-    file.map_err(|reason| {
-        format!(
-            "java.security.auth.login.config={}: {reason}",
-            path.display()
-        )
-    })
 }
 
 /// Formats the default data directory on first use, as a single-node cluster.

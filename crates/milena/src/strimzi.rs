@@ -36,6 +36,15 @@ pub fn prepare(properties: &Properties, loggers: &Loggers) -> Result<(), String>
     Ok(())
 }
 
+/// Describes the first plugin for which [`prepare`] would fail.
+pub fn required_plugin(properties: &Properties) -> Option<String> {
+    settings::system_properties().strimzi_agent?;
+    let required = plugins::find(properties)
+        .into_iter()
+        .find(|plugin| plugin.is_required)?;
+    Some(required.message.to_owned())
+}
+
 fn check_plugins(properties: &Properties) -> Result<(), String> {
     let found = plugins::find(properties);
     for plugin in &found {

@@ -23,6 +23,7 @@ use milena_zk_migration::FindOldCluster;
 pub use milena_cli::output::{err, out, shell_word, version};
 pub use milena_cli::{settings, signals};
 pub use shared::hints::command;
+pub use shared::jaas::apply_jaas_file;
 use shared::old_flags;
 pub use shared::old_flags::tool_of_class;
 

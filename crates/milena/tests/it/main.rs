@@ -21,6 +21,7 @@ mod controllers;
 mod demotion;
 mod diagnosis;
 mod doctor;
+mod doctor_file;
 mod doctor_remedies;
 mod doctor_transactions;
 mod fetching;

@@ -1,6 +1,7 @@
 //! The key store and trust store of one endpoint, and the rules for replacing them while a node runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::UnixTime;
 
@@ -78,6 +79,24 @@ impl Stores {
             Some(Ok(store)) => store.certificates(),
             _ => &[],
         }
+    }
+
+    /// The subjects and key types of the configured CAs whose signatures cannot be verified.
+    pub fn unsupported_authorities(&self) -> &[String] {
+        match &self.trust_store {
+            Some(Ok(store)) => store.unsupported_authorities(),
+            Some(Err(Error::UnsupportedAuthorities(names))) => names,
+            _ => &[],
+        }
+    }
+
+    /// Whether the trust store has the CA of the key store, but a signature between them cannot be verified. `now` is
+    /// the time since 1970.
+    pub fn has_unverifiable_chain(&self, now: Duration) -> bool {
+        matches!(
+            self.check_issuers_of(self, UnixTime::since_unix_epoch(now)),
+            Err(Rejection::UnsupportedSignature | Rejection::BadSignature)
+        )
     }
 
     fn leaves(&self) -> impl Iterator<Item = &Certificate> {

@@ -9,6 +9,7 @@ pub(crate) mod feature_levels;
 pub(crate) mod groups;
 pub(crate) mod hints;
 pub(crate) mod issuers;
+pub(crate) mod jaas;
 pub(crate) mod listeners;
 pub(crate) mod metadata_files;
 pub(crate) mod old_flags;

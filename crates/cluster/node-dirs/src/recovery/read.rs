@@ -33,6 +33,8 @@ pub struct LogContents {
     pub voters: Option<VoterSet>,
     /// The metadata, without the records of an unfinished metadata transaction.
     pub image: Image,
+    /// The last state of Apache Kafka's own migration from ZooKeeper (KIP-866), which the image does not keep.
+    pub zookeeper_migration_state: Option<i8>,
     /// Why the log could not be read beyond `end`, if it has further bytes.
     pub damage: Option<String>,
 }
@@ -83,6 +85,7 @@ impl Reader {
             is_complete = batch.control.contains(&ControlRecord::SnapshotFooter);
             self.control(&batch.control);
             for record in decode(&batch.values)? {
+                self.track_migration(&record);
                 image.replay(&record).map_err(corrupt)?;
             }
             Ok(())
@@ -135,6 +138,9 @@ impl Reader {
             timestamp: batch.append_timestamp,
         };
         let records = decode(&batch.values)?;
+        for record in &records {
+            self.track_migration(record);
+        }
         self.loader.load_batch(&records, last).map_err(corrupt)?;
         self.control(&batch.control);
         self.contents.last_append = Some(batch.append_timestamp);
@@ -143,6 +149,12 @@ impl Reader {
             epoch: batch.epoch,
         };
         Ok(())
+    }
+
+    fn track_migration(&mut self, record: &MetadataRecord) {
+        if let MetadataRecord::ZkMigrationState(record) = record {
+            self.contents.zookeeper_migration_state = Some(record.zk_migration_state);
+        }
     }
 
     fn control(&mut self, records: &[ControlRecord]) {

@@ -1,7 +1,8 @@
 //! `milena doctor` finds common problems of a node or a cluster, and prints how to fix them.
 //!
 //! `cluster::inspect` queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then
-//! evaluate the results. A properties file adds checks of that file and of the local machine.
+//! evaluate the results. A properties file adds checks of that file, of the local machine, and of the node's
+//! metadata log. They also work while Apache Kafka runs with that file.
 
 mod checks;
 mod cluster;
@@ -9,8 +10,7 @@ mod machine;
 mod metrics;
 mod probe;
 mod report;
-
-use std::path::Path;
+mod startup;
 
 use milena_admin::health::{self, Level, Report, pluralize};
 use milena_base::{BrokerId, ErrorCode};
@@ -19,7 +19,6 @@ use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
 use milena_cli::output::{Stop, err, out};
-use milena_cli::settings;
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
@@ -27,6 +26,8 @@ use crate::shared::hints;
 use checks::ports::local_host;
 use cluster::Settings;
 use machine::Server;
+use startup::NodeFile;
+pub use startup::{DryRun, Refusal};
 
 /// The address of a server that was started without a properties file.
 const DEFAULT_SERVER: &str = "localhost:9092";
@@ -56,8 +57,8 @@ pub const SPEC: Spec = Spec {
 };
 
 /// Runs the command and returns its exit status.
-pub fn main(args: &[String]) -> i32 {
-    match run(args) {
+pub fn main(args: &[String], dry_run: DryRun) -> i32 {
+    match run(args, dry_run) {
         Ok(status) | Err(Stop::Status(status)) => status,
         Err(Stop::Usage(description)) => {
             out(format_args!("{description}\n{}", SPEC.usage()));
@@ -70,7 +71,7 @@ pub fn main(args: &[String]) -> i32 {
     }
 }
 
-fn run(args: &[String]) -> Result<i32, Stop> {
+fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     if options.has("help") {
         return Err(Stop::Usage(SPEC.about.into()));
@@ -80,7 +81,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let server = options.value("bootstrap-server")?.map(str::to_owned);
     let server = match (file(&options)?, server) {
         (Some(path), server) => {
-            let found = check_file(path, &options, &mut report)?;
+            let found = check_file(path, dry_run, &options, &mut report)?;
             server.or(found)
         }
         (None, server) => Some(server.unwrap_or_else(|| DEFAULT_SERVER.to_owned())),
@@ -151,41 +152,26 @@ fn command_config(options: &Options) -> Result<Properties, String> {
 /// Checks a file and the local machine. If the node is running, returns its address.
 fn check_file(
     path: &str,
+    dry_run: DryRun,
     options: &Options,
     report: &mut Report,
 ) -> Result<Option<String>, String> {
-    let properties = settings::load(Path::new(path))?;
-    let has = |key: &str| {
-        properties
-            .get(key)
-            .is_some_and(|value| !value.trim().is_empty())
-    };
-    if has("zookeeper.connect") && !has("process.roles") {
-        report.not_checked(
-            "properties",
-            "the node uses ZooKeeper, which determines some of its settings",
-        );
-        return Ok(options
-            .value("bootstrap-server")?
-            .is_none()
-            .then(|| DEFAULT_SERVER.to_owned()));
-    }
-    let (config, warnings) = match NodeConfig::from_properties(&properties) {
-        Ok(parsed) => parsed,
-        Err(error) => {
-            for problem in error.problems {
-                report.problem(
-                    "properties",
-                    format!("The server does not start with this file. {problem}."),
-                    format!("Change it in {path}."),
-                );
-            }
-            return Ok(None);
+    let (config, warnings) = match startup::check(path, dry_run, report)? {
+        NodeFile::KRaft(config, warnings) => (config, warnings),
+        NodeFile::ZooKeeper => {
+            report.not_checked(
+                "properties",
+                "the node uses ZooKeeper, which determines some of its settings",
+            );
+            return Ok(Some(DEFAULT_SERVER.to_owned()));
         }
+        NodeFile::Invalid => return Ok(None),
     };
     checks::properties::check(&config, &warnings, report);
     checks::services::check_file(&config, report);
     checks::remote_storage::check(&config, &milena_object_store::environment(), report);
+    checks::stored_metadata::check(&config, report);
+
     let server = match Server::detect(&config) {
         Ok(server) => server,
         Err(reason) => {
@@ -205,7 +191,7 @@ fn check_file(
         return Ok(None);
     }
     let client_listener = client_listener(&config, &command_config(options)?);
-    if client_listener.is_none() {
+    if client_listener.is_none() && !options.has("bootstrap-server") {
         report.not_checked(
             "cluster",
             "pass a client listener with --bootstrap-server, and its security settings with --command-config",

@@ -1,13 +1,16 @@
 //! Certificates that have expired or will expire soon, or whose signature Milena rejects.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use milena_client::now_millis;
 use milena_config::NodeConfig;
-use milena_tls::Certificate;
+use milena_tls::{Certificate, Stores};
 
 use crate::commands::doctor::cluster::Cluster;
 use crate::shared::issuers;
 use crate::shared::listeners::certificates_from_config;
-use milena_admin::health::Report;
+use milena_admin::health::{Report, abbreviated};
 
 const SUBJECT: &str = "certificates";
 const DAY_SECONDS: i64 = 86_400;
@@ -17,6 +20,7 @@ const RENEW: &str = "Put a new certificate into the keystore. Then set ssl.keyst
                      or restart the broker.";
 const REPLACE_CA: &str = "Add a new CA to the trust stores of all nodes and clients. Then give the nodes certificates \
                           that it has issued.";
+const REISSUE: &str = "Reissue the certificates with SHA-256, from a CA whose key is P-256, P-384, or RSA of 2048 bits or more.";
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let now = cluster.snapshot.taken_ms / 1000;
@@ -100,23 +104,49 @@ fn check_validity(
     }
 }
 
-/// Checks the certificates in the keystores that a properties file names.
+/// Checks the certificates in the key stores and trust stores that a properties file names.
 pub fn check_file(config: &NodeConfig, report: &mut Report) {
     let now = now_millis() / 1000;
-    for (endpoint, certificates) in certificates_from_config(config) {
+    let mut unsupported = BTreeSet::new();
+    for (endpoint, chain) in certificates_from_config(config) {
         let listener = &endpoint.listener;
-        match certificates {
-            Ok(chain) => {
-                let trusted = issuers::trusted(&|key| config.at_listener(listener, key));
-                check_chain(listener, &chain, &trusted, now, report);
-            }
-            Err(reason) => report.problem(
+        let stores = Stores::new(&|key| config.at_listener(listener, key), &|path| {
+            std::fs::read(path)
+        });
+        // The server's own checks report these errors.
+        let Some((chain, stores)) = chain.ok().zip(stores.ok()) else {
+            continue;
+        };
+
+        check_chain(listener, &chain, stores.authorities(), now, report);
+        unsupported.extend(stores.unsupported_authorities().iter().cloned());
+        if is_between_nodes(config, listener)
+            && stores.has_unverifiable_chain(Duration::from_secs(now.unsigned_abs()))
+        {
+            report.problem(
                 SUBJECT,
-                format!("Listener {listener} cannot use TLS: {reason}."),
-                "Correct its keystore, its trust store or its ssl.* settings.",
-            ),
+                format!("Milena's nodes cannot connect to listener {listener}: they cannot verify a signature in its chain."),
+                REISSUE,
+            );
         }
     }
+
+    if !unsupported.is_empty() {
+        let names = abbreviated(unsupported);
+        report.advice(
+            SUBJECT,
+            format!("Milena rejects the certificates that these trusted CAs have signed: {names}."),
+            REISSUE,
+        );
+    }
+}
+
+fn is_between_nodes(config: &NodeConfig, listener: &str) -> bool {
+    listener == config.inter_broker_listener()
+        || config
+            .controller_listener_names()
+            .first()
+            .is_some_and(|name| name == listener)
 }
 
 #[cfg(test)]

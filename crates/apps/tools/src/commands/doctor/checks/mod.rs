@@ -3,6 +3,7 @@
 
 pub mod addresses;
 pub mod certificates;
+mod changed_defaults;
 mod clocks;
 mod disks;
 mod files;
@@ -16,6 +17,8 @@ pub mod rebalances;
 pub mod remote_storage;
 pub mod services;
 pub mod shared_cluster;
+mod stored_configs;
+pub mod stored_metadata;
 pub mod stuck_transactions;
 mod timestamps;
 pub mod transactions;

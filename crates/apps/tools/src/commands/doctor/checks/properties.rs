@@ -17,10 +17,9 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
             report.advice(SUBJECT, format!("{warning}."), "Correct or remove it.");
             continue;
         };
-        let remedy = match nearest(key) {
-            Some(suggestion) => format!("Did you mean {suggestion}?"),
-            None => "Correct or remove it.".to_owned(),
-        };
+        let suggestion = nearest(key).map(|known| format!("Did you mean {known}?"));
+        let remedy = replacement(key).or(suggestion);
+        let remedy = remedy.unwrap_or_else(|| "Correct or remove it.".to_owned());
         report.advice(
             SUBJECT,
             format!("{key} has no effect: there is no such key."),
@@ -51,6 +50,20 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
             "Remove one of them.",
         );
     }
+}
+
+/// The remedy for a topic or broker key that Kafka 4 has replaced by others.
+pub fn replacement(key: &str) -> Option<String> {
+    let prefix = key.strip_suffix(".timestamp.difference.max.ms")?;
+    Some(format!(
+        "Replace it by {prefix}.timestamp.before.max.ms and {prefix}.timestamp.after.max.ms."
+    ))
+}
+
+pub fn startup_only_message(key: &str) -> String {
+    format!(
+        "The dynamic config {key} has no effect: Milena reads it only from the properties file."
+    )
 }
 
 /// Finds synonyms that are both set, such as `log.retention.hours` and `log.retention.ms`. The second of each
@@ -120,11 +133,21 @@ pub fn check_ineffective_dynamic_configs(
             }
         }
     }
+
+    // The check of a node's metadata log finds the same keys, but has no address for a command.
+    let messages: Vec<String> = found
+        .iter()
+        .map(|(key, _)| startup_only_message(key))
+        .collect();
+    report
+        .findings
+        .retain(|finding| !messages.contains(&finding.message));
+
     for (key, entity) in found {
         let arguments = format!("--alter --entity-type brokers {entity} --delete-config {key}");
         report.advice(
             SUBJECT,
-            format!("The dynamic config {key} has no effect: Milena reads it only from the properties file."),
+            startup_only_message(key),
             format!(
                 "Set it in that file and restart the broker. Then run `{}`.",
                 command("kafka-configs", &arguments)

@@ -1,41 +1,24 @@
-//! The remote storage settings of a properties file. No request is sent: a running broker reports whether they work.
+//! Remote storage settings in a properties file that have no effect. A running broker reports whether the store works.
 
 use std::collections::BTreeMap;
 
 use milena_admin::health::Report;
 use milena_config::NodeConfig;
-use milena_config::{BrokerKey, keys};
 use milena_object_store::Settings;
 
 const SUBJECT: &str = "remote storage";
-const BACKUP_INTERVAL: BrokerKey<i64> = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS;
 
 pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report: &mut Report) {
-    if !config.is_broker() {
+    if !config.is_broker() || !config.has_remote_storage() {
         return;
     }
-    if !config.has_remote_storage() {
-        if config.get(BACKUP_INTERVAL) >= 0 {
-            report.problem(
-                SUBJECT,
-                format!("The server cannot start: {BACKUP_INTERVAL} requires remote storage."),
-                "Set remote.storage.url, or remove the interval.",
-            );
-        }
+    // The server's own checks report an error.
+    let Ok(settings) = Settings::of(config, environment) else {
         return;
-    }
-    match Settings::of(config, environment).and_then(|settings| settings.store().map(|_| settings)) {
-        Ok(settings) => {
-            for warning in &settings.warnings {
-                let message = format!("{}.", warning.trim_end_matches('.'));
-                report.advice(SUBJECT, message, "Correct or remove it.");
-            }
-        }
-        Err(error) => report.problem(
-            SUBJECT,
-            format!("The server cannot start: {error}."),
-            "Correct the setting. If the server gets it from an environment variable, set that for the doctor too.",
-        ),
+    };
+    for warning in &settings.warnings {
+        let message = format!("{}.", warning.trim_end_matches('.'));
+        report.advice(SUBJECT, message, "Correct or remove it.");
     }
 }
 
@@ -62,31 +45,13 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_prevent_the_start_or_have_no_effect_are_reported() {
+    fn settings_that_have_no_effect_are_reported() {
         assert_eq!(findings(""), []);
         assert_eq!(findings("remote.storage.url=file:///missing/bucket"), []);
-        for (settings, level, reason) in [
-            (
-                "remote.storage.url=file://bucket",
-                Level::Problem,
-                "needs an absolute path",
-            ),
-            (
-                "remote.storage.backup.interval.ms=5",
-                Level::Problem,
-                "requires remote storage",
-            ),
-            (
-                "remote.storage.url=file:///missing/bucket\nrsm.config.chunk.sise=1",
-                Level::Advice,
-                "chunk.sise",
-            ),
-        ] {
-            let found = findings(settings);
-            assert!(
-                found.len() == 1 && found[0].0 == level && found[0].1.contains(reason),
-                "{found:?}"
-            );
-        }
+        let found = findings("remote.storage.url=file:///missing/bucket\nrsm.config.chunk.sise=1");
+        assert!(
+            matches!(&found[..], [(Level::Advice, message)] if message.contains("chunk.sise")),
+            "{found:?}"
+        );
     }
 }
