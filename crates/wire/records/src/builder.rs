@@ -69,8 +69,7 @@ impl BatchBuilder {
         let codec = codec.into();
         let mut batch = Vec::with_capacity(SMALL_BATCH_BYTES);
         batch.resize(HEADER_BYTES, 0);
-        let encoder =
-            Encoder::new(codec, batch).expect("a compressor for a known codec can be allocated");
+        let encoder = Encoder::new(codec, batch);
         BatchBuilder {
             header: BatchHeader::empty(),
             codec,

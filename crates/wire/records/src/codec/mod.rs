@@ -115,6 +115,8 @@ pub(crate) enum Framing {
 
 /// Decompresses a stream. It needs at most the window or block of the codec (zstd 128 MiB, LZ4 4 MiB, gzip 32 KiB,
 /// snappy 22 times the compressed block). No memory is reserved just because the stream states a size.
+///
+/// Only one thread at a time fills a large zstd window, so do not wait for another thread while you hold a decoder.
 pub struct Decoder<'a> {
     kind: DecoderKind<'a>,
     buffer: Buffer,
@@ -268,7 +270,7 @@ pub fn decompress(
 
 /// Compresses all bytes.
 pub fn compress(codec: Codec, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = Encoder::new(codec, Vec::new())?;
+    let mut encoder = Encoder::new(codec, Vec::new());
     encoder.write_all(bytes)?;
     encoder.finish()
 }
@@ -279,20 +281,18 @@ pub(crate) enum Encoder {
     Gzip(Box<flate2::write::GzEncoder<Vec<u8>>>),
     Snappy(Box<snappy::SnappyEncoder>),
     Lz4(lz4::Lz4Encoder),
-    Zstd(::zstd::stream::write::Encoder<'static, Vec<u8>>),
+    Zstd(zstd::ZstdEncoder),
 }
 
 impl Encoder {
-    pub(crate) fn new(codec: Codec, out: Vec<u8>) -> io::Result<Encoder> {
-        Ok(match codec.compression {
+    pub(crate) fn new(codec: Codec, out: Vec<u8>) -> Encoder {
+        match codec.compression {
             Compression::None => Encoder::None(out),
             Compression::Gzip => Encoder::Gzip(Box::new(gzip::encoder(codec.level, out))),
             Compression::Snappy => Encoder::Snappy(Box::new(snappy::SnappyEncoder::new(out))),
             Compression::Lz4 => Encoder::Lz4(lz4::Lz4Encoder::new(codec.level, out)),
-            Compression::Zstd => {
-                Encoder::Zstd(::zstd::stream::write::Encoder::new(out, codec.level)?)
-            }
-        })
+            Compression::Zstd => Encoder::Zstd(zstd::ZstdEncoder::new(codec.level, out)),
+        }
     }
 
     /// Number of bytes so far, without those that are still in the compressor.
@@ -302,7 +302,7 @@ impl Encoder {
             Encoder::Gzip(encoder) => encoder.get_ref().len(),
             Encoder::Snappy(encoder) => encoder.written(),
             Encoder::Lz4(encoder) => encoder.written(),
-            Encoder::Zstd(encoder) => encoder.get_ref().len(),
+            Encoder::Zstd(encoder) => encoder.written(),
         }
     }
 

@@ -49,7 +49,7 @@ pub fn encode_messages(
     let value_at = out.len();
     put_field(&mut out, Some(&[]));
     let frame_at = out.len();
-    let mut encoder = Encoder::new(codec, out)?;
+    let mut encoder = Encoder::new(codec, out);
     encoder.write_all(&inner)?;
     let mut out = encoder.finish()?;
     if magic == 0 && codec.compression == Compression::Lz4 {

@@ -130,3 +130,31 @@ fn a_huge_record_is_scanned_compacted_and_recompressed_in_little_memory() {
         }
     }
 }
+
+#[test]
+fn large_records_between_small_ones_are_kept_or_removed() {
+    let sizes = [1, 2 << 20, 3, (2 << 20) + 1, (2 << 20) + 2, 4];
+    let mut builder = BatchBuilder::new(Compression::Zstd);
+    for size in sizes {
+        builder.append(plain(&vec![size as u8; size])).unwrap();
+    }
+    let batch = Batch::parse(builder.build().to_bytes()).unwrap();
+    let limits = Limits::default();
+    let contents = |batch: &Batch| -> Vec<_> {
+        let records = batch.records(limits).map(Result::unwrap);
+        records
+            .map(|record| (record.offset, record.value))
+            .collect()
+    };
+
+    for mask in [0b11_1111, 0b10_1010, 0b01_0101, 0b10_0000] {
+        let keep = Vec::from_iter((0..sizes.len()).map(|index| (mask >> index) & 1 == 1));
+        let retained = retain_records(&batch, &keep, None, limits).unwrap();
+        let mut expected = contents(&batch);
+        expected.retain(|(offset, _)| keep[offset.0 as usize]);
+        assert!(
+            contents(&Batch::parse(retained).unwrap()) == expected,
+            "{keep:?}"
+        );
+    }
+}

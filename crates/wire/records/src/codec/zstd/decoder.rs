@@ -1,32 +1,36 @@
-//! zstd streams of one or more frames. Each thread keeps a decompression context, because creating one takes longer than
-//! decompressing a small batch.
+//! Decompresses zstd frames with windows of up to 128 MiB, which is the limit of the library and of Kafka.
 
 use std::cell::Cell;
 use std::io::{self, Read};
+use std::rc::Rc;
 
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-use super::corrupt;
-
-/// A context holds its last window. The default level of Kafka's Java client uses one of 2 MiB.
-const CACHED_BYTES_MAX: usize = 4 * 1024 * 1024;
+use super::CACHED_BYTES_MAX;
+use super::large_window::LargeWindowPermit;
+use crate::codec::corrupt;
 
 thread_local! {
     static SPARE: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-pub(super) struct ZstdDecoder<'a> {
+pub(crate) struct ZstdDecoder<'a> {
     input: InBuffer<'a>,
     context: Option<DCtx<'static>>,
     is_frame_complete: bool,
+    output_bytes: usize,
+    /// It is released after `drop` has freed the context.
+    permit: Option<Rc<LargeWindowPermit>>,
 }
 
 impl<'a> ZstdDecoder<'a> {
-    pub(super) fn new(compressed: &'a [u8]) -> ZstdDecoder<'a> {
+    pub(crate) fn new(compressed: &'a [u8]) -> ZstdDecoder<'a> {
         ZstdDecoder {
             input: InBuffer::around(compressed),
             context: SPARE.take(),
             is_frame_complete: false,
+            output_bytes: 0,
+            permit: None,
         }
     }
 }
@@ -34,6 +38,10 @@ impl<'a> ZstdDecoder<'a> {
 impl Read for ZstdDecoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let context = self.context.get_or_insert_with(DCtx::create);
+        if LargeWindowPermit::is_required(context.sizeof(), self.output_bytes) {
+            self.permit.get_or_insert_with(LargeWindowPermit::acquire);
+        }
+
         let mut output = OutBuffer::around(out);
         while output.pos() == 0 && output.capacity() > 0 {
             let is_input_consumed = self.input.pos == self.input.src.len();
@@ -46,6 +54,7 @@ impl Read for ZstdDecoder<'_> {
                 return Err(corrupt("incomplete zstd frame"));
             }
         }
+        self.output_bytes += output.pos();
         Ok(output.pos())
     }
 }
