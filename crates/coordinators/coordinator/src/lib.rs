@@ -30,6 +30,7 @@ mod handoff;
 mod load;
 mod operation;
 mod partitioning;
+pub mod regex;
 mod runtime;
 mod shard;
 mod slot;

@@ -1,18 +1,24 @@
 //! ListTransactions (KIP-664): the transactions that this node coordinates. v1: filter by duration. v2: filter by a pattern for the id.
+//!
+//! Any client can send a pattern, and matching it can take seconds. The shards therefore apply only the other filters. The
+//! pattern is compiled and matched outside the coordinator's thread, with a limit on the work.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
+use milena_coordinator::regex::{Matcher, Regex};
 use milena_coordinator::{Dispatcher, ReplyHandle, Request, RequestContext, ShardOperation};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
-use milena_protocol::{ErrorResponse, ListTransactionsRequest, ListTransactionsResponse, Str};
-use regex_lite::Regex;
+use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse, Str};
 
 use crate::shard::{Transactions, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
 use crate::{ShardContext, Write};
+
+/// The work of one request's pattern. It takes a few seconds, and suffices for a usual pattern over millions of ids.
+const PATTERN_WORK_MAX: usize = 1_000_000_000;
 
 impl Request<TxnShard> for ListTransactionsRequest {
     fn dispatch<To>(
@@ -22,20 +28,50 @@ impl Request<TxnShard> for ListTransactionsRequest {
         _: RequestContext,
         now: Now,
     ) {
-        let (filter, unknown_states) = match Filter::parse(&self) {
-            Ok(parsed) => parsed,
-            Err(error) => return dispatcher.respond(reply_to, self.error_response(error)),
-        };
+        let (filter, unknown_states) = Filter::parse(&self);
         let list = ListShardTransactions(Arc::new(filter));
         let shards = dispatcher.candidate_shards().into_iter();
         let operations = shards.map(|shard| (shard, list.clone())).collect();
-        dispatcher.dispatch_each(
-            reply_to,
-            operations,
-            |parts| build_response(parts, unknown_states),
-            now,
-        );
+        let compose = move |parts| build_response(parts, unknown_states);
+        match self
+            .transactional_id_pattern
+            .filter(|text| !text.is_empty())
+        {
+            Some(pattern) => {
+                let compose = move |parts| apply_pattern(compose(parts), &pattern);
+                dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+            }
+            None => dispatcher.dispatch_each(reply_to, operations, compose, now),
+        }
     }
+}
+
+fn apply_pattern(response: ListTransactionsResponse, pattern: &str) -> ListTransactionsResponse {
+    match matching(response.transaction_states, pattern) {
+        Some(transaction_states) => ListTransactionsResponse {
+            transaction_states,
+            ..response
+        },
+        None => ListTransactionsResponse {
+            error_code: ErrorCode::InvalidRegularExpression.code(),
+            ..Default::default()
+        },
+    }
+}
+
+/// Returns `None` if the pattern is invalid, too large, or too costly for these ids.
+fn matching(transactions: Vec<Listed>, pattern: &str) -> Option<Vec<Listed>> {
+    let mut work = 0;
+    let regex = Regex::parse(pattern).ok()?;
+    let mut matcher = Matcher::for_unicode(&regex, &mut work).ok()?;
+
+    let mut found = Vec::new();
+    for listed in transactions {
+        if matcher.matches_within(&listed.transactional_id, &mut work, PATTERN_WORK_MAX)? {
+            found.push(listed);
+        }
+    }
+    Some(found)
 }
 
 /// If one shard fails, the whole request fails.
@@ -85,21 +121,18 @@ impl ShardOperation<TxnShard> for ListShardTransactions {
     }
 }
 
-/// Which transactions are listed. An empty field or `None` matches all.
+/// Which transactions are listed. An empty field matches all.
 #[derive(Debug)]
 struct Filter {
     states: BTreeSet<State>,
     matches_any_state: bool,
     producer_ids: BTreeSet<i64>,
     duration_ms: i64,
-    pattern: Option<Regex>,
 }
 
 impl Filter {
     /// The filter, and the distinct names of unknown states.
-    ///
-    /// Errors: INVALID_REGULAR_EXPRESSION.
-    fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
+    fn parse(request: &ListTransactionsRequest) -> (Filter, Vec<Str>) {
         let mut states = BTreeSet::new();
         let mut unknown_states = BTreeSet::new();
         for name in &request.state_filters {
@@ -108,34 +141,28 @@ impl Filter {
                 None => _ = unknown_states.insert(name.clone()),
             }
         }
-        let pattern = request.transactional_id_pattern.as_deref();
-        let pattern = pattern.filter(|text| !text.is_empty());
-        let full_match = |text: &str| Regex::new(&format!("^(?:{text})$"));
-        let pattern = pattern.map(full_match).transpose();
         let filter = Filter {
             states,
             matches_any_state: request.state_filters.is_empty(),
             producer_ids: request.producer_id_filters.iter().copied().collect(),
             duration_ms: request.duration_filter,
-            pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
         };
-        Ok((filter, unknown_states.into_iter().collect()))
+        (filter, unknown_states.into_iter().collect())
     }
 
-    fn matches(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
+    fn matches(&self, transaction: &Transaction, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(transaction.start_ms);
         (self.matches_any_state || self.states.contains(&transaction.state))
             && (self.producer_ids.is_empty()
                 || self.producer_ids.contains(&transaction.producer_id))
             && (self.duration_ms < 0 || age_ms > self.duration_ms)
-            && self.pattern.as_ref().is_none_or(|p| p.is_match(id))
     }
 }
 
 fn list(transactions: &Transactions, filter: &Filter, now_ms: i64) -> Vec<Listed> {
     let found = transactions
         .iter()
-        .filter(|(id, t)| filter.matches(id, t, now_ms));
+        .filter(|(_, transaction)| filter.matches(transaction, now_ms));
     found
         .map(|(id, transaction)| Listed {
             transactional_id: id.clone(),

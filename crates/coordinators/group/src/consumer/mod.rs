@@ -18,7 +18,6 @@ pub(crate) mod heartbeat;
 mod kind;
 pub(crate) mod member;
 mod reconcile;
-pub mod regex;
 mod regex_matches;
 mod regexes;
 mod target;

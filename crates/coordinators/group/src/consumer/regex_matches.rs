@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
+use milena_coordinator::regex::{Matcher, Regex};
 use milena_protocol::Str;
 
-use crate::consumer::regex::{Matcher, Regex};
 use crate::topics::TopicNames;
 
 /// The work of one step, in visited states of an expression. It takes about a millisecond.

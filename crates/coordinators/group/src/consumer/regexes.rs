@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ApiError, ErrorCode, Now};
+use milena_coordinator::regex::Regex;
 use milena_protocol::Str;
 
 use crate::consumer::group::{ConsumerGroup, replace_regex_topics};
 use crate::consumer::heartbeat::PendingGroupChange;
 use crate::consumer::member::ConsumerMember;
-use crate::consumer::regex::Regex;
 use crate::consumer::regex_matches::{RegexMatches, STEP_WORK_MAX};
 use crate::consumer::{ConsumerGroups, ResolveRegexes, Write, reject};
 use crate::context::{ShardContext, Timer, record_rebalance};

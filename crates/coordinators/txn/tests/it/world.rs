@@ -229,7 +229,9 @@ impl World {
                 Effect::Respond { reply_to, response } => {
                     outputs.push(Output::Reply(reply_to, Box::new(response.into())));
                 }
-                Effect::DeferredResponse { .. } => unreachable!("it asks for none"),
+                Effect::DeferredResponse { reply_to, response } => {
+                    outputs.push(Output::Reply(reply_to, Box::new(response.build().into())));
+                }
                 Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
                 Effect::Append {
                     shard,

@@ -50,13 +50,13 @@ impl OffloadQueue {
     }
 
     /// Whether its thread yields to all others. On a busy machine such a thread hardly runs, so this excludes the
-    /// requests that producers, consumers and followers wait for.
+    /// requests that producers, consumers and followers wait for. Exactly-once sinks can list transactions to recover.
     pub fn has_low_priority(self) -> bool {
-        use ApiKey::{ListOffsets, Metadata, OffsetFetch, OffsetForLeaderEpoch};
+        use ApiKey::{ListOffsets, ListTransactions, Metadata, OffsetFetch, OffsetForLeaderEpoch};
         match self {
             OffloadQueue::Large(api) => !matches!(
                 api,
-                Metadata | ListOffsets | OffsetFetch | OffsetForLeaderEpoch
+                Metadata | ListOffsets | ListTransactions | OffsetFetch | OffsetForLeaderEpoch
             ),
             OffloadQueue::Directory(_)
             | OffloadQueue::Reads(_)

@@ -1,4 +1,4 @@
-//! Parses the subset of RE2 syntax that can match ASCII.
+//! Parses RE2's syntax. Named classes such as `\pL` contain only their ASCII characters, and only ASCII is case-folded.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -7,6 +7,7 @@ use std::str::Chars;
 use regex_syntax::hir::Look;
 
 use super::RegexError;
+use super::char_set::CharSet;
 
 const REPEAT_MAX: u32 = 1_000;
 /// The maximum nesting depth of groups.
@@ -14,7 +15,7 @@ const DEPTH_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    CharClass(u128),
+    CharClass(CharSet),
     Look(Look),
     Sequence(Vec<Node>),
     Alternation(Vec<Node>),
@@ -158,24 +159,22 @@ impl Parser<'_> {
             '[' => Node::CharClass(self.parse_class()?),
             '^' => Node::Look(Look::Start),
             '$' => Node::Look(Look::End),
-            '.' => Node::CharClass(if self.dot_all {
-                u128::MAX
-            } else {
-                !char_bit('\n')
-            }),
+            '.' if self.dot_all => Node::CharClass(!CharSet::ascii(0)),
+            '.' => Node::CharClass(!CharSet::ascii(char_bit('\n'))),
             '\\' => return self.parse_escape(nodes),
-            c => Node::CharClass(self.literal_mask(c)),
+            c => Node::CharClass(self.literal(c)),
         };
         nodes.push(node);
         Ok(())
     }
 
-    fn literal_mask(&self, c: char) -> u128 {
-        if self.case_insensitive {
+    fn literal(&self, c: char) -> CharSet {
+        let mask = if self.case_insensitive {
             case_folded(char_bit(c) | non_ascii_fold_mask(c))
         } else {
             char_bit(c)
-        }
+        };
+        CharSet::ascii(mask).with_non_ascii(c, c)
     }
 
     fn parse_group(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
@@ -255,16 +254,16 @@ impl Parser<'_> {
                     let Some(c) = self.rest.next() else {
                         break;
                     };
-                    nodes.push(Node::CharClass(self.literal_mask(c)));
+                    nodes.push(Node::CharClass(self.literal(c)));
                 }
                 return Ok(());
             }
             _ => {
                 nodes.push(Node::CharClass(match self.parse_class_escape()? {
-                    Some(mask) => mask,
+                    Some(set) => set,
                     None => {
                         let c = self.parse_char_escape()?;
-                        self.literal_mask(c)
+                        self.literal(c)
                     }
                 }));
                 return Ok(());
@@ -276,13 +275,15 @@ impl Parser<'_> {
     }
 
     /// Parses `\d` and similar classes, and `\p{…}`. The backslash has been consumed.
-    fn parse_class_escape(&mut self) -> Result<Option<u128>, RegexError> {
+    fn parse_class_escape(&mut self) -> Result<Option<CharSet>, RegexError> {
         let Some(&c) = self.rest.peek() else {
             return Ok(None);
         };
-        if let Some(mask) = perl_class_mask(c) {
+        if let Some(mask) = perl_class_mask(c.to_ascii_lowercase()) {
             self.rest.next();
-            return Ok(Some(mask));
+            return Ok(Some(
+                CharSet::ascii(mask).negated_if(c.is_ascii_uppercase()),
+            ));
         }
         if !matches!(c, 'p' | 'P') {
             return Ok(None);
@@ -310,7 +311,7 @@ impl Parser<'_> {
         } else {
             mask
         };
-        Ok(Some(if negated { !mask } else { mask }))
+        Ok(Some(CharSet::ascii(mask).negated_if(negated)))
     }
 
     /// Parses an escaped character. The backslash has been consumed.
@@ -363,9 +364,9 @@ impl Parser<'_> {
     }
 
     /// Parses a bracketed class. The opening bracket has been consumed.
-    fn parse_class(&mut self) -> Result<u128, RegexError> {
+    fn parse_class(&mut self) -> Result<CharSet, RegexError> {
         let negated = self.eat('^');
-        let mut mask = 0;
+        let mut set = CharSet::ascii(0);
         let mut first = true;
         loop {
             let Some(&c) = self.rest.peek() else {
@@ -376,21 +377,20 @@ impl Parser<'_> {
                 break;
             }
             first = false;
-            mask |= self.parse_class_item()?;
+            set.extend(self.parse_class_item()?);
         }
-        // Topic names contain no newlines.
-        Ok(if negated { !mask } else { mask })
+        Ok(set.negated_if(negated))
     }
 
-    fn parse_class_item(&mut self) -> Result<u128, RegexError> {
-        if let Some(mask) = self.parse_posix_class()? {
-            return Ok(mask);
+    fn parse_class_item(&mut self) -> Result<CharSet, RegexError> {
+        if let Some(set) = self.parse_posix_class()? {
+            return Ok(set);
         }
         if self.rest.peek() == Some(&'\\') {
             let before = self.rest.clone();
             self.rest.next();
-            if let Some(mask) = self.parse_class_escape()? {
-                return Ok(mask);
+            if let Some(set) = self.parse_class_escape()? {
+                return Ok(set);
             }
             self.rest = before;
         }
@@ -405,13 +405,14 @@ impl Parser<'_> {
             return Err(RegexError::InvalidClassRange);
         }
         let mask = (low..=high.min('\x7f')).map(char_bit).fold(0, |a, b| a | b);
-        Ok(if self.case_insensitive {
+        let mask = if self.case_insensitive {
             let kelvin_sign_mask = (low..=high).contains(&'\u{212a}').then_some(char_bit('k'));
             let long_s_mask = (low..=high).contains(&'\u{17f}').then_some(char_bit('s'));
             case_folded(mask | kelvin_sign_mask.unwrap_or(0) | long_s_mask.unwrap_or(0))
         } else {
             mask
-        })
+        };
+        Ok(CharSet::ascii(mask).with_non_ascii(low, high))
     }
 
     fn parse_class_char(&mut self) -> Result<char, RegexError> {
@@ -423,7 +424,7 @@ impl Parser<'_> {
     }
 
     /// Parses a POSIX class such as `[:alpha:]`.
-    fn parse_posix_class(&mut self) -> Result<Option<u128>, RegexError> {
+    fn parse_posix_class(&mut self) -> Result<Option<CharSet>, RegexError> {
         let mut lookahead = self.rest.clone();
         if lookahead.next() != Some('[') || lookahead.next() != Some(':') {
             return Ok(None);
@@ -443,7 +444,7 @@ impl Parser<'_> {
             None => (false, name.as_str()),
         };
         let mask = posix_mask(name).ok_or(RegexError::InvalidClassRange)?;
-        Ok(Some(if negated { !mask } else { mask }))
+        Ok(Some(CharSet::ascii(mask).negated_if(negated)))
     }
 }
 
@@ -491,11 +492,8 @@ fn perl_class_mask(c: char) -> Option<u128> {
     let word = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
     Some(match c {
         'd' => mask_of(char::is_ascii_digit),
-        'D' => !mask_of(char::is_ascii_digit),
         's' => mask_of(space),
-        'S' => !mask_of(space),
         'w' => mask_of(word),
-        'W' => !mask_of(word),
         _ => return None,
     })
 }

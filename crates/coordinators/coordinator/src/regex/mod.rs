@@ -1,22 +1,25 @@
-//! Regular expressions over topic names, in the RE2/J syntax that Kafka's brokers accept. The whole name must match.
-//! Topic names are ASCII, so a character class is a 128-bit mask and non-ASCII characters never match. The lazy DFA of
-//! `regex-automata` does the matching, in a time that is at most proportional to the size of the expression times the
-//! length of the name.
+//! Clients' regular expressions over topic names and transactional ids, in the RE2/J syntax that Kafka's brokers accept.
+//! The whole name must match. The lazy DFA of `regex-automata` does the matching, in a time that is at most proportional
+//! to the size of the expression times the length of the name. It counts its work, so that callers can bound it.
 
+mod char_set;
 mod error;
 mod parse;
 
+use char_set::Alphabet;
 use parse::Node;
 use regex_automata::Anchored;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{Compiler, Config, WhichCaptures};
 use regex_automata::util::start;
-use regex_syntax::hir::{Class, ClassBytes, ClassBytesRange, Hir, Look, Repetition};
+use regex_syntax::hir::{Hir, Look, Repetition};
 
 pub use error::RegexError;
 
 /// The maximum size of an expression, in states of its NFA.
 const STATES_MAX: usize = 10_000;
+/// The maximum size of an NFA for Unicode, in which one character class can take thousands of states.
+const UNICODE_NFA_BYTES_MAX: usize = 10 << 20;
 /// The DFA's cache is cleared when it reaches this size.
 const CACHE_BYTES_MAX: usize = 1 << 20;
 
@@ -37,7 +40,7 @@ impl Regex {
         Ok(Regex(node))
     }
 
-    /// Whether the whole text matches. This compiles the expression.
+    /// Whether a whole ASCII text matches. This compiles the expression.
     pub fn matches(&self, text: &str) -> bool {
         Matcher::new(self, &mut 0).matches(text, &mut 0)
     }
@@ -46,18 +49,29 @@ impl Regex {
 /// A compiled expression with the transitions that it has computed. Its methods add to `work` in proportion to the time
 /// that they may have taken.
 #[derive(Debug)]
-pub(crate) struct Matcher {
+pub struct Matcher {
     dfa: DFA,
     cache: Cache,
 }
 
 impl Matcher {
-    pub(crate) fn new(regex: &Regex, work: &mut usize) -> Matcher {
-        let hir = Hir::concat(vec![to_hir(&regex.0, work), Hir::look(Look::End)]);
-        let nfa = Compiler::new()
-            .configure(Config::new().which_captures(WhichCaptures::None))
-            .build_from_hir(&hir)
-            .expect("the size was checked");
+    /// A matcher for ASCII texts, such as topic names. No other text matches.
+    pub fn new(regex: &Regex, work: &mut usize) -> Matcher {
+        Matcher::compile(regex, Alphabet::Ascii, work).expect("the size was checked")
+    }
+
+    /// A matcher for any text.
+    pub fn for_unicode(regex: &Regex, work: &mut usize) -> Result<Matcher, RegexError> {
+        Matcher::compile(regex, Alphabet::Unicode, work)
+    }
+
+    fn compile(regex: &Regex, alphabet: Alphabet, work: &mut usize) -> Result<Matcher, RegexError> {
+        let hir = Hir::concat(vec![to_hir(&regex.0, alphabet, work), Hir::look(Look::End)]);
+        let config = Config::new()
+            .which_captures(WhichCaptures::None)
+            .nfa_size_limit((alphabet == Alphabet::Unicode).then_some(UNICODE_NFA_BYTES_MAX));
+        let nfa = Compiler::new().configure(config).build_from_hir(&hir);
+        let nfa = nfa.map_err(|_| RegexError::TooLarge)?;
         *work += nfa.states().len() * COMPILE_WORK;
         let config = DFA::config()
             .cache_capacity(CACHE_BYTES_MAX)
@@ -65,11 +79,21 @@ impl Matcher {
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa);
         let dfa = dfa.expect("word boundaries are ASCII");
         let cache = dfa.create_cache();
-        Matcher { dfa, cache }
+        Ok(Matcher { dfa, cache })
     }
 
     /// Whether the whole text matches.
-    pub(crate) fn matches(&mut self, text: &str, work: &mut usize) -> bool {
+    pub fn matches(&mut self, text: &str, work: &mut usize) -> bool {
+        self.matches_within(text, work, usize::MAX) == Some(true)
+    }
+
+    /// Like [`Matcher::matches`], but returns `None` as soon as `work` exceeds `work_max`.
+    pub fn matches_within(
+        &mut self,
+        text: &str,
+        work: &mut usize,
+        work_max: usize,
+    ) -> Option<bool> {
         const UNLIMITED: &str = "the cache may be cleared any number of times";
         let Matcher { dfa, cache } = self;
         let start = start::Config::new().anchored(Anchored::Yes);
@@ -77,7 +101,10 @@ impl Matcher {
         for byte in text.bytes() {
             // A match requires the end of the text, so a dead state is the only tagged one here.
             if state.is_dead() {
-                return false;
+                return Some(false);
+            }
+            if *work > work_max {
+                return None;
             }
             *work += BYTE_WORK;
             if dfa.next_state_untagged(cache, state, byte).is_unknown() {
@@ -86,16 +113,16 @@ impl Matcher {
             state = dfa.next_state(cache, state, byte).expect(UNLIMITED);
         }
         let end = dfa.next_eoi_state(cache, state).expect(UNLIMITED);
-        end.is_match()
+        Some(end.is_match())
     }
 }
 
 /// Every node counts as work, because thousands of them can be simplified to a single state.
-fn to_hir(node: &Node, work: &mut usize) -> Hir {
+fn to_hir(node: &Node, alphabet: Alphabet, work: &mut usize) -> Hir {
     *work += COMPILE_WORK;
-    let mut convert = |node| to_hir(node, work);
+    let mut convert = |node| to_hir(node, alphabet, work);
     match node {
-        Node::CharClass(mask) => Hir::class(Class::Bytes(to_class(*mask))),
+        Node::CharClass(set) => Hir::class(set.to_class(alphabet)),
         Node::Look(look) => Hir::look(*look),
         Node::Sequence(nodes) => Hir::concat(nodes.iter().map(convert).collect()),
         Node::Alternation(nodes) => Hir::alternation(nodes.iter().map(convert).collect()),
@@ -107,18 +134,6 @@ fn to_hir(node: &Node, work: &mut usize) -> Hir {
             sub: Box::new(convert(node)),
         }),
     }
-}
-
-/// Converts each run of set bits to a range.
-fn to_class(mut mask: u128) -> ClassBytes {
-    let mut ranges = Vec::new();
-    while mask != 0 {
-        let start = mask.trailing_zeros();
-        let end = start + (mask >> start).trailing_ones();
-        ranges.push(ClassBytesRange::new(start as u8, end as u8 - 1));
-        mask &= u128::MAX.unbounded_shl(end);
-    }
-    ClassBytes::new(ranges)
 }
 
 /// Counts the states of a textbook NFA. Expressions are stored, so the limit must not depend on the version of a crate.
@@ -202,6 +217,33 @@ mod tests {
                 assert!(!parsed.matches(name), "{regex} does not match {name}");
             }
         }
+    }
+
+    #[test]
+    fn a_matcher_for_unicode_matches_whole_characters() {
+        let cases: &[(&str, &[&str], &[&str])] = &[
+            ("k..", &["kůň", "k日😀"], &["ků"]),
+            ("é|[x-ä]", &["é", "ä", "y"], &["è", "a"]),
+            ("[^aä]", &["ö", "b"], &["ä", "a"]),
+            (r"\W\S[\D][[:^alpha:]]", &["ääää"], &["aäää"]),
+        ];
+        for (regex, matching, non_matching) in cases.iter().chain(MATCH_CASES) {
+            let mut matcher = Matcher::for_unicode(&Regex::parse(regex).unwrap(), &mut 0).unwrap();
+            let mut matches = |name: &&str| matcher.matches(name, &mut 0);
+            assert!(matching.iter().all(&mut matches), "{regex}");
+            assert!(!non_matching.iter().any(matches), "{regex}");
+        }
+    }
+
+    #[test]
+    fn matching_stops_within_a_text_at_its_limit() {
+        let mut matcher = Matcher::new(&Regex::parse(".{1000}").unwrap(), &mut 0);
+        let mut work = 0;
+        assert_eq!(
+            matcher.matches_within(&"a".repeat(1000), &mut work, 10_000),
+            None
+        );
+        assert!(work < 12_000, "{work}");
     }
 
     #[test]
