@@ -164,8 +164,12 @@ pub struct RequestContext {
 impl ControllerRequest {
     /// Builds the error response for this request, as Kafka does. `version` is the request version.
     pub fn error_response(&self, code: ErrorCode, version: i16) -> ControllerResponse {
-        let text = default_text(code);
-        let decision = error_responses::whole_request(self, &ApiError::new(code, text), version);
+        self.response_with_error(&ApiError::new(code, default_text(code)), version)
+    }
+
+    /// Like [`ControllerRequest::error_response`], with a specific message.
+    pub fn response_with_error(&self, error: &ApiError, version: i16) -> ControllerResponse {
+        let decision = error_responses::whole_request(self, error, version);
         decision.response.expect("a refusal answers")
     }
 }

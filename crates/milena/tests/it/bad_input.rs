@@ -1,6 +1,9 @@
 //! Tests malformed frames and bodies (INVARIANTS F18, F19). Each gets an error or closes its connection, other
 //! connections are unaffected, and memory stays bounded.
 
+mod examples;
+mod strings;
+
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Prng};

@@ -8,6 +8,8 @@ use std::ops::Deref;
 use bytes::Bytes;
 use bytestring::ByteString;
 
+use crate::reader::STRING_BYTES_MAX;
+
 /// An immutable string; cloning copies no text. It compares, sorts and hashes as a `str` does.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(ByteString);
@@ -47,6 +49,11 @@ impl Str {
 
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
+    }
+
+    /// Whether it fits into a message. A decoded string may not, because [`Str::from_wire`] can triple its length.
+    pub fn is_encodable(&self) -> bool {
+        self.len() <= STRING_BYTES_MAX
     }
 
     /// A copy that does not keep the request alive that this one was decoded from.

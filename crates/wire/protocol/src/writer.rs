@@ -287,6 +287,24 @@ impl Writer {
         }
     }
 
+    /// Like [`Writer::nullable_string`], but cuts a text that is too long. An error message can quote a string of the
+    /// request, and its client should still receive the error.
+    pub(crate) fn error_message(
+        &mut self,
+        value: &Option<Str>,
+        flex: bool,
+        null_ok: bool,
+        field: &'static str,
+    ) -> Result<()> {
+        match value {
+            Some(text) if !text.is_encodable() => {
+                let end = text.floor_char_boundary(STRING_BYTES_MAX);
+                self.string(&Str::copy(&text[..end]), flex)
+            }
+            _ => self.nullable_string(value, flex, null_ok, field),
+        }
+    }
+
     pub fn bytes(&mut self, value: &Bytes, flex: bool) -> Result<()> {
         self.length(value.len(), flex)?;
         self.raw(value);

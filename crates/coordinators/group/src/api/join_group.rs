@@ -28,7 +28,7 @@ impl Request<GroupShard> for JoinGroupRequest {
         now: Now,
     ) {
         let version = context.api_version;
-        if let Some(error) = validation_error(&self, &dispatcher.shared().config) {
+        if let Some(error) = validation_error(&self, &context, &dispatcher.shared().config) {
             let rejection = join_error(self.member_id, error);
             return dispatcher.respond(reply_to, adapt_to_version(rejection, version));
         }
@@ -54,13 +54,36 @@ pub fn join_error_response(error: ErrorCode, version: i16) -> JoinGroupResponse 
     adapt_to_version(join_error(Str::EMPTY, error), version)
 }
 
-fn validation_error(request: &JoinGroupRequest, config: &GroupConfig) -> Option<ErrorCode> {
+fn validation_error(
+    request: &JoinGroupRequest,
+    context: &RequestContext,
+    config: &GroupConfig,
+) -> Option<ErrorCode> {
     let timeout_range = config.session_timeout_ms_min..=config.session_timeout_ms_max;
-    match request.group_id.is_empty() {
-        true => Some(ErrorCode::InvalidGroupId),
-        false if timeout_range.contains(&request.session_timeout_ms) => None,
-        false => Some(ErrorCode::InvalidSessionTimeout),
+    if request.group_id.is_empty() {
+        Some(ErrorCode::InvalidGroupId)
+    } else if !timeout_range.contains(&request.session_timeout_ms) {
+        Some(ErrorCode::InvalidSessionTimeout)
+    } else if !is_encodable(request, context) {
+        Some(ErrorCode::InvalidRequest)
+    } else {
+        None
     }
+}
+
+/// A classic member is added before its record is written. A string that cannot be encoded would then fail the
+/// rebalance of the other members, and the ListGroups requests of all clients.
+fn is_encodable(request: &JoinGroupRequest, context: &RequestContext) -> bool {
+    let protocol_names = request.protocols.iter().map(|protocol| &protocol.name);
+    [
+        &request.group_id,
+        &request.protocol_type,
+        &context.client_id,
+    ]
+    .into_iter()
+    .chain(&request.group_instance_id)
+    .chain(protocol_names)
+    .all(Str::is_encodable)
 }
 
 struct JoinOperation {

@@ -89,6 +89,11 @@ impl Verifications {
         out: &mut Outbox,
     ) {
         match remote_coordinator(&self.view, &pending) {
+            // No coordinator can have stored this id, and it would fail the request that it shares with others.
+            Some(_) if !pending.request.transactional_id.is_encodable() => {
+                let error = ErrorCode::InvalidProducerIdMapping;
+                pending.request.complete(Err(error), out);
+            }
             Some(_) if self.remote.entry_count() >= REMOTE_VERIFICATIONS_MAX => {
                 pending
                     .request

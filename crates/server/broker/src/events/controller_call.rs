@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Instant};
+use milena_base::{ApiError, ErrorCode, Instant};
 use milena_connection::call;
 use milena_controller::{ControllerRequest, ControllerResponse, RequestContext};
 use milena_metadata::Image;
@@ -166,6 +166,22 @@ impl ControllerCall {
             let reply = to.respond_with(|w| response.encode(w, to.version));
             out.replies.push((to, reply));
         }
+    }
+
+    /// Fails a request that cannot be encoded for forwarding, or whose records cannot be encoded.
+    pub(crate) fn reject_unencodable(self, error: &EncodeError, out: &mut Outbox) {
+        let EncodeError::TooLong { length } = error else {
+            return self.reject(ErrorCode::UnsupportedVersion, out);
+        };
+        let QuorumRequest::Controller(request, context) = &self.request else {
+            return self.reject(ErrorCode::InvalidRequest, out);
+        };
+
+        let message =
+            format!("A string would be stored as {length} bytes of UTF-8, but the limit is 32767.");
+        let error = ApiError::new(ErrorCode::InvalidRequest, message);
+        let response = request.response_with_error(&error, context.version);
+        self.respond(response, out);
     }
 
     /// Fails every part of the request with an error code.

@@ -131,8 +131,9 @@ impl ToController {
         let deadline = call.deadline.min(now.mono + self.attempt_timeout(&call));
         let peer_call = match &call.client {
             Some(client) => {
-                let Ok(envelope) = wrap_in_envelope(&call, &client.caller) else {
-                    return call.reject(ErrorCode::UnsupportedVersion, out);
+                let envelope = match wrap_in_envelope(&call, &client.caller) {
+                    Ok(envelope) => envelope,
+                    Err(error) => return call.reject_unencodable(&error, out),
                 };
                 let channel = PeerChannel::Forwarding;
                 let requester = Requester::TO_CONTROLLER;

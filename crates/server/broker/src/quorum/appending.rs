@@ -1,5 +1,8 @@
 //! Appends the active controller's records to the metadata log. If the append fails, an oversized request is rejected,
 //! a full disk is retried, and only a loss of leadership ends the controller's epoch.
+//!
+//! Records contain text from clients, which can be too long to encode. All records of a decision are therefore encoded
+//! before the first one is appended, and a failure rejects only the request.
 
 use std::time::Duration;
 
@@ -7,6 +10,7 @@ use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, reached};
 use milena_controller::{Decision, RECORDS_PER_BATCH_MAX};
 use milena_metadata::{Image, VersionedRecord};
+use milena_protocol::EncodeError;
 use milena_raft::{AppendError, Event, Fault, batches_of};
 use tracing::{error, warn};
 
@@ -20,8 +24,16 @@ const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 /// Why a decision's records were not appended.
 enum AppendFailure {
     NotActive,
+    Unencodable(EncodeError),
     TooLarge,
     DiskFull,
+}
+
+fn encode_records(records: &[VersionedRecord]) -> Result<Vec<Bytes>, EncodeError> {
+    records
+        .iter()
+        .map(|(record, version)| record.encode(*version))
+        .collect()
 }
 
 impl Quorum {
@@ -33,6 +45,14 @@ impl Quorum {
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), Fault> {
+        let values = match encode_records(&decision.records) {
+            Ok(values) => values,
+            Err(error) => {
+                self.abandon_decision(AppendFailure::Unencodable(error), call, now, out);
+                return Ok(());
+            }
+        };
+
         if decision.raises_kraft_version {
             let mut effects = Vec::new();
             self.raft.become_dynamic(now, &mut effects)?;
@@ -44,11 +64,9 @@ impl Quorum {
         } else {
             RECORDS_PER_BATCH_MAX
         };
-        for records in decision
-            .records
-            .chunks(records_max.min(decision.records.len().max(1)))
-        {
-            if let Err(failure) = self.append_records(records, decision.atomic, now, out)? {
+        let parts = decision.records.chunks(records_max);
+        for (records, values) in parts.zip(values.chunks(records_max)) {
+            if let Err(failure) = self.append_records(records, values, decision.atomic, now, out)? {
                 self.abandon_decision(failure, call, now, out);
                 return Ok(());
             }
@@ -68,19 +86,15 @@ impl Quorum {
     fn append_records(
         &mut self,
         records: &[VersionedRecord],
+        values: &[Bytes],
         atomic: bool,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Result<(), AppendFailure>, Fault> {
-        let values: Result<Vec<Bytes>, _> = records
-            .iter()
-            .map(|(record, version)| record.encode(*version))
-            .collect();
-        let values = values.map_err(|error| Fault::corrupt(error.to_string()))?;
         let batches = if atomic {
             Some(std::iter::once(0..values.len()).collect())
         } else {
-            batches_of(&values)
+            batches_of(values)
         };
         let Some(batches) = batches else {
             return Ok(Err(AppendFailure::TooLarge));
@@ -140,6 +154,15 @@ impl Quorum {
                 if let Some(call) = call {
                     self.broker.view.audit_lost_attempt(&call);
                     self.forward(call, out);
+                }
+                return;
+            }
+            AppendFailure::Unencodable(error) => {
+                if call.as_ref().is_none_or(|call| call.client.is_none()) {
+                    error!("the controller's records cannot be encoded: {error}");
+                }
+                if let Some(call) = call {
+                    call.reject_unencodable(&error, out);
                 }
                 return;
             }

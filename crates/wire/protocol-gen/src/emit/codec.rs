@@ -188,6 +188,9 @@ fn write_expr(s: &Struct, field: &Field, versions: Versions, tag: bool) -> Strin
             format!("w.nullable_array(&self.{name}, version, {flex}, {null}, {path})?;")
         }
         Type::Array(_) => format!("w.array(&self.{name}, version, {flex})?;"),
+        Type::String if option && field.name.ends_with("ErrorMessage") => {
+            format!("w.error_message(&self.{name}, {flex}, {null}, {path})?;")
+        }
         Type::String | Type::Bytes | Type::Records => {
             let method = kind(&field.ty);
             if option {
