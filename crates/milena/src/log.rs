@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
 
+use milena_base::one_line;
 use milena_broker::settings::{Loggers, REQUEST_LOGGER, translate_targets};
 use milena_container::KeySpelling;
 use serde_json::json;
@@ -29,7 +30,7 @@ impl Log {
         let format = std::env::var(FORMAT).unwrap_or_default();
         let is_json = format == "json";
         let spelling = KeySpelling::of_this_process();
-        let lines = fmt::layer().with_writer(move || LineWriter(spelling));
+        let lines = fmt::layer().with_writer(move || LineWriter { spelling, is_json });
         // Reporting internal errors would panic if standard error is closed.
         let lines = lines.log_internal_errors(false);
         let lines = if is_json {
@@ -73,13 +74,25 @@ pub fn with_default_levels(directives: &str) -> String {
 }
 
 /// Writes whole lines to standard error. In a container, it names keys as the user sets them.
-struct LineWriter(Option<KeySpelling>);
+///
+/// Entries contain names that clients have chosen. They are escaped here, so that no log statement has to do it.
+struct LineWriter {
+    spelling: Option<KeySpelling>,
+    /// JSON has its own escapes.
+    is_json: bool,
+}
 
 impl Write for LineWriter {
-    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
-        let spelled = self.0.map(|it| it.apply(&String::from_utf8_lossy(line)));
-        stderr().write_all(spelled.as_ref().map_or(line, String::as_bytes))?;
-        Ok(line.len())
+    fn write(&mut self, entry: &[u8]) -> std::io::Result<usize> {
+        let mut line = String::from_utf8_lossy(entry).into_owned();
+        if let Some(spelling) = self.spelling {
+            line = spelling.apply(&line);
+        }
+        if !self.is_json {
+            line = one_line(line.strip_suffix('\n').unwrap_or(&line)) + "\n";
+        }
+        stderr().write_all(line.as_bytes())?;
+        Ok(entry.len())
     }
 
     fn flush(&mut self) -> std::io::Result<()> {

@@ -5,7 +5,7 @@ use std::io::{Write, stderr};
 use std::panic::PanicHookInfo;
 use std::time::Instant;
 
-use milena_base::{LogLimit, WhenFull};
+use milena_base::{LogLimit, WhenFull, one_line};
 use milena_broker::storage::current_partition;
 use tracing::{Level, enabled, error};
 
@@ -40,11 +40,14 @@ fn log(panic: &PanicHookInfo<'_>, backtrace: Option<&str>, is_json: bool) {
     if is_json {
         return error!(thread, partition, backtrace, "{subject} {panic}");
     }
-    let text = format!("{subject} {panic}\n{}", backtrace.unwrap_or_default());
+
+    // The message can quote a client's text. Only the backtrace keeps its line breaks, so it bypasses the logger.
+    let text = format!("{subject} {panic}").replacen('\n', " ", 1);
+    // The process keeps running even if standard error is closed.
     if enabled!(Level::ERROR) {
-        error!("{}", text.trim_end());
+        error!("{text}");
     } else {
-        // The process keeps running even if standard error is closed.
-        let _ = writeln!(stderr(), "{}", text.trim_end());
+        let _ = writeln!(stderr(), "{}", one_line(&text));
     }
+    let _ = stderr().write_all(backtrace.unwrap_or_default().as_bytes());
 }

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use milena_base::{Timestamp, UtcTime};
+use milena_base::{Timestamp, UtcTime, one_line};
 use milena_client::{Error, Metric, now_millis};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -161,6 +161,16 @@ pub fn shell_word(word: &str) -> String {
         word.to_owned()
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+/// Like [`shell_word`], for a name that a client has chosen. Unprintable characters would not survive being shown and
+/// copied, so they are written as escapes in `$'…'`, which bash and zsh accept.
+pub fn printable_shell_word(word: &str) -> String {
+    if one_line(word) == word {
+        shell_word(word)
+    } else {
+        format!("$'{}'", word.as_bytes().escape_ascii())
     }
 }
 

@@ -64,3 +64,19 @@ fn the_log_names_each_change_and_its_requester() {
     }
     assert!(!node_dir.log().contains("secret"));
 }
+
+#[test]
+fn a_name_cannot_start_a_line() {
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
+    for action in [
+        "--topic t --reset-offsets --to-earliest --execute",
+        "--delete",
+    ] {
+        let mut flags = vec!["--group", "a\nb\rc\u{202e}"];
+        flags.extend(action.split(' '));
+        tool(&node, "kafka-consumer-groups", &flags);
+    }
+    node_dir.wait_for_log(r"groups were deleted: a\nb\rc\u{202e} (client ");
+}

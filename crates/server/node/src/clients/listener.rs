@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, one_line};
+use milena_base::Instant;
 use milena_broker::mailbox::Action;
 use milena_broker::requests::ClientConnection;
 use milena_broker::settings::ListenerKind;
@@ -153,7 +153,6 @@ async fn accept_tls(
         node.client_error_count_to_log(address.ip(), &[view.listener_name(listener), &reason])
     {
         let listener = node.broker.view.listener_name(listener);
-        let reason = one_line(&reason);
         warn!(peer = %address, listener, count, "connection refused: {reason}");
     }
     None

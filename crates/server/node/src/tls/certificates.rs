@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use milena_base::one_line;
 use milena_broker::monitoring::ListenerCertificate;
 use milena_broker::peers::PeerChannel;
 use milena_config::{NodeConfig, Properties, SecurityProtocol, keys};
@@ -219,8 +218,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
             warn!(
                 listener = name,
                 "certificates issued by these CAs in the trust store are rejected, because their key types are \
-                 unsupported: {}",
-                one_line(&all)
+                 unsupported: {all}"
             );
         }
         Ok(ReloadableTls {
@@ -308,8 +306,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
                     if polls == POLLS_BEFORE_WARNING && should_log {
                         warn!(
                             listener = self.listener,
-                            "the previous store stays in use, because the new one cannot be used: {}",
-                            one_line(&reason.to_string())
+                            "the previous store stays in use, because the new one cannot be used: {reason}"
                         );
                     }
                 }
@@ -327,7 +324,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         state.applied_snapshot = update.snapshot;
         state.stores = update.stores;
         if let Some(leaf) = leaf.filter(|_| should_log && has_new_key_store) {
-            let subject = one_line(&leaf.subject);
+            let subject = &leaf.subject;
             let expiry_date = &leaf.end_date;
             info!(
                 listener,
@@ -364,7 +361,6 @@ impl<T: TlsConfig> ReloadableTls<T> {
             let due_days = due_days
                 .filter(|days| logged_warnings.insert((*days, subject.clone(), *expires_at)));
             let listener = &self.listener;
-            let subject = one_line(subject);
             match due_days {
                 None => {}
                 Some(0) => warn!(
@@ -410,9 +406,7 @@ fn for_metrics(
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
     let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS_LISTENER_NAME))?;
     // A failure here does not prevent startup.
-    loaded
-        .inspect_err(|reason| warn!("{}", one_line(&reason.to_string())))
-        .ok()
+    loaded.inspect_err(|reason| warn!("{reason}")).ok()
 }
 
 impl Certificates {

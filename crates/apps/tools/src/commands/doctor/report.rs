@@ -3,9 +3,11 @@
 use std::fmt::Write as _;
 
 use milena_admin::health::{Finding, Level, Report, Unchecked};
+use milena_base::one_line;
 use serde_json::{Value, json};
 
-/// The findings and the checks that could not be run, followed by `conclusion`.
+/// The findings and the checks that could not be run, followed by `conclusion`. They contain names that clients have
+/// chosen, so unprintable characters are escaped.
 pub fn text(report: &Report, conclusion: &str) -> String {
     let mut text = String::new();
     for Finding {
@@ -16,6 +18,8 @@ pub fn text(report: &Report, conclusion: &str) -> String {
     } in report.by_level()
     {
         let level = level_name(*level).to_uppercase();
+        let message = one_line(message);
+        let remedy = one_line(remedy);
         let _ = writeln!(text, "{level:<8} {message}\n         {remedy}");
     }
     for Unchecked {
@@ -24,7 +28,7 @@ pub fn text(report: &Report, conclusion: &str) -> String {
         ..
     } in &report.unchecked
     {
-        let _ = writeln!(text, "NOT CHECKED {about}: {reason}");
+        let _ = writeln!(text, "NOT CHECKED {about}: {}", one_line(reason));
     }
     text + conclusion + "\n"
 }
@@ -57,6 +61,16 @@ fn level_name(level: Level) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_escaped_in_text_and_exact_in_json() {
+        let name = "a\n\u{1b}[2J";
+        let mut report = Report::default();
+        report.problem("groups", name, name);
+        report.not_checked("groups", name);
+        assert_eq!(text(&report, "").matches(r"a\n\u{1b}[2J").count(), 3);
+        assert_eq!(json(&report)["findings"][0]["says"], name);
+    }
 
     #[test]
     fn problems_come_first_and_unchecked_items_are_listed() {

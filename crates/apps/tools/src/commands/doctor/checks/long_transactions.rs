@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
-use milena_cli::output::shell_word;
+use milena_cli::output::printable_shell_word;
 use milena_cli::transactions::partitions_of;
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::{ApiKey, ListTransactionsRequest};
@@ -76,7 +76,7 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
         abbreviated(long.iter().map(|state| &state.transactional_id)),
         abbreviated(partitions)
     );
-    let id = shell_word(&oldest.transactional_id);
+    let id = printable_shell_word(&oldest.transactional_id);
     let terminate = format!("forceTerminateTransaction --transactionalId {id}");
     let remedy = format!(
         "If its application has stopped, restore it first, before the transaction times out in {} min: a job such as \

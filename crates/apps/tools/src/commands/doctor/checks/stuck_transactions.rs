@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use milena_admin::Snapshot;
 use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
-use milena_cli::output::shell_word;
+use milena_cli::output::printable_shell_word;
 use milena_cli::transactions::partitions_of;
 use milena_protocol::ListTransactionsRequest;
 use milena_protocol::describe_transactions_response::TransactionState;
@@ -80,7 +80,7 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     let partitions = stuck.iter().flat_map(partitions_of);
     let describe = format!(
         "describe --transactional-id {}",
-        shell_word(&first.transactional_id)
+        printable_shell_word(&first.transactional_id)
     );
     report.problem(
         SUBJECT,
