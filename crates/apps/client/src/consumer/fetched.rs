@@ -38,6 +38,19 @@ pub struct ConsumerRecord {
 }
 
 impl ConsumerRecord {
+    /// Copies the contents. Those of an uncompressed batch are slices that keep the whole Fetch response in memory.
+    #[must_use]
+    pub fn detached(mut self) -> ConsumerRecord {
+        let detach = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
+        self.key.iter_mut().for_each(detach);
+        self.value.iter_mut().for_each(detach);
+        for header in &mut self.headers {
+            detach(&mut header.key);
+            header.value.iter_mut().for_each(detach);
+        }
+        self
+    }
+
     /// The memory that the record needs, with its contents.
     pub(crate) fn memory_bytes(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);

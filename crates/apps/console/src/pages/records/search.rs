@@ -26,7 +26,7 @@ use crate::session::Session;
 
 /// The number of records per page.
 const RECORDS_PER_PAGE: usize = 50;
-/// Bytes of keys, values and headers.
+/// Bytes of keys, values and headers. This also bounds the memory of the matches that wait to be sorted.
 const SCANNED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// A live view times out, because the user may have left it open.
@@ -57,6 +57,8 @@ pub struct RecordSearch {
     schemas: Option<Resolver>,
     transactions: TransactionLookup,
     pub scanned: ScanStats,
+    /// The memory that the headers of kept matches take besides their contents. Even empty ones take some.
+    header_overhead_bytes: usize,
     /// The partitions that are not searched, because they have no leader.
     pub offline_partitions: usize,
     /// Whether matches were returned before all newer records were read.
@@ -167,6 +169,7 @@ impl RecordSearch {
             schemas: None,
             transactions: TransactionLookup::new(client),
             scanned: ScanStats::default(),
+            header_overhead_bytes: 0,
             offline_partitions,
             is_unordered: false,
             is_topic_empty,
@@ -225,8 +228,9 @@ impl RecordSearch {
     }
 
     fn is_over_limit(&self) -> bool {
+        let bytes = self.scanned.bytes + self.header_overhead_bytes;
         Instant::now() >= self.deadline
-            || self.scanned.bytes > SCANNED_BYTES_MAX && self.filter.start != StartPosition::Live
+            || bytes > SCANNED_BYTES_MAX && self.filter.start != StartPosition::Live
     }
 
     async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
@@ -287,8 +291,15 @@ impl RecordSearch {
         {
             self.decode(&mut record).await;
             let matches = self.count_and_match(&record).await;
+            if matches {
+                self.header_overhead_bytes += size_of_val(record.headers.as_slice());
+            }
             if let Some(scan) = scans.get_mut(&record.partition) {
-                scan.push(record.offset, record.timestamp, matches.then_some(record));
+                scan.push(
+                    record.offset,
+                    record.timestamp,
+                    matches.then(|| record.detached()),
+                );
             }
         }
         for (id, scan) in scans {
