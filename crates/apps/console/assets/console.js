@@ -28,7 +28,10 @@ function fill(rest, value) {
 function follow(form) {
   const sent = new FormData(form);
   const value = (name) => {
-    const own = String(sent.get(name.replace("*", "")) ?? "").trim();
+    const field = name.replace("*", "");
+    const text = String(sent.get(field) ?? "");
+    // A hidden field names something that exists, so its spaces are part of the name.
+    const own = form.elements.namedItem(field)?.type === "hidden" ? text : text.trim();
     return name.endsWith("*") && own.includes(",") ? `[${own}]` : own;
   };
   for (const line of form.querySelectorAll("code[data-rest]")) {

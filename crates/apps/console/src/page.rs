@@ -45,8 +45,13 @@ pub struct PageContext {
 impl PageContext {
     /// A field of the form or, without a form, a query parameter; empty if it is absent.
     pub fn field(&self, name: &str) -> &str {
+        self.exact_field(name).trim()
+    }
+
+    /// Like [`PageContext::field`], for the name of something that exists. Without its spaces, it would name another.
+    pub fn exact_field(&self, name: &str) -> &str {
         let pairs = self.form.as_ref().unwrap_or(&self.query);
-        pairs.get(name).unwrap_or_default().trim()
+        pairs.get(name).unwrap_or_default()
     }
 
     /// The value to show in a field: what the user entered before an error, or else `initial`.

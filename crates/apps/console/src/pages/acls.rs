@@ -357,10 +357,10 @@ async fn remove_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let before = describe_acls(&mut ctx.client).await?.len();
     let acl = Acl {
         resource_type: kind,
-        resource_name: Str::copy(ctx.field("name")),
+        resource_name: Str::copy(ctx.exact_field("name")),
         pattern_type: pattern,
-        principal: Str::copy(ctx.field("principal")),
-        host: Str::copy(ctx.field("host")),
+        principal: Str::copy(ctx.exact_field("principal")),
+        host: Str::copy(ctx.exact_field("host")),
         operation,
         permission_type: permission,
     };

@@ -15,7 +15,7 @@ use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
     self, Button, check_confirmed, confirm_field, empty_state, form, format_count, format_duration,
-    hidden_field, last_hour_chart, number_column, pluralize, table, text_column,
+    last_hour_chart, number_column, pluralize, table, text_column,
 };
 
 pub const PAGE: Page = Page {
@@ -235,12 +235,13 @@ fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Markup {
 }
 
 fn delete_form(ctx: &PageContext, id: &str) -> Markup {
-    let line = ctx.commands.line(
+    let line = ctx.commands.text(
         "kafka-consumer-groups",
         "--delete --group {group}",
         &[("group", id)],
     );
-    let fields = html! { (hidden_field("group", id)) (confirm_field(id)) };
+    let line = html! { div.line { code { (line) } } };
+    let fields = confirm_field(id);
     html! {
         h2 { "Delete" }
         p.soft { "This deletes the group's committed offsets, but no records." }

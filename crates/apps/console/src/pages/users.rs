@@ -35,7 +35,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
     let mut all = users::credentials(&mut ctx.client, &[]).await?;
     all.sort_by(|a, b| a.0.cmp(&b.0));
-    let selected_user = ctx.entered("user", ctx.field("user")).to_owned();
+    let selected_user = ctx.entered("user", ctx.exact_field("user")).to_owned();
     PageResponse::page(
         "Users",
         html! {
@@ -141,7 +141,7 @@ async fn set_password(ctx: &mut PageContext) -> Result<PageResponse, PageError> 
 }
 
 async fn delete(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let user = ctx.field("user").to_owned();
+    let user = ctx.exact_field("user").to_owned();
     check_confirmed(ctx, &user)?;
     let found = users::credentials(&mut ctx.client, std::slice::from_ref(&user)).await?;
     let infos = found

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use maud::{Markup, html};
-use milena_cli::output::shell_word;
+use milena_cli::output::{printable_shell_word, shell_word};
 
 /// Writes command lines of Kafka's tools for this cluster.
 #[derive(Clone, Debug)]
@@ -96,7 +96,7 @@ fn fill_template(template: &str, value: &dyn Fn(&str) -> String) -> String {
             // A brace before a quotation mark belongs to JSON.
             let _ = match piece.split_once('}').filter(|_| !piece.starts_with('"')) {
                 Some((name, suffix)) => {
-                    write!(text, "{}{suffix}", shell_quoted(&value(name), name))
+                    write!(text, "{}{suffix}", quoted_field(&value(name), name))
                 }
                 None => write!(text, "{{{piece}"),
             };
@@ -131,6 +131,15 @@ fn placeholder_names(part: &str) -> impl Iterator<Item = &str> {
     pieces.filter_map(|piece| piece.split_once('}').map(|(name, _)| name))
 }
 
+/// Like [`shell_quoted`], for names. A browser would turn a carriage return in one into a line feed.
+fn quoted_field(value: &str, name: &str) -> String {
+    if value.contains(|c: char| c.is_control() && !matches!(c, '\n' | '\t')) {
+        printable_shell_word(value)
+    } else {
+        shell_quoted(value, name)
+    }
+}
+
 /// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
 pub fn shell_quoted(value: &str, name: &str) -> String {
     match value {
@@ -160,6 +169,8 @@ mod tests {
             text(create, &values),
             "--create --topic 'it'\\''s; rm -r {config}' --config 'a=[1]'"
         );
+        let names = [("a", "g "), ("b", "it's\r")];
+        assert_eq!(text("{a} {b}", &names), r"'g ' $'it\'s\r'");
         assert_eq!(text("{a*} {b*}", &[("a", "x,y"), ("b", "z")]), "'[x,y]' z");
         let conditional_template = "a[?key  -k] [?key {key}:][!key none]";
         assert_eq!(

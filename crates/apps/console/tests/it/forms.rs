@@ -159,3 +159,20 @@ fn empty_pages_offer_the_next_step() {
         .get("/topics/t/records?value=none")
         .assert_contains("No record matches");
 }
+
+#[test]
+fn deleting_a_name_with_a_trailing_space_keeps_the_name_without_it() {
+    let node = start_sasl_node();
+    let (admin, _) = admin_and_alice(&node);
+    let user = [
+        ("user", "bob"),
+        ("password", "pw"),
+        ("mechanism", "SCRAM-SHA-256"),
+    ];
+    admin.submit_with_token("/users", &user);
+    admin.submit_with_token(
+        "/users",
+        &[("user", "bob "), ("delete", "yes"), ("confirm", "bob")],
+    );
+    admin.get("/users").assert_contains("1 user with");
+}
