@@ -30,6 +30,9 @@ use crate::timers::Timers;
 
 /// The maximum size of a record's overhead beyond its key and value.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
+/// No record is added to a larger batch. Each record repeats its group's id, so the records of a small request could
+/// take gigabytes before the log rejects them.
+const ATOMIC_BATCH_BYTES_MAX: usize = 64 << 20;
 
 /// Work that is queued while an append is in progress.
 enum QueuedWork<S: Shard> {
@@ -569,6 +572,9 @@ fn split_into_batches<S: Shard>(
         if !batch.is_empty() && bytes.saturating_add(size) > batch_bytes_max {
             batches.push_back((std::mem::take(&mut batch), std::mem::take(&mut encoded)));
             bytes = 0;
+        }
+        if bytes > ATOMIC_BATCH_BYTES_MAX {
+            return Err(format!("its batch exceeds {ATOMIC_BATCH_BYTES_MAX} bytes"));
         }
         bytes = bytes.saturating_add(size);
         batch.push(record);

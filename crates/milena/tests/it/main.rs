@@ -41,6 +41,7 @@ mod log_lines;
 mod logins;
 mod lost_metadata;
 mod lost_records;
+mod memory;
 mod metrics;
 mod mirror;
 mod monitoring_files;

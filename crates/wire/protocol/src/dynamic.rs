@@ -28,6 +28,7 @@ pub enum Value {
 /// Reads a message's body by its table.
 pub fn read(schema: &Schema, r: &mut Reader, version: i16) -> Result<Value, DecodeError> {
     let flex = version >= schema.flexible_from;
+    r.charge(schema.fields.len() * size_of::<Value>())?;
     let mut values = Vec::with_capacity(schema.fields.len());
     for field in schema.fields {
         let is_inline = field.is_in(version) && field.tag_in(version).is_none();
@@ -105,6 +106,7 @@ fn read_type(
             let Some(count) = r.count(flex, null_ok)? else {
                 return Ok(Value::Null);
             };
+            r.charge(count * size_of::<Value>())?;
             let items = (0..count).map(|_| read_type(*element, r, version, flex, false));
             Value::Array(items.collect::<Result<_, _>>()?)
         }

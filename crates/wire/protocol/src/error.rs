@@ -15,6 +15,8 @@ pub enum DecodeError {
     Null { at: usize },
     /// A length that no encoder writes.
     Length { at: usize, length: i64 },
+    /// The decoded message would take more memory than its reader allows.
+    TooLarge { at: usize },
     /// A varint of more than 32 bits.
     Varint { at: usize },
     /// A tag that belongs to the message, but not in this version.
@@ -46,6 +48,10 @@ impl fmt::Display for DecodeError {
             DecodeError::Length { at, length } => {
                 write!(f, "at byte {at}: invalid length {length}")
             }
+            DecodeError::TooLarge { at } => write!(
+                f,
+                "at byte {at}: the decoded message would take too much memory"
+            ),
             DecodeError::Varint { at } => write!(f, "at byte {at}: a varint exceeds 32 bits"),
             DecodeError::Tag { at, tag } => {
                 write!(f, "at byte {at}: tag {tag} is not valid in this version")
@@ -75,7 +81,8 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
-/// A value that the requested version cannot represent. This never occurs in a response to a peer's request.
+/// A value that the requested version cannot represent. A client can cause [`EncodeError::TooLong`], so it must
+/// never be fatal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EncodeError {
     /// A field is set that the version lacks and that may not be dropped (Kafka: `UnsupportedVersionException`).

@@ -14,6 +14,7 @@ mod api_key;
 #[cfg(feature = "arbitrary")]
 pub mod arbitrary;
 pub mod dynamic;
+mod encoded_configs;
 mod error;
 mod error_response;
 mod json;
@@ -32,7 +33,7 @@ pub use error_response::{ErrorResponse, Failable, authorization_message};
 pub use json::Json;
 pub use message::{Element, Message, Request, decode_versioned, encode_versioned};
 pub use metadata_topics::EncodedTopic;
-pub use reader::{DECODED_BYTES_PER_BYTE_MAX, Reader};
+pub use reader::{DECODED_BYTES_PER_BYTE_MAX, REQUEST_DECODED_BYTES_MAX, Reader};
 pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};

@@ -32,6 +32,8 @@ pub trait Message: Element + Default + Clone + fmt::Debug + PartialEq + 'static 
     const FLEXIBLE_FROM: i16;
     /// The table of fields, for tools that print or make messages.
     const SCHEMA: &'static Schema;
+    /// The memory limit of [`Message::from_bytes`]. Only requests have one.
+    const DECODED_BYTES_MAX: usize = usize::MAX;
 
     /// Sets the throttle time, if the response has such a field.
     fn set_throttle_time_ms(&mut self, _ms: i32) {}
@@ -61,7 +63,8 @@ pub trait Message: Element + Default + Clone + fmt::Debug + PartialEq + 'static 
 
     /// Applies [`Message::decode`] to a whole buffer. Trailing bytes are ignored, as in Kafka.
     fn from_bytes(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
-        Self::decode(&mut Reader::new(bytes), version)
+        let mut reader = Reader::with_limit(bytes, Self::DECODED_BYTES_MAX);
+        Self::decode(&mut reader, version)
     }
 
     /// Applies [`Message::encode`] to a new buffer. Records must be in memory.

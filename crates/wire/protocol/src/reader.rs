@@ -18,11 +18,19 @@ const TAGGED_FIELDS_MAX: u32 = 10_000;
 /// response), besides a few KiB.
 pub const DECODED_BYTES_PER_BYTE_MAX: usize = 200;
 
+/// The most memory that the arrays and repaired strings of one request may take. Kafka limits only each array, so nested
+/// arrays can decode to gigabytes. A Produce or Fetch request for 100,000 partitions takes about 6 MiB.
+pub const REQUEST_DECODED_BYTES_MAX: usize = 32 << 20;
+/// A smaller element counts as this many bytes, because even a partition index gets a structure in the response.
+const ELEMENT_BYTES_MIN: usize = 32;
+
 /// A cursor over one message. Slices that it yields share the input's memory.
 #[derive(Clone, Debug)]
 pub struct Reader {
     bytes: Bytes,
     at: usize,
+    /// The memory that decoded values may still take.
+    available_bytes: usize,
 }
 
 /// The tagged fields of one structure while they are read.
@@ -35,7 +43,23 @@ pub(crate) struct Tags {
 
 impl Reader {
     pub fn new(bytes: Bytes) -> Reader {
-        Reader { bytes, at: 0 }
+        Reader::with_limit(bytes, usize::MAX)
+    }
+
+    /// A reader that fails if the decoded values would take more memory. Slices of the input do not count.
+    pub fn with_limit(bytes: Bytes, decoded_bytes_max: usize) -> Reader {
+        Reader {
+            bytes,
+            at: 0,
+            available_bytes: decoded_bytes_max,
+        }
+    }
+
+    /// Counts memory against the limit.
+    pub(crate) fn charge(&mut self, bytes: usize) -> Result<()> {
+        let available = self.available_bytes.checked_sub(bytes);
+        self.available_bytes = available.ok_or(DecodeError::TooLarge { at: self.at })?;
+        Ok(())
     }
 
     /// Bytes read so far.
@@ -187,10 +211,21 @@ impl Reader {
     /// Reads a string, which may be null if `null_ok` is set.
     pub fn nullable_string(&mut self, flex: bool, null_ok: bool) -> Result<Option<Str>> {
         let value = match self.string_length(flex)? {
-            Some(length) => Some(Str::from_wire(self.take(length)?)),
+            Some(length) => Some(self.text(length)?),
             None => None,
         };
         self.null_allowed(value, null_ok)
+    }
+
+    /// A string that is not UTF-8 is repaired in a copy, which can be three times as long.
+    fn text(&mut self, length: usize) -> Result<Str> {
+        let bytes = self.take(length)?;
+        let start = bytes.as_ptr();
+        let text = Str::from_wire(bytes);
+        if text.as_ptr() != start {
+            self.charge(text.len())?;
+        }
+        Ok(text)
     }
 
     pub fn bytes(&mut self, flex: bool) -> Result<Bytes> {
@@ -252,6 +287,8 @@ impl Reader {
         if needed > self.remaining() {
             return Err(self.truncated(needed));
         }
+        self.charge(count * size_of::<T>().max(ELEMENT_BYTES_MIN))?;
+
         let affordable = self.remaining().saturating_mul(4) / size_of::<T>().max(1);
         let mut items = Vec::with_capacity(count.min(affordable + 1));
         for _ in 0..count {

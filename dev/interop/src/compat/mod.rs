@@ -134,6 +134,9 @@ const DIFFERENCES: &str = "\
 | JoinGroup names an unknown member of an empty consumer group | rejects it, and forgets the group without writing its deletion | rejects it, and keeps the group |
 | AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
+| A request decodes to more than 32 MiB | limits only each array | closes the connection |
+| A request for configs, groups, offsets, transactions or producers repeats an entry | can repeat the result | returns it once |
+| The pattern of ListTransactions names a Unicode class, or ignores case | applies that to all characters | applies it only to ASCII |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | A client without a client id | has no client id quota | has the default client id quota |
 | ApiVersions without a client metrics plugin | omits the telemetry APIs | omits them only for librdkafka, and only while there is no subscription |

@@ -9,8 +9,8 @@ use milena_base::Uuid;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;
 use milena_protocol::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, Message, Reader, Str,
-    encode_versioned,
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, Message, REQUEST_DECODED_BYTES_MAX,
+    Reader, Str, encode_versioned,
 };
 
 use crate::consumer::assignment::{OwnedPartitions, Partitions};
@@ -116,7 +116,7 @@ pub(crate) fn target_by_topic(target: &Partitions) -> impl Iterator<Item = (Uuid
 
 fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedProtocolError> {
     let version = read_version(bytes)?;
-    let mut r = Reader::new(bytes.slice(2..));
+    let mut r = Reader::with_limit(bytes.slice(2..), REQUEST_DECODED_BYTES_MAX);
     M::decode(&mut r, version).map_err(|_| EmbeddedProtocolError::Malformed)
 }
 

@@ -14,49 +14,79 @@ use milena_protocol::{
 };
 
 use super::config_changes::authorize_resource;
+use super::repeats::remove_repeats;
 use super::{Broker, Caller, Operation, Outbox, Reply, milena_keys};
 use crate::view::View;
 use crate::view::configs::overrides;
 use crate::view::topics;
 
+/// A frame cannot exceed 2 GiB, whatever the memory budget is.
+const RESPONSE_BYTES_MAX: u64 = 1 << 30;
+
 pub(super) fn handle(
     broker: &Broker,
     caller: &Caller,
-    request: DescribeConfigsRequest,
+    mut request: DescribeConfigsRequest,
     _: &mut Outbox,
 ) -> Reply {
-    let results = request.resources.iter().map(|resource| {
-        let described = describe_resource(&broker.view, caller, resource);
-        let mut result = DescribeConfigsResult {
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name.clone(),
-            ..DescribeConfigsResult::default()
-        };
-        match described {
-            Ok(mut entries) => {
-                if !is_old_undo(caller) {
-                    describe_promoted_marks_as_defaults(&mut entries);
-                }
-                let keys = resource.configuration_keys.iter().flatten();
-                let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
-                let is_requested =
-                    |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
-                let selected = entries.into_iter().filter(is_requested);
-                result.configs = selected
-                    .map(|entry| config_result(entry, &request))
-                    .collect();
-            }
-            Err(ApiError { code, message }) => {
-                result.error_code = code.code();
-                result.error_message = message.map(Str::from);
-            }
-        }
-        result
+    remove_repeats(&mut request.resources, |resource| {
+        let keys = resource.configuration_keys.clone();
+        (resource.resource_type, resource.resource_name.clone(), keys)
     });
-    caller.respond(&DescribeConfigsResponse {
-        results: results.collect(),
-        ..DescribeConfigsResponse::default()
+
+    // Every name is a group with default configs, so the size of the cluster does not bound the response.
+    let bytes_max = RESPONSE_BYTES_MAX.min(2 * broker.view.memory_budget().response_bytes());
+    let describe = |resource: &DescribeConfigsResource, written_bytes: usize| {
+        let described = if written_bytes as u64 > bytes_max {
+            let reason = "The response is too large. Describe fewer resources.";
+            Err(ApiError::new(ErrorCode::InvalidRequest, reason))
+        } else {
+            describe_resource(&broker.view, caller, resource)
+        };
+        resource_result(caller, &request, resource, described)
+    };
+    let to = caller.to;
+    to.respond_with(|writer| {
+        DescribeConfigsResponse::encode_each(
+            writer,
+            to.version,
+            to.throttle_time_ms,
+            &request.resources,
+            describe,
+        )
     })
+}
+
+fn resource_result(
+    caller: &Caller,
+    request: &DescribeConfigsRequest,
+    resource: &DescribeConfigsResource,
+    described: Result<Vec<ConfigEntry>, ApiError>,
+) -> DescribeConfigsResult {
+    let mut result = DescribeConfigsResult {
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.clone(),
+        ..DescribeConfigsResult::default()
+    };
+    match described {
+        Ok(mut entries) => {
+            if !is_old_undo(caller) {
+                describe_promoted_marks_as_defaults(&mut entries);
+            }
+            let keys = resource.configuration_keys.iter().flatten();
+            let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
+            let is_requested = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
+            let selected = entries.into_iter().filter(is_requested);
+            result.configs = selected
+                .map(|entry| config_result(entry, request))
+                .collect();
+        }
+        Err(ApiError { code, message }) => {
+            result.error_code = code.code();
+            result.error_message = message.map(Str::from);
+        }
+    }
+    result
 }
 
 /// The marks of a promoted topic are permanent. Terraform and Strimzi try to delete every override that their files

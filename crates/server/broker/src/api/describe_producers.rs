@@ -7,6 +7,7 @@ use milena_protocol::describe_producers_response::{
 };
 use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
+use super::repeats::SeenPartitions;
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource, share_backlog};
 use crate::partitions::Partitions;
 use crate::view::topics;
@@ -14,9 +15,14 @@ use crate::view::topics;
 pub(super) fn handle(
     broker: &Broker,
     caller: &Caller,
-    request: DescribeProducersRequest,
+    mut request: DescribeProducersRequest,
     out: &mut Outbox,
 ) -> Reply {
+    let mut seen = SeenPartitions::default();
+    for topic in &mut request.topics {
+        seen.remove_repeats(topic.name.clone(), &mut topic.partition_indexes);
+    }
+
     if let Some(group) = &request.share_group {
         return share_backlog::handle(broker, caller, group, &request, out);
     }
@@ -32,8 +38,10 @@ pub(super) fn handle(
                 Err(code) => {
                     response.error_code = code.code();
                     let is_illegal = code == ErrorCode::InvalidTopicException;
+                    // The message quotes the name, which can be long, so it is not repeated for each partition.
+                    let has_message = is_illegal && index == topic.partition_indexes[0];
                     response.error_message =
-                        is_illegal.then(|| topics::illegal_name_message(&topic.name).into());
+                        has_message.then(|| topics::illegal_name_message(&topic.name).into());
                 }
             }
             response

@@ -1,6 +1,6 @@
 //! DescribeShareGroupOffsets (KIP-932). v1: lag (KIP-1226).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
@@ -22,6 +22,12 @@ pub(super) fn handle(
     mut request: DescribeShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    // All offsets of a group are returned only once, for the reason given in `repeats`.
+    let mut whole_groups = BTreeSet::new();
+    request
+        .groups
+        .retain(|group| group.topics.is_some() || whole_groups.insert(group.group_id.clone()));
+
     let mut filters = ResponseFilters::default();
     // An unauthorized topic gets an error if the request names it. Otherwise it is omitted.
     let mut unauthorized: BTreeMap<Str, Vec<ResponseTopic>> = BTreeMap::new();

@@ -3,6 +3,7 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
+use super::repeats::remove_repeats;
 use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{remove_unauthorized, to_coordinator};
 
@@ -12,6 +13,7 @@ pub(super) fn handle(
     mut request: DescribeTransactionsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    remove_repeats(&mut request.transactional_ids, Clone::clone);
     let mut filters = ResponseFilters::default();
     let client = caller.clone();
     filters.add(move |response: &mut DescribeTransactionsResponse| {

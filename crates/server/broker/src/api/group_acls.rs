@@ -4,6 +4,7 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ErrorResponse, Str};
 
+use super::repeats::remove_repeats;
 use super::{
     Caller, Operation, Resource, ResponseFilters, remove_unauthorized, remove_unauthorized_with,
 };
@@ -26,7 +27,7 @@ pub(super) trait GroupDescription: Send + Sync + 'static {
     fn hide_as_unauthorized(&mut self) {}
 }
 
-/// Removes the groups that the caller may not describe from the request. The returned filters add their errors, and
+/// Removes repeated groups, and those that the caller may not describe. The returned filters add the errors, and
 /// hide each group that uses a topic that the caller may not describe.
 pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     caller: &Caller,
@@ -35,6 +36,7 @@ pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     ids: fn(&mut Q) -> &mut Vec<Str>,
     groups: fn(&mut Q::Response) -> &mut Vec<G>,
 ) -> ResponseFilters {
+    remove_repeats(ids(request), Str::clone);
     let mut filters = ResponseFilters::default();
     let client = caller.clone();
     filters.add(move |response: &mut Q::Response| {

@@ -79,6 +79,7 @@ mod produce;
 mod push_telemetry;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod repeats;
 mod routing;
 mod sasl_authenticate;
 mod sasl_handshake;

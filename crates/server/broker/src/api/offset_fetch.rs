@@ -2,7 +2,7 @@
 //! members of the consumer protocol (KIP-848). v10: topic ids. Since v8, Milena tagged fields carry the lag history of
 //! the last hour.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{ErrorCode, Now, Uuid};
 use milena_protocol::offset_fetch_response::{
@@ -11,6 +11,7 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
+use super::repeats::SeenPartitions;
 use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{authorize_topic, to_coordinator};
 use crate::events::lag_sampler::LagSamplerEvent;
@@ -25,6 +26,7 @@ pub(super) fn handle(
     mut request: OffsetFetchRequest,
     out: &mut Outbox,
 ) -> Reply {
+    remove_repeated_offsets(&mut request);
     let mut filters = ResponseFilters::default();
     if caller.authorizer.is_some() {
         let authorize = |group: &str| caller.authorize(Operation::Describe, Resource::Group(group));
@@ -60,6 +62,28 @@ pub(super) fn handle(
         filters.add_with_outbox(move |response, out| add_lag_history(&broker, response, now, out));
     }
     to_coordinator(Action::Groups, caller, request, filters, out)
+}
+
+/// Removes repeated partitions, and repeated entries for all offsets of a group.
+fn remove_repeated_offsets(request: &mut OffsetFetchRequest) {
+    let mut seen = SeenPartitions::default();
+    for topic in request.topics.iter_mut().flatten() {
+        seen.remove_repeats(topic.name.clone(), &mut topic.partition_indexes);
+    }
+
+    let mut seen_by_group: BTreeMap<Str, SeenPartitions<_>> = BTreeMap::new();
+    let mut whole_groups = BTreeSet::new();
+    request.groups.retain_mut(|group| {
+        let Some(topics) = &mut group.topics else {
+            return whole_groups.insert(group.group_id.clone());
+        };
+        let seen = seen_by_group.entry(group.group_id.clone()).or_default();
+        for topic in topics {
+            let key = (topic.topic_id, topic.name.clone());
+            seen.remove_repeats(key, &mut topic.partition_indexes);
+        }
+        true
+    });
 }
 
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic

@@ -43,6 +43,8 @@ use parked::{ParkedProduce, PendingAppend, Replication, can_replicate};
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
+/// The most invalid records that one response names. A small compressed batch can have a thousand.
+const RECORD_ERRORS_MAX: usize = 10_000;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -67,6 +69,7 @@ pub(super) fn handle(
         pending_appends: Vec::new(),
         unverified_batches: Vec::new(),
         has_failed: false,
+        record_errors: 0,
         wakeups: Wakeups::default(),
     };
     let topics = request.topic_data.into_iter().enumerate();
@@ -177,6 +180,7 @@ impl Deferred for UnverifiedProduce {
             txn_authorization: authorize_transaction(&caller, Some(&transactional_id)),
             unverified_batches: Vec::new(),
             has_failed: failed,
+            record_errors: 0,
             wakeups: Wakeups::default(),
         };
         for pending in batches {
@@ -241,6 +245,8 @@ struct ProduceHandler<'a> {
     pending_appends: Vec<PendingAppend>,
     unverified_batches: Vec<UnverifiedBatch>,
     has_failed: bool,
+    /// The number of invalid records that the response names so far.
+    record_errors: usize,
     wakeups: Wakeups,
 }
 
@@ -666,8 +672,13 @@ impl<'a> ProduceHandler<'a> {
                 log_start_offset: appended.log_start.0,
                 ..PartitionProduceResponse::default()
             },
-            Err(error) => {
+            Err(mut error) => {
                 self.has_failed = true;
+                error
+                    .record_errors
+                    .truncate(RECORD_ERRORS_MAX - self.record_errors);
+                error.record_errors.shrink_to_fit();
+                self.record_errors += error.record_errors.len();
                 error.into_response(index)
             }
         }

@@ -3,15 +3,17 @@
 
 use bytes::Bytes;
 use milena_protocol::dynamic::{self, Value};
-use milena_protocol::{Json, Reader, Schema, Str, Type};
+use milena_protocol::{DecodeError, Json, REQUEST_DECODED_BYTES_MAX, Reader, Schema, Str, Type};
 
 /// The number of values after which the remaining elements of arrays are only counted.
 const VALUES_MAX: usize = 500;
 const TEXT_CHARS_MAX: usize = 256;
 
 pub(super) fn summarize(schema: &'static Schema, body: Bytes, version: i16) -> String {
-    match dynamic::read(schema, &mut Reader::new(body), version) {
+    let mut reader = Reader::with_limit(body, REQUEST_DECODED_BYTES_MAX);
+    match dynamic::read(schema, &mut reader, version) {
         Ok(value) => to_json(Type::Struct(schema), &value, &mut 0).to_string(),
+        Err(DecodeError::TooLarge { .. }) => "too large".into(),
         Err(_) => "malformed".into(),
     }
 }

@@ -132,3 +132,90 @@ fn a_repeated_milena_key_is_rejected() {
         .collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
 }
+
+#[test]
+fn repeated_groups_transactions_and_producers_are_described_once() {
+    let mut node = start(1);
+    let groups = DescribeGroupsRequest {
+        groups: vec!["g".into(); 3],
+        ..Default::default()
+    };
+    assert_eq!(send(&mut node, 5, &groups).groups.len(), 1);
+
+    let transactions = DescribeTransactionsRequest {
+        transactional_ids: vec!["x".into(); 3],
+    };
+    assert_eq!(
+        send(&mut node, 0, &transactions).transaction_states.len(),
+        1
+    );
+
+    let topic = describe_producers_request::TopicRequest {
+        name: "t".into(),
+        partition_indexes: vec![0, 0],
+    };
+    let producers = DescribeProducersRequest {
+        topics: vec![topic; 2],
+        ..Default::default()
+    };
+    let topics = send(&mut node, 0, &producers).topics;
+    assert_eq!(topics.iter().flat_map(|topic| &topic.partitions).count(), 1);
+}
+
+#[test]
+fn repeated_offsets_are_fetched_once_for_each_group() {
+    let mut node = start(2);
+    let topic = offset_fetch_request::OffsetFetchRequestTopics {
+        name: "t".into(),
+        partition_indexes: vec![0, 1, 0],
+        ..Default::default()
+    };
+    let entries = [
+        ("a", true),
+        ("b", true),
+        ("a", true),
+        ("c", false),
+        ("c", false),
+    ];
+    let groups = entries.map(
+        |(id, has_topics)| offset_fetch_request::OffsetFetchRequestGroup {
+            group_id: id.into(),
+            topics: has_topics.then(|| vec![topic.clone(); 2]),
+            ..Default::default()
+        },
+    );
+    let request = OffsetFetchRequest {
+        groups: groups.into(),
+        ..Default::default()
+    };
+    let groups = send(&mut node, 9, &request).groups;
+    let counts = groups.iter().map(|group| {
+        group
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .count()
+    });
+    assert_eq!(Vec::from_iter(counts), [2, 2, 0, 0]);
+}
+
+#[test]
+fn a_long_group_id_is_not_encoded_for_each_of_many_offsets() {
+    let mut node = start(1);
+    let request = OffsetCommitRequest {
+        group_id: "g".repeat(32_000).into(),
+        topics: vec![offset_commit_request::OffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions: vec![Default::default(); ELEMENTS],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let peak = peak_memory(|| {
+        assert_ne!(
+            send(&mut node, 8, &request).topics[0].partitions[0].error_code,
+            0
+        )
+    });
+    assert!(peak.bytes < 160 << 20, "{peak:?}");
+}

@@ -77,6 +77,11 @@ fn ty(ty: &Type) -> String {
 /// The `Message` and `Request` impls.
 pub fn message(out: &mut String, message: &Message) {
     let name = &message.name;
+    let limit = if message.kind == Kind::Request {
+        "const DECODED_BYTES_MAX: usize = crate::REQUEST_DECODED_BYTES_MAX;"
+    } else {
+        ""
+    };
     let mut fields = message.structs[0].fields.iter();
     let throttle = if fields.any(|field| field.name == "ThrottleTimeMs") {
         "fn set_throttle_time_ms(&mut self, ms: i32) { self.throttle_time_ms = ms; }"
@@ -86,7 +91,7 @@ pub fn message(out: &mut String, message: &Message) {
     line(
         out,
         format_args!(
-            "impl Message for {name} {{ const NAME: &'static str = {name:?}; const KEY: i16 = {}; const MIN_VERSION: i16 = {}; const MAX_VERSION: i16 = {}; const FLEXIBLE_FROM: i16 = {}; const SCHEMA: &'static Schema = &{}; {throttle} }}",
+            "impl Message for {name} {{ const NAME: &'static str = {name:?}; const KEY: i16 = {}; const MIN_VERSION: i16 = {}; const MAX_VERSION: i16 = {}; const FLEXIBLE_FROM: i16 = {}; const SCHEMA: &'static Schema = &{}; {limit} {throttle} }}",
             message.key.unwrap_or(-1),
             message.versions.low,
             message.versions.high,

@@ -2,4 +2,5 @@
 
 mod all_messages;
 mod known_bytes;
+mod limits;
 mod text;

@@ -1,0 +1,22 @@
+//! Removes repeated entries from requests that describe something. An entry takes a few bytes and its description can
+//! take kilobytes, so a request that repeats one would get a response of gigabytes. Clients find results by name, so they
+//! need each only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Keeps the first entry with each key, in the order of the request.
+pub(super) fn remove_repeats<T, K: Ord>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    let mut seen = BTreeSet::new();
+    entries.retain(|entry| seen.insert(key(entry)));
+}
+
+/// The partitions that a request has named so far. `T` identifies a topic, which can have several entries.
+#[derive(Default)]
+pub(super) struct SeenPartitions<T>(BTreeMap<T, BTreeSet<i32>>);
+
+impl<T: Ord> SeenPartitions<T> {
+    pub(super) fn remove_repeats(&mut self, topic: T, partitions: &mut Vec<i32>) {
+        let seen = self.0.entry(topic).or_default();
+        partitions.retain(|partition| seen.insert(*partition));
+    }
+}
