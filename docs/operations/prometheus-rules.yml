@@ -86,6 +86,18 @@ groups:
           severity: warning
         annotations:
           summary: A thread makes no progress.
+      - alert: MemoryNearBudget
+        expr: process_resident_memory_bytes / milena_memory_budget_bytes > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A node nears its memory budget. Give it more memory, and fix the application whose count keeps growing.
+          description: >-
+            {{ range printf "milena_memory_groups{instance=%q}" $labels.instance | query }}Groups: {{ humanize .Value }}.{{ end }}
+            {{ range printf "milena_memory_transactional_ids{instance=%q}" $labels.instance | query }}Transactional ids: {{ humanize .Value }}.{{ end }}
+            {{ range printf "kafka_server_replicamanager_produceridcount{instance=%q}" $labels.instance | query }}Producer ids: {{ humanize .Value }}.{{ end }}
+            {{ range printf "milena_schema_registry_versions{instance=%q}" $labels.instance | query }}Schemas: {{ humanize .Value }}.{{ end }}
       - alert: AuditLogFailing
         expr: milena_audit_log_failing > 0 or increase(milena_audit_events_dropped_total[15m]) > 0
         for: 0m

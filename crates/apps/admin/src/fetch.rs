@@ -226,6 +226,10 @@ async fn broker(
             .map_or(Vec::new(), |it| it.refusing_brokers.clone()),
         remote_segments: log_dirs.as_ref().map_or(0, |it| it.remote_segments),
         memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
+        memory: log_dirs
+            .as_ref()
+            .map(|response| response.memory.clone())
+            .unwrap_or_default(),
         exporter_problems: log_dirs
             .as_ref()
             .map_or(Vec::new(), |it| it.exporter_problems.clone()),

@@ -44,6 +44,7 @@ pub fn broker(id: i32) -> Broker {
         refusing_brokers: Vec::new(),
         remote_segments: 0,
         memory_wait_ms: 0,
+        memory: Default::default(),
         exporter_problems: Vec::new(),
         backup: Default::default(),
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;
-use milena_protocol::describe_log_dirs_response::ExporterProblem;
+use milena_protocol::describe_log_dirs_response::{ExporterProblem, MemoryUse};
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
 use crate::Replica;
@@ -78,6 +78,8 @@ pub struct Broker {
     pub demotion: Option<DemotedBroker>,
     /// The longest recent wait of a request for memory. It is 0 for short waits, and for Apache Kafka.
     pub memory_wait_ms: i64,
+    /// What fills the broker's memory. Apache Kafka never reports that.
+    pub memory: MemoryUse,
     /// The remote segments whose metadata it keeps in memory. It is 0 for Apache Kafka.
     pub remote_segments: i64,
     /// Whether it has just started, and other brokers do not reach it yet. Apache Kafka never reports that.

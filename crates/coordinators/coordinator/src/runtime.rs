@@ -146,6 +146,14 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    /// A shard with everything that it has replayed, even if it is still loading.
+    pub fn shard_in_memory(&self, shard: i32) -> Option<&S> {
+        match &self.shards.get(&shard)?.load_state {
+            LoadState::Active(slot) | LoadState::Loading(slot) => Some(slot.shard()),
+            LoadState::Failed => None,
+        }
+    }
+
     /// The offset below which a loaded shard treats its records as committed.
     pub fn committed_offset(&self, shard: i32) -> Option<Offset> {
         match &self.shards.get(&shard)?.load_state {

@@ -42,6 +42,7 @@ mod logins;
 mod lost_metadata;
 mod lost_records;
 mod memory;
+mod memory_warning;
 mod metrics;
 mod mirror;
 mod monitoring_files;

@@ -37,7 +37,9 @@ fn rules_and_dashboard_use_exported_metrics() {
     }
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("file://{}", bucket.path().display());
-    let node_dir = crate::shared_cluster::with_audit_log(NodeDir::new())
+    let [port] = milena_testkit::free_ports();
+    let node_dir = crate::schema_registry::with_registry(NodeDir::new(), port);
+    let node_dir = crate::shared_cluster::with_audit_log(node_dir)
         .with("metrics.listener", "127.0.0.1:0")
         .with("remote.storage.backup.interval.ms", "60000")
         .with("remote.storage.url", &url);

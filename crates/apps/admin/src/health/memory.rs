@@ -1,25 +1,92 @@
-//! Large requests that wait for a broker's memory.
+//! A broker's memory: its use of the budget, the requests that wait for it, and the metrics of very many groups.
 
-use super::Report;
+use super::{Report, pluralize};
 use crate::Snapshot;
+use crate::snapshot::Broker;
+
+const CHECK: &str = "memory";
 
 /// A third of the clients' default request timeout.
 const PROBLEM_WAIT_MS: i64 = 10_000;
-const REMEDY: &str = "Check for slow disks, busy cores and clients that send slowly. Otherwise, give the broker more \
-                      memory, or raise queued.max.request.bytes. Its log names the pool.";
+const WAIT_REMEDY: &str = "Check for slow disks, busy cores and clients that send slowly. Otherwise, give the broker \
+                           more memory, or raise queued.max.request.bytes. Its log names the pool.";
 
-/// Waits are reported with the log directories, so `disks` names the brokers that could not be checked.
+const PROBLEM_BUDGET_PERCENT: i64 = 90;
+const BUDGET_REMEDY: &str = "Give the broker more memory, because a restart frees none of these. If a count keeps \
+                             growing, fix the application that creates them. Then delete unused groups and schemas, \
+                             or lower offsets.retention.minutes, transactional.id.expiration.ms or \
+                             producer.id.expiration.ms.";
+
+/// The series of a group that reads one topic, besides those of its offsets.
+const SERIES_PER_GROUP: i64 = 7;
+const SERIES_PER_OFFSET: i64 = 3;
+/// So many series make a page of about 10 MB.
+const GROUP_SERIES_MAX: i64 = 100_000;
+const SERIES_REMEDY: &str = "Delete the unused groups. Otherwise, set metrics.exclude=kafka_consumergroup_* and \
+                             restart the broker, which also disables the alerts on consumer lag.";
+
+/// Memory is reported with the log directories, so `disks` names the brokers that could not be checked.
 pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
-    for broker in snapshot.live_brokers().filter(|it| it.memory_wait_ms > 0) {
-        let id = broker.id;
-        let seconds = broker.memory_wait_ms / 1000;
-        let message = format!(
-            "Large requests to broker {id} have recently waited for memory, for up to {seconds} s."
-        );
-        if broker.memory_wait_ms >= PROBLEM_WAIT_MS {
-            report.problem("memory", message, REMEDY);
-        } else {
-            report.advice("memory", message, REMEDY);
-        }
+    for broker in snapshot.live_brokers() {
+        check_budget(broker, report);
+        check_waits(broker, report);
+        check_group_series(broker, report);
     }
+}
+
+fn check_budget(broker: &Broker, report: &mut Report) {
+    let memory = &broker.memory;
+    if !memory.is_near_budget {
+        return;
+    }
+
+    let message = format!(
+        "Broker {} uses {} MiB of its memory budget of {} MiB. It holds {} with {}, {}, {} and {}.",
+        broker.id,
+        memory.resident_bytes >> 20,
+        memory.budget_bytes >> 20,
+        counted(memory.groups, "group"),
+        counted(memory.offsets, "offset"),
+        counted(memory.transactional_ids, "transactional id"),
+        counted(memory.producer_ids, "producer id"),
+        counted(memory.schemas, "schema"),
+    );
+    if memory.resident_bytes >= memory.budget_bytes / 100 * PROBLEM_BUDGET_PERCENT {
+        report.problem(CHECK, message, BUDGET_REMEDY);
+    } else {
+        report.advice(CHECK, message, BUDGET_REMEDY);
+    }
+}
+
+fn check_waits(broker: &Broker, report: &mut Report) {
+    if broker.memory_wait_ms <= 0 {
+        return;
+    }
+
+    let id = broker.id;
+    let seconds = broker.memory_wait_ms / 1000;
+    let message = format!(
+        "Large requests to broker {id} have recently waited for memory, for up to {seconds} s."
+    );
+    if broker.memory_wait_ms >= PROBLEM_WAIT_MS {
+        report.problem(CHECK, message, WAIT_REMEDY);
+    } else {
+        report.advice(CHECK, message, WAIT_REMEDY);
+    }
+}
+
+fn check_group_series(broker: &Broker, report: &mut Report) {
+    let memory = &broker.memory;
+    let series = memory.groups * SERIES_PER_GROUP + memory.offsets * SERIES_PER_OFFSET;
+    if memory.exports_groups && series > GROUP_SERIES_MAX {
+        let id = broker.id;
+        let groups = counted(memory.groups, "group");
+        let message =
+            format!("The metrics of broker {id} have about {series} series for {groups}.");
+        report.advice(CHECK, message, SERIES_REMEDY);
+    }
+}
+
+fn counted(count: i64, noun: &str) -> String {
+    pluralize(count as usize, noun, &format!("{noun}s"))
 }

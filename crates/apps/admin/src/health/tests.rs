@@ -473,6 +473,37 @@ fn brokers_with_the_same_exporter_problem_share_a_finding() {
 }
 
 #[test]
+fn memory_near_the_budget_is_advice_and_then_a_problem() {
+    let mut snapshot = cluster(3);
+    for (id, mib) in [(2, 210), (3, 240)] {
+        let memory = &mut broker(&mut snapshot, id).memory;
+        memory.budget_bytes = 256 << 20;
+        memory.resident_bytes = mib << 20;
+        memory.is_near_budget = true;
+    }
+    let findings = run_checks(&snapshot).findings;
+    let levels = Vec::from_iter(findings.iter().map(|finding| finding.level));
+    assert_eq!(levels, [Level::Advice, Level::Problem]);
+}
+
+#[test]
+fn very_many_groups_are_reported_only_while_their_metrics_are_exported() {
+    let mut snapshot = cluster(3);
+    for (id, groups, exports_groups) in [(1, 500, true), (2, 50_000, true), (3, 50_000, false)] {
+        let memory = &mut broker(&mut snapshot, id).memory;
+        memory.groups = groups;
+        memory.offsets = groups;
+        memory.exports_groups = exports_groups;
+    }
+    let [finding] = &run_checks(&snapshot).findings[..] else {
+        panic!("only broker 2 is reported");
+    };
+    let expected = "The metrics of broker 2 have about 500000 series for 50000 groups.";
+    assert_eq!(finding.message, expected);
+    assert!(finding.remedy.contains("metrics.exclude"));
+}
+
+#[test]
 fn a_wait_for_memory_is_a_problem_if_it_is_long() {
     let mut snapshot = cluster(3);
     broker(&mut snapshot, 2).memory_wait_ms = 1200;

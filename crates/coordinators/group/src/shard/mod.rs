@@ -127,7 +127,7 @@ impl std::fmt::Debug for GroupShard {
 
 impl GroupShard {
     /// All groups, by id.
-    pub fn groups(&self) -> impl Iterator<Item = (&Str, &Group)> {
+    pub fn groups(&self) -> impl ExactSizeIterator<Item = (&Str, &Group)> {
         self.groups.iter()
     }
 

@@ -9,8 +9,8 @@ use milena_config::GroupSettings;
 use milena_config::{BrokerKey, GroupKey, keys};
 use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response, owner_of};
 use milena_group::{
-    ConsumerGroupSettings, GroupConfig, GroupShared, StreamsGroupSettings, TopicNames, Topics,
-    TopicsChanged,
+    ConsumerGroupSettings, GroupConfig, GroupShard, GroupShared, StreamsGroupSettings, TopicNames,
+    Topics, TopicsChanged,
 };
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -23,6 +23,7 @@ use crate::coordinators::client_requests;
 use crate::coordinators::group_states::ShareStateRequests;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf, MailboxOptions};
 use crate::coordinators::routes::route_groups_event;
+use crate::counters::memory::ShardEntries;
 use crate::events::coordinators::{
     self, CoordinatorEvent, DispatcherOf, GroupsEvent, GroupsKind, GroupsRequester, RespondTo,
 };
@@ -315,6 +316,14 @@ impl CoordinatorHooks for GroupHooks {
     const ACTION: fn(CoordinatorEvent<GroupsKind>) -> Action = Action::Groups;
     const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
     const CONTENT_DESCRIPTION: &'static str = "groups and offsets";
+
+    fn count_entries(shard: &GroupShard) -> ShardEntries {
+        ShardEntries {
+            groups: shard.groups().len() as i64,
+            offsets: shard.offsets().len() as i64,
+            ..ShardEntries::default()
+        }
+    }
 
     fn on_event(
         &mut self,

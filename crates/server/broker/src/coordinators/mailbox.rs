@@ -1,6 +1,8 @@
 //! The mailbox of a coordinator. It executes the coordinator's effects: appending to and loading its internal topic,
 //! and sending responses. [`CoordinatorHooks`] holds the behavior specific to each kind of coordinator.
 
+use std::collections::BTreeMap;
+
 use milena_base::{Instant, Now, Prng};
 use milena_coordinator::{Dispatcher, Effect, Event, Owner, Producer, Response, Shard};
 use milena_records::Codec;
@@ -11,6 +13,7 @@ use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::coordinators::loading::Loader;
 use crate::coordinators::routes::{PartitionCount, RouteSpecific};
 use crate::counters::activity::{DiskUse, WorkLabel};
+use crate::counters::memory::ShardEntries;
 use crate::events::coordinators::{
     self, CoordinatorEvent, CoordinatorKind, DispatcherOf, LogEvent, OffloadedReply, RespondTo,
 };
@@ -74,6 +77,11 @@ pub trait CoordinatorHooks: Sized {
     ) {
     }
 
+    /// Counts what clients have stored in a partition, in constant time.
+    fn count_entries(_shard: &<Self::Kind as CoordinatorKind>::Shard) -> ShardEntries {
+        ShardEntries::default()
+    }
+
     /// Called after each event.
     fn after_step(
         &mut self,
@@ -100,6 +108,8 @@ pub struct Coordinator<D: CoordinatorHooks> {
     log: CoordinatorLog,
     loader: Loader,
     hooks: D,
+    /// What each partition has added to the node's counts.
+    counted_entries: BTreeMap<i32, ShardEntries>,
     stopped: bool,
 }
 
@@ -142,6 +152,7 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                 dispatcher: dispatcher.with_owner(owner),
                 partition_count: partition_count.clone(),
                 hooks,
+                counted_entries: BTreeMap::new(),
                 stopped: false,
             }
         };
@@ -266,6 +277,22 @@ impl<D: CoordinatorHooks> Coordinator<D> {
         }
     }
 
+    fn update_entry_counts(&mut self, shard: i32) {
+        let state = self.dispatcher.runtime().shard_in_memory(shard);
+        let after = state.map(D::count_entries).unwrap_or_default();
+        let before = self
+            .counted_entries
+            .insert(shard, after)
+            .unwrap_or_default();
+        if before != after {
+            self.broker
+                .view
+                .counts
+                .memory
+                .on_shard_change(before, after);
+        }
+    }
+
     fn update_high_watermark(&mut self, shard: i32, now: Now) {
         let epoch = self.dispatcher.epoch(shard);
         if let Some(offset) = epoch.and_then(|epoch| self.log.high_watermark(shard, epoch)) {
@@ -282,7 +309,11 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
         self.dispatcher.set_partitions(self.partition_count.get());
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
-            CoordinatorEvent::Log(event) => self.on_log_event(event, now, out),
+            CoordinatorEvent::Log(event) => {
+                let shard = event.shard();
+                self.on_log_event(event, now, out);
+                self.update_entry_counts(shard);
+            }
             CoordinatorEvent::KindSpecific(event) => {
                 self.hooks.on_event(event, &mut self.dispatcher, now, out)
             }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Prng, TopicPartition};
 use milena_coordinator::{Attempt, Effect, Marker, Owner, Response};
 use milena_records::Codec;
-use milena_txn::{Cluster, EPOCH_BUMP_MIN_VERSION, Markers, MarkersWritten, TxnConfig, TxnShared};
+use milena_txn::{
+    Cluster, EPOCH_BUMP_MIN_VERSION, Markers, MarkersWritten, TxnConfig, TxnShard, TxnShared,
+};
 use tracing::warn;
 
 use crate::broker::Broker;
@@ -17,6 +19,7 @@ use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTaskCallback, WriteMarker};
 use crate::coordinators::routes::route_txn_event;
 use crate::coordinators::verifications::Verifications;
+use crate::counters::memory::ShardEntries;
 use crate::events::coordinators::{
     CoordinatorEvent, CoordinatorRequest, DispatcherOf, TxnEvent, TxnKind,
 };
@@ -311,6 +314,13 @@ impl CoordinatorHooks for TxnHooks {
     const ACTION: fn(CoordinatorEvent<TxnKind>) -> Action = Action::Transactions;
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
     const CONTENT_DESCRIPTION: &'static str = "transactions";
+
+    fn count_entries(shard: &TxnShard) -> ShardEntries {
+        ShardEntries {
+            transactional_ids: shard.transactions().len() as i64,
+            ..ShardEntries::default()
+        }
+    }
 
     fn on_event(
         &mut self,

@@ -14,6 +14,7 @@ pub(crate) mod exporters;
 pub(crate) mod isr;
 pub(crate) mod machine;
 pub(crate) mod mailboxes;
+pub(crate) mod memory;
 pub(crate) mod quorum;
 pub(crate) mod requests;
 pub(crate) mod shares;
@@ -34,6 +35,7 @@ use exporters::ExporterProblems;
 use isr::IsrCounts;
 use machine::SystemCounts;
 use mailboxes::MailboxCounts;
+use memory::MemoryCounts;
 use quorum::{ChannelCounts, QuorumCounts};
 use requests::RequestCounts;
 use shares::ShareCounts;
@@ -56,6 +58,7 @@ pub struct Counts {
     pub(crate) quorum: QuorumCounts,
     pub(crate) cleaner: CleanerCounts,
     pub machine: SystemCounts,
+    pub memory: MemoryCounts,
     pub activities: Activities,
     /// The long waits of requests for memory, which `node` samples.
     pub memory_wait_seconds: WindowedStat,

@@ -15,6 +15,11 @@ impl MemoryBudget {
     /// With this budget, every key has its default.
     pub const UNLIMITED: MemoryBudget = MemoryBudget(u64::MAX);
 
+    /// Whether this much resident memory deserves a warning. The pools alone stay below four fifths.
+    pub fn is_nearly_used(self, resident_bytes: u64) -> bool {
+        resident_bytes > self.0 / 5 * 4
+    }
+
     fn eighth(self) -> u64 {
         (self.0 / 8).max(SHARE_BYTES_MIN)
     }

@@ -7,6 +7,7 @@ pub mod expiration;
 mod fetcher_task;
 mod hung_reads;
 pub mod mailbox_threads;
+mod memory_use;
 mod memory_waits;
 pub mod network_threads;
 
@@ -28,6 +29,7 @@ use crate::context::mailbox_monitor::{MailboxMonitor, Queued};
 use crate::context::shared_mailbox::SharedMailbox;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::hung_reads::HungReads;
+use crate::threads::memory_use::MemoryUse;
 use crate::threads::memory_waits::MemoryWaits;
 use crate::threads::network_threads::{NetworkThreads, ThreadStatus};
 
@@ -183,7 +185,7 @@ pub fn spawn_watchdog(node: Arc<NodeContext>, network: Arc<NetworkThreads>) -> J
     })
 }
 
-fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
+fn watch(node: &Arc<NodeContext>, network: &Arc<NetworkThreads>) {
     let activity = node
         .broker
         .view
@@ -191,6 +193,7 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
         .activities
         .register("watch", DiskUse::None);
     let mut io_watchdog = IoWatchdog::new(node.broker.partitions.clone());
+    let mut memory_use = MemoryUse::default();
     let mut memory_waits = MemoryWaits::default();
     let partitions = &node.broker.partitions;
     let mut hung_reads = Vec::from_iter(node.cold_reads.iter().map(|_| HungReads::new()));
@@ -224,6 +227,7 @@ fn watch(node: &NodeContext, network: &Arc<NetworkThreads>) {
             node.release_queued_requests();
         }
         node.check_sync_queues();
+        memory_use.check(node, now.mono);
         memory_waits.check(node, now.mono);
         if now.mono >= next_stuck_check {
             next_stuck_check = now.mono + STUCK_CHECK_INTERVAL;

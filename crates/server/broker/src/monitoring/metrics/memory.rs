@@ -1,4 +1,4 @@
-//! The memory budget, and the limit and use of each pool of buffers.
+//! The memory budget, the limit and use of each pool of buffers, and the entries of coordinators, which no pool limits.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
@@ -24,6 +24,16 @@ static WAITING: Family<'static> = Family::without_bean(
     Kind::Gauge,
     "milena_memory_pool_waiting_connections",
     "The connections that wait for memory of a pool.",
+);
+static GROUPS: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_groups",
+    "The groups that this node coordinates.",
+);
+static TRANSACTIONAL_IDS: Family<'static> = Family::without_bean(
+    Kind::Gauge,
+    "milena_memory_transactional_ids",
+    "The transactional ids that this node coordinates.",
 );
 
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
@@ -53,4 +63,8 @@ pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink)
     emit(&LIMIT, |pool| Some(pool.limit_bytes));
     emit(&USED, |pool| Some(pool.used_bytes));
     emit(&WAITING, |pool| pool.waiting);
+
+    let counts = &broker.view.counts.memory;
+    sink.single(&GROUPS, counts.groups.get() as f64);
+    sink.single(&TRANSACTIONAL_IDS, counts.transactional_ids.get() as f64);
 }

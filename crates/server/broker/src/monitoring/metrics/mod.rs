@@ -36,6 +36,7 @@ use milena_metrics::Sink;
 
 use crate::broker::Broker;
 pub use groups::needs_lag_sample;
+pub use replica_manager::producer_id_count;
 pub use status::{LivenessReport, liveness, readiness};
 
 /// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.

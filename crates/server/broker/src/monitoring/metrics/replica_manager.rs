@@ -113,18 +113,21 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
         );
     }
     if sink.family(&PRODUCER_ID_COUNT) {
-        // A log on an unresponsive device may stay locked for a long time.
-        let partitions = &broker.partitions;
-        let hosted = replicas.iter().map(|replica| &replica.hosted);
-        let responsive = hosted.filter(|hosted| !partitions.is_slow(hosted));
-        let producer_counts = responsive.filter_map(|hosted| {
-            let count = |log: &mut Log| log.active_producers().len();
-            hosted.partition.with_log(count)
-        });
-        sink.series(&[], producer_counts.sum::<usize>() as f64);
+        sink.series(&[], producer_id_count(broker) as f64);
     }
     let isr = &broker.view.counts.isr;
     sink.single(&ISR_EXPANDS, isr.expands.get() as f64);
     sink.single(&ISR_SHRINKS, isr.shrinks.get() as f64);
     sink.single(&FAILED_ISR_UPDATES, isr.failed.get() as f64);
+}
+
+/// The sum of the producers of each open log. This locks each log in turn.
+pub fn producer_id_count(broker: &Broker) -> usize {
+    // A log on an unresponsive device may stay locked for a long time.
+    let open = broker.partitions.all_open().into_iter();
+    let responsive = open.filter(|(_, hosted)| !broker.partitions.is_slow(hosted));
+    let count = |log: &mut Log| log.active_producers().len();
+    responsive
+        .filter_map(|(_, hosted)| hosted.partition.with_log(count))
+        .sum()
 }

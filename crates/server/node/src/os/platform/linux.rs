@@ -139,6 +139,12 @@ pub fn process(started_at: Timestamp) -> ProcessStats {
     }
 }
 
+/// The resident memory. Unlike [`process`], this does not list the open files.
+pub fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    Some(field(&status, "VmRSS:")? * 1024)
+}
+
 /// The first number in the line that starts with `key`.
 fn field(text: &str, key: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;

@@ -87,6 +87,11 @@ pub fn process(started_at: Timestamp) -> ProcessStats {
     }
 }
 
+/// POSIX reports only the peak of the resident memory.
+pub fn resident_bytes() -> Option<u64> {
+    None
+}
+
 fn cpu_seconds() -> Option<f64> {
     let mut usage = MaybeUninit::<libc::rusage>::zeroed();
     // SAFETY: the pointer is valid for one `rusage`, and all bit patterns are valid for that type.
@@ -204,6 +209,7 @@ mod tests {
         );
         assert_eq!((stats.threads, stats.resident_bytes), (None, None));
         assert_eq!(threads_cpu_time("network"), None);
+        assert_eq!(resident_bytes(), None);
         assert!(describe_threads().is_empty());
     }
 
