@@ -57,9 +57,7 @@ impl Controller {
                 epoch_matches,
                 in_sync,
             );
-            if !clean {
-                self.mark_isrs_in_doubt(id);
-            }
+            self.log_comparison.on_request(id, false, now);
             self.clean_up_after(id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;
         }
@@ -206,11 +204,11 @@ impl Controller {
         Ok(())
     }
 
-    /// Removes a broker from its partitions when its next process registers. With ELR, a process that did not stop
-    /// cleanly may have lost records that it had not flushed.
+    /// Removes a broker from its partitions when its next process registers. A process that did not stop cleanly
+    /// may have lost records that it had not flushed.
     fn clean_up_after(&self, broker: BrokerId, clean: bool, records: &mut RecordList) {
         let index = &self.state.index;
-        if self.state.image.features.elr_enabled() && !clean {
+        if !clean {
             let event = BrokerEvent {
                 unclean: Some(broker),
                 ..BrokerEvent::default()
@@ -219,20 +217,6 @@ impl Controller {
             self.update_leaders(event, index.in_elr(broker), records);
         } else {
             self.update_leaders(removed(broker), index.in_isr(broker), records);
-        }
-    }
-
-    /// Records the partitions whose last in-sync replica may have lost records. Without ELR, that replica stays in the
-    /// ISR.
-    fn mark_isrs_in_doubt(&mut self, broker: BrokerId) {
-        if self.state.image.features.elr_enabled() || planted(Plant::LessMayLead) {
-            return;
-        }
-        for key in self.state.index.in_isr(broker) {
-            let partition = self.state.partition(key);
-            if partition.is_some_and(|p| p.isr[..] == [broker] && p.replicas.len() > 1) {
-                self.log_comparison.mark_isr_in_doubt(key);
-            }
         }
     }
 
@@ -285,6 +269,8 @@ impl Controller {
         }
         self.heartbeats
             .touch(broker, next.is_fenced(), request.current_metadata_offset);
+        self.log_comparison
+            .on_request(broker, next == BrokerState::Unfenced, now);
         if next == BrokerState::ShutdownNow {
             self.heartbeats.end_session(broker, epoch);
         }

@@ -1,6 +1,7 @@
 //! The active controller. Its inputs are requests, the current time, and appended records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{ApiError, BrokerId, ErrorCode, Instant, Now, Offset, Prng};
@@ -67,7 +68,7 @@ pub(crate) fn charge_quota(
 
 /// A node's controller. Its decisions reflect all appended records, committed or not. The owner appends the records of
 /// a decision, replays them here, and sends the response once they are committed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Controller {
     pub(crate) node_id: BrokerId,
     pub(crate) cluster_id: String,
@@ -75,7 +76,9 @@ pub struct Controller {
     pub(crate) voters: Vec<BrokerId>,
     pub(crate) bootstrap: Vec<VersionedRecord>,
     /// The configuration of this node with the dynamic values from the metadata.
-    pub(crate) layers: Layers,
+    pub(crate) layers: Arc<Layers>,
+    /// The dynamic values for all brokers and for this one, from which `layers` was built.
+    dynamic_values: [BTreeMap<String, String>; 2],
     pub(crate) state: ControllerState,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) reports: Reports,
@@ -110,7 +113,8 @@ impl Controller {
             state: ControllerState::new(image, Offset::ZERO),
             log_comparison: LogComparison::default(),
             tokens: TokenIndex::new(None, &Image::default()),
-            layers: Layers::new(config),
+            layers: Arc::new(Layers::new(config)),
+            dynamic_values: Default::default(),
             prng: Prng::new(options.seed),
             stopping_broker: None,
             timers: Timers::default(),
@@ -127,7 +131,7 @@ impl Controller {
         self.reports = Reports::default();
         self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
         self.state = ControllerState::new(image, next_offset);
-        self.start_log_comparison();
+        self.start_log_comparison(now);
         self.start_demotions(now);
         self.stopping_broker = None;
         self.apply_dynamic_configs();
@@ -148,7 +152,12 @@ impl Controller {
         };
         let default = configs(ConfigResource::default_broker());
         let per_broker = configs(ConfigResource::broker(self.node_id));
-        self.layers = self.layers.with_dynamic(&default, &per_broker).0;
+
+        // Building the layers validates every key of the node again.
+        if self.dynamic_values.each_ref() != [&default, &per_broker] {
+            self.layers = Arc::new(self.layers.with_dynamic(&default, &per_broker).0);
+            self.dynamic_values = [default, per_broker];
+        }
     }
 
     /// Becomes active, since this node leads the quorum in `epoch`. `committed` has all records below the start of the

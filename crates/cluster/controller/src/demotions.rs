@@ -59,7 +59,7 @@ pub fn demotion_delay(config: &NodeConfig) -> Duration {
 }
 
 /// What an active controller knows about demotions.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DemotionState {
     /// The parsed configs.
     pub stored: Demotions,
@@ -82,7 +82,7 @@ pub(crate) struct DemotionState {
 
 /// How long the demoted broker has been healthy since it was last sick or fenced. Doubtful reports only pause this time,
 /// because they would not have demoted it, and a busy machine causes them every few seconds.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Recovery {
     healthy_for: Duration,
     /// The time of the last review, if the broker was healthy then.

@@ -57,7 +57,6 @@ impl Controller {
             version: image.metadata_version(),
             elr_enabled: image.features.elr_enabled(),
             min_isr: self.effective_min_isr(topic, key.partition),
-            isr_in_doubt: self.log_comparison.is_isr_in_doubt(key),
         };
         let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
         change.handicaps = self.handicaps(partition, || self.isr_floor(key));

@@ -157,7 +157,8 @@ impl ChangeLog {
         if record.leader != NO_LEADER_CHANGE && old_leader != Some(record.leader) {
             add_to(self.by_leader.entry(record.leader).or_default());
         }
-        if record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
+        let is_election = record.leader >= 0;
+        if is_election && record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
             if before.is_some_and(|partition| partition.replicas.len() == 1) {
                 add_to(&mut self.unclean_unreplicated);
             } else {

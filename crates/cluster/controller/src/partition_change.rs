@@ -58,8 +58,18 @@ pub(crate) struct ChangeEnv<'a> {
     pub elr_enabled: bool,
     /// `min.insync.replicas`, limited to the number of replicas.
     pub min_isr: usize,
-    /// Whether the last in-sync replica may have lost records. Without ELR, the metadata cannot show this.
-    pub isr_in_doubt: bool,
+}
+
+/// Whether a partition has no leader, and its last in-sync replica may have lost records.
+///
+/// Without ELR, the ISR is never empty, so that replica stays in it even after a crash. The doubt has to outlast the
+/// active controller, and is therefore stored as the leader recovery state `Recovering` (KIP-704). Kafka accepts this
+/// state, because it also arises if a leader fails just after an unclean election.
+pub(crate) fn is_isr_in_doubt(partition: &Partition) -> bool {
+    !partition.has_leader()
+        && partition.isr.len() == 1
+        && partition.replicas.len() > 1
+        && partition.leader_recovery_state == LeaderRecoveryState::Recovering
 }
 
 /// A change that is being built. Its fields begin with the partition's state, and [`PartitionChangeBuilder::build`]
@@ -133,6 +143,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         };
         self.complete_reassignment();
         self.update_elr();
+        self.mark_isr_in_doubt();
         self.elect(&mut record);
         self.bump_epoch_for_reassignment(&mut record);
         self.write_elr(&mut record);
@@ -184,6 +195,16 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.elr = candidates.iter().filter(eligible).copied().collect();
     }
 
+    /// See [`is_isr_in_doubt`].
+    fn mark_isr_in_doubt(&mut self) {
+        let has_last_crashed =
+            matches!(&self.partition.isr[..], [last] if self.unclean_shutdown.contains(last));
+        if has_last_crashed && !self.env.elr_enabled && self.replicas.len() > 1 {
+            reached("the last in-sync replica came back from a crash, without ELR");
+            self.recovery = LeaderRecoveryState::Recovering;
+        }
+    }
+
     fn elect(&mut self, record: &mut PartitionChangeRecord) {
         let elected = self.elected();
         if elected.leader == self.partition.leader {
@@ -197,7 +218,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         record.leader = elected.leader.0;
         if elected.unclean {
             record.isr = Some(vec![elected.leader.0]);
-            if self.partition.leader_recovery_state != LeaderRecoveryState::Recovering {
+            // After a doubt, the record repeats the state, because the state identifies an unclean election in the log.
+            let was_recovered =
+                self.partition.leader_recovery_state == LeaderRecoveryState::Recovered;
+            if was_recovered || is_isr_in_doubt(self.partition) {
                 record.leader_recovery_state = LeaderRecoveryState::Recovering.value();
             }
         }
@@ -248,7 +272,7 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     fn is_in_sync(&self, replica: BrokerId) -> bool {
         let eligible = self.isr.is_empty() && self.elr.contains(&replica);
-        let in_sync = self.isr.contains(&replica) && !self.env.isr_in_doubt;
+        let in_sync = self.isr.contains(&replica) && !is_isr_in_doubt(self.partition);
         (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
@@ -371,7 +395,6 @@ mod tests {
             version: MetadataVersion::LATEST_PRODUCTION,
             elr_enabled: true,
             min_isr: 2,
-            isr_in_doubt: false,
         };
         let mut change = PartitionChangeBuilder::new(partition, TOPIC, 0, env);
         edit(&mut change);

@@ -20,7 +20,7 @@ use crate::{Controller, RequestContext};
 const USER: &str = "User";
 
 /// Looks up tokens by HMAC.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TokenIndex {
     secret: Option<TokenSecret>,
     ids: BTreeMap<Vec<u8>, Str>,

@@ -14,7 +14,7 @@ use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
 
 use crate::thresholds::{is_slow, is_suspicious};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub broker_epoch: i64,
     pub metadata_offset: i64,
@@ -26,7 +26,7 @@ pub(crate) struct Report {
     pub health: Option<Health>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Health {
     pub peers: BTreeMap<BrokerId, PeerHealth>,
     /// When it last reported slow probes of each of these peers.
@@ -81,7 +81,7 @@ impl Health {
 }
 
 /// Each broker's latest heartbeat.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Reports {
     latest: BTreeMap<BrokerId, Report>,
     /// Each reported link, as the probed broker and its prober.

@@ -46,6 +46,9 @@ plants! {
     OfflineReplicaBlocks = "offline-replica-blocks",
     /// In an election by log comparison, a stale replica beats a log that was emptied by retention.
     EmptiedLogLoses = "emptied-log-loses",
+    /// The time for a replica to report its log counts from the start of the wait, so a last leader that returns late
+    /// is elected without a comparison.
+    LateReplicaLeads = "late-replica-leads",
     /// A broker that came back without its page cache is still eligible to lead.
     Kip966 = "KIP-966",
     /// A broker that stops before it has recovered its logs from a crash records a clean shutdown.

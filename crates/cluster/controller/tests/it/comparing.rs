@@ -150,3 +150,24 @@ fn only_an_unclean_election_waits_for_the_log_ends_of_its_partitions() {
         assert_eq!(cluster.leader(), leader, "{request}");
     }
 }
+
+#[test]
+fn a_broker_that_keeps_crashing_while_it_starts_is_awaited_for_five_minutes_in_all() {
+    let mut cluster = Cluster::after_crash("1=2/500 3=2/1000");
+    for restart in 0..16 {
+        assert_eq!(cluster.leader(), -1, "restart {restart}");
+        cluster.run(&format!(
+            "register 2 dirs=B,X incarnation=r{restart}; heartbeat 2 fence"
+        ));
+        cluster.wait(20, "heartbeat 1; heartbeat 3");
+    }
+    assert_eq!(cluster.leader(), 3);
+}
+
+#[test]
+fn enabling_unclean_elections_leaves_a_late_replica_time_to_report() {
+    let mut cluster = Cluster::after_crash("1=2/500 2=2/900");
+    cluster.wait(60, "heartbeat 1");
+    cluster.run("heartbeat 2; alter-configs topic:t unclean.leader.election.enable=true; tick 0s");
+    assert_eq!(cluster.leader(), 2);
+}

@@ -20,6 +20,7 @@ pub const EMPTY: LogEnd = LogEnd {
     epoch: -1,
     offset: 0,
     start_offset: 0,
+    has_lost_records: false,
 };
 
 pub struct Harness {
@@ -206,7 +207,7 @@ impl Harness {
         let any = LogEnd {
             epoch: (seed % 3) as i32,
             offset: seed % 101,
-            start_offset: 0,
+            ..EMPTY
         };
         let configured = self.log_ends.get(&(broker.0, id)).copied();
         configured.unwrap_or(if self.logs_differ { any } else { EMPTY })

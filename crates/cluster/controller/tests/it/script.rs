@@ -713,6 +713,7 @@ impl Script {
                 epoch: epoch.parse().unwrap(),
                 offset: end.parse().unwrap(),
                 start_offset: start.parse().unwrap(),
+                has_lost_records: false,
             };
             let key = (broker.parse().unwrap(), id);
             self.harness.log_ends.insert(key, log);

@@ -1,0 +1,124 @@
+//! Finds the most complete of the logs that the live replicas of a partition have reported. For example:
+//!
+//! | Replica | Log start offset | Log end offset | Last leader epoch |
+//! |---|---|---|---|
+//! | 1 | 0 | 900 | 4 |
+//! | 2 | 0 | 700 | 5 |
+//!
+//! Replica 2 has the most complete log. The leader epoch is compared first: the records that were committed in epoch 5
+//! are not in the log of replica 1, although its end offset is higher.
+//!
+//! A log that was emptied by retention or DeleteRecords may have no leader epoch, but its start offset proves that all
+//! earlier offsets were committed. A replica that ends below that offset is stale. If it became the leader, deleted
+//! records would return and offsets would be used twice, so only an unclean election can elect it.
+
+use std::cmp::Reverse;
+
+use milena_base::{BrokerId, TopicIdPartition, reached};
+use milena_metadata::Partition;
+
+use super::Leaderless;
+use crate::Controller;
+
+/// The state of a replica's log, as its broker reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The leader epoch of the last record. If the log is empty, the latest epoch that it knows, or −1.
+    pub epoch: i32,
+    /// The log end offset.
+    pub offset: i64,
+    /// The log start offset.
+    pub start_offset: i64,
+    /// Whether the broker knows that this log lacks records that it once had. Apache Kafka's brokers never report this.
+    pub has_lost_records: bool,
+}
+
+impl LogEnd {
+    /// Whether this log ends below the start of `other`, and therefore lacks offsets that were committed.
+    ///
+    /// If this log has a later epoch than `other`, an earlier unclean election has discarded those offsets already.
+    /// The records that were acknowledged since then take precedence.
+    pub(super) fn is_stale_against(&self, other: &LogEnd) -> bool {
+        let is_other_discarded = (0..self.epoch).contains(&other.epoch);
+        self.offset < other.start_offset && !is_other_discarded
+    }
+}
+
+impl Controller {
+    /// Whether the replica's broker is active and its log directory is online.
+    pub(crate) fn may_lead(&self, partition: &Partition, replica: BrokerId) -> bool {
+        self.state.is_active(replica) && self.state.has_online_replica(partition, replica)
+    }
+
+    pub(super) fn live_replicas<'a>(
+        &'a self,
+        partition: &'a Partition,
+    ) -> impl Iterator<Item = BrokerId> + 'a {
+        let replicas = partition.replicas.iter().copied();
+        replicas.filter(|replica| self.may_lead(partition, *replica))
+    }
+
+    /// Live replicas that have not reported their log end.
+    pub(super) fn unreported<'a>(
+        &'a self,
+        partition: &'a Partition,
+        leaderless: &'a Leaderless,
+    ) -> impl Iterator<Item = BrokerId> + 'a {
+        self.live_replicas(partition)
+            .filter(|replica| self.log_end(partition, leaderless, *replica).is_none())
+    }
+
+    /// The log end that a replica reported, if its broker has not registered again since.
+    pub(super) fn log_end(
+        &self,
+        partition: &Partition,
+        leaderless: &Leaderless,
+        replica: BrokerId,
+    ) -> Option<LogEnd> {
+        let (epoch, end) = leaderless.log_ends.get(&replica)?;
+        let broker = self.state.broker(replica)?;
+        let is_current = broker.epoch == *epoch && self.may_lead(partition, replica);
+        is_current.then_some(*end)
+    }
+
+    /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,
+    /// so that deleted records do not return, and then the first one in the replica list.
+    pub(super) fn longest_log(
+        &self,
+        partition: &Partition,
+        leaderless: &Leaderless,
+    ) -> Option<BrokerId> {
+        let reported =
+            |replica: &BrokerId| Some((*replica, self.log_end(partition, leaderless, *replica)?));
+        let logs: Vec<(BrokerId, LogEnd)> =
+            partition.replicas.iter().filter_map(reported).collect();
+
+        let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
+        if logs.iter().any(|(_, log)| is_stale(log)) {
+            reached("a replica ends below the log start of another");
+        }
+        let (replica, longest) = logs
+            .iter()
+            .filter(|(_, log)| !is_stale(log))
+            .min_by_key(|(_, log)| Reverse((log.epoch, log.offset, log.start_offset)))?;
+
+        // An emptied log may have no epoch to compare. If it has the same end, all records of the longest log were
+        // deleted.
+        let is_emptied = |log: &LogEnd| log.start_offset == log.offset && log.epoch < 0;
+        let emptied = logs
+            .iter()
+            .find(|(_, log)| is_emptied(log) && log.offset == longest.offset && !is_stale(log));
+        Some(emptied.map_or(*replica, |(replica, _)| *replica))
+    }
+
+    /// The replica to elect if an operator requests an unclean election.
+    pub(crate) fn longest_live_log(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+    ) -> Option<BrokerId> {
+        let leaderless = self.log_comparison.partitions.get(&key);
+        let longest = leaderless.and_then(|leaderless| self.longest_log(partition, leaderless));
+        longest.or_else(|| self.live_replicas(partition).next())
+    }
+}

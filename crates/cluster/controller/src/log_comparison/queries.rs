@@ -1,0 +1,146 @@
+//! Decides which brokers to query for their logs, and records their reports.
+//!
+//! The controller does no I/O, so its owner sends the queries. A broker may be unable to respond just after its start,
+//! so it is queried repeatedly until it has reported every log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
+use milena_metadata::Partition;
+use milena_protocol::Str;
+
+use super::{Leaderless, LogEnd};
+use crate::elections::UNCLEAN;
+use crate::{Controller, ControllerRequest};
+
+/// The delay before a broker is queried again for logs that it did not report.
+const QUERY_BACKOFF: Duration = Duration::from_millis(250);
+
+/// One partition of a [`LogEndQuery`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueriedPartition {
+    pub id: TopicIdPartition,
+    pub topic: Str,
+    /// The current leader epoch of the partition, which has no leader.
+    pub leader_epoch: i32,
+}
+
+/// A query for the state of a broker's logs of these partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogEndQuery {
+    pub broker: BrokerId,
+    pub broker_epoch: i64,
+    pub partitions: Vec<QueriedPartition>,
+}
+
+/// The partitions whose logs each broker has not reported yet.
+pub(super) type UnreportedLogs = BTreeMap<BrokerId, Vec<QueriedPartition>>;
+
+impl Controller {
+    pub(super) fn collect_queries(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+        leaderless: &Leaderless,
+        to_query: &mut UnreportedLogs,
+    ) {
+        let Some(topic) = self.state.topic(key.topic_id) else {
+            return;
+        };
+        for replica in self.unreported(partition, leaderless) {
+            to_query.entry(replica).or_default().push(QueriedPartition {
+                id: key,
+                topic: topic.name.clone(),
+                leader_epoch: partition.leader_epoch,
+            });
+        }
+    }
+
+    /// Combines all partitions of a broker into one query. At most one query per broker is in flight. Returns when the
+    /// first of the postponed queries is due.
+    pub(super) fn add_queries(&mut self, to_query: UnreportedLogs, now: Instant) -> Instant {
+        let comparison = &mut self.log_comparison;
+        let mut next_due = Instant::NEVER;
+        for (broker, partitions) in to_query {
+            let history = comparison.brokers.entry(broker).or_default();
+            let Some(registration) = self
+                .state
+                .broker(broker)
+                .filter(|_| history.query_at <= now)
+            else {
+                next_due = next_due.min(history.query_at);
+                continue;
+            };
+
+            history.query_at = Instant::NEVER;
+            for queried in &partitions {
+                if let Some(leaderless) = comparison.partitions.get_mut(&queried.id) {
+                    leaderless.queried_at.entry(broker).or_insert(now);
+                }
+            }
+            comparison.queries.push(LogEndQuery {
+                broker,
+                broker_epoch: registration.epoch,
+                partitions,
+            });
+        }
+        next_due
+    }
+
+    /// Returns the queries to send to brokers. The caller must call [`Controller::on_log_ends`] for each of them, even
+    /// if there was no response.
+    pub fn take_log_end_queries(&mut self) -> Vec<LogEndQuery> {
+        std::mem::take(&mut self.log_comparison.queries)
+    }
+
+    /// Records the log ends that a broker has reported.
+    pub fn on_log_ends(
+        &mut self,
+        query: &LogEndQuery,
+        log_ends: &BTreeMap<TopicIdPartition, LogEnd>,
+        now: Now,
+    ) {
+        if let Some(history) = self.log_comparison.brokers.get_mut(&query.broker) {
+            history.query_at = now.mono + QUERY_BACKOFF;
+        }
+        for queried in &query.partitions {
+            let leaderless = self.log_comparison.partitions.get_mut(&queried.id);
+            let leaderless = leaderless.filter(|known| known.leader_epoch == queried.leader_epoch);
+            if let (Some(leaderless), Some(end)) = (leaderless, log_ends.get(&queried.id)) {
+                let reported = (query.broker_epoch, *end);
+                leaderless.log_ends.insert(query.broker, reported);
+            }
+        }
+        self.timers.compare_logs_at(now.mono);
+    }
+
+    /// Whether a request should be delayed briefly. An unclean election makes a better choice once the live replicas
+    /// have reported their log ends.
+    pub fn must_wait_for_log_ends(&self, request: &ControllerRequest, now: Now) -> bool {
+        let ControllerRequest::ElectLeaders(request) = request else {
+            return false;
+        };
+        let named = request.topic_partitions.iter().flatten();
+        let named = self.partition_ids(named.map(|topic| (&*topic.topic, &topic.partitions[..])));
+        let is_named = |key| request.topic_partitions.is_none() || named.contains(key);
+        let mut leaderless = self.log_comparison.partitions.iter();
+        request.election_type == UNCLEAN
+            && leaderless.any(|(key, leaderless)| {
+                let partition = self.state.partition(*key);
+                let partition = partition.filter(|_| is_named(key));
+                partition.is_some_and(|partition| {
+                    let mut unreported = self.unreported(partition, leaderless);
+                    unreported.any(|replica| self.is_being_queried(leaderless, replica, now.mono))
+                })
+            })
+    }
+
+    /// This is false only during the backoff after a query for this partition has failed.
+    fn is_being_queried(&self, leaderless: &Leaderless, broker: BrokerId, now: Instant) -> bool {
+        let history = self.log_comparison.brokers.get(&broker);
+        let is_backing_off = history
+            .is_some_and(|history| now < history.query_at && history.query_at != Instant::NEVER);
+        !is_backing_off || !leaderless.queried_at.contains_key(&broker)
+    }
+}

@@ -1,0 +1,174 @@
+//! Tracks the partitions without a leader, and checks all of them in a round.
+//!
+//! A round is due after a record or a report that may allow an election, and when a wait ends. It applies the rules of
+//! the parent module to each partition, and then combines the queries and the operator's message for all of them.
+
+use milena_base::{BrokerId, Instant, TopicIdPartition, Uuid};
+use milena_metadata::Partition;
+use milena_protocol::MetadataRecord;
+
+use super::history::BrokerHistory;
+use super::notices::Waiting;
+use super::queries::UnreportedLogs;
+use super::{Election, Leaderless, LogComparison, Outcome, last_leader};
+use crate::Controller;
+use crate::decision::RecordList;
+use crate::elections::ELECTIONS_PER_TICK_MAX;
+
+impl LogComparison {
+    pub fn is_needed(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    /// Records the new state of a partition. Returns whether it has no leader.
+    fn track(&mut self, key: TopicIdPartition, partition: Option<&Partition>) -> bool {
+        let leaderless =
+            partition.filter(|partition| !partition.has_leader() && partition.replicas.len() > 1);
+        let Some(partition) = leaderless else {
+            self.partitions.remove(&key);
+            return false;
+        };
+        let known = self.partitions.entry(key).or_default();
+        if known.leader_epoch != partition.leader_epoch {
+            known.leader_epoch = partition.leader_epoch;
+            known.log_ends.clear();
+            known.queried_at.clear();
+        }
+        true
+    }
+
+    fn remove_topic(&mut self, topic_id: Uuid) {
+        let all = TopicIdPartition::new(topic_id, 0)..=TopicIdPartition::new(topic_id, i32::MAX);
+        let removed: Vec<_> = self.partitions.range(all).map(|(key, _)| *key).collect();
+        for key in removed {
+            self.track(key, None);
+        }
+    }
+}
+
+impl Controller {
+    /// Starts tracking all partitions that have no leader, after this controller was elected.
+    pub(crate) fn start_log_comparison(&mut self, now: Instant) {
+        self.log_comparison = LogComparison::default();
+        for key in self.state.index.leaderless() {
+            let partition = self.state.partition(key);
+            self.log_comparison.track(key, partition.map(|p| &**p));
+        }
+        for broker in self.state.image.cluster.brokers.values() {
+            let history = BrokerHistory::beginning_at(now);
+            self.log_comparison.brokers.insert(broker.id, history);
+        }
+    }
+
+    /// Schedules a check after a record that may allow an election.
+    pub(crate) fn schedule_comparison_after(&mut self, record: &MetadataRecord) {
+        use MetadataRecord as R;
+        let may_allow_election = match record {
+            R::Partition(r) => self.track_partition(r.topic_id, r.partition_id),
+            R::PartitionChange(r) => self.track_partition(r.topic_id, r.partition_id),
+            R::RemoveTopic(r) => {
+                self.log_comparison.remove_topic(r.topic_id);
+                false
+            }
+            R::ClearElr(_)
+            | R::RegisterBroker(_)
+            | R::UnregisterBroker(_)
+            | R::BrokerRegistrationChange(_) => true,
+            _ => false,
+        };
+        if may_allow_election {
+            self.timers.compare_logs_at(Instant::ZERO);
+        }
+    }
+
+    fn track_partition(&mut self, topic_id: Uuid, partition: i32) -> bool {
+        let key = TopicIdPartition::new(topic_id, partition);
+        let partition = self.state.partition(key);
+        self.log_comparison.track(key, partition.map(|p| &**p))
+    }
+
+    /// Elects leaders for partitions whose logs were compared, and determines which brokers to query and to wait for.
+    /// Returns `true` if there may be more to do.
+    pub(crate) fn compare_logs(&mut self, now: Instant) -> (RecordList, bool) {
+        let mut records = RecordList::default();
+        let mut next_check = Instant::NEVER;
+        let mut waiting = Waiting::default();
+        let mut to_query = UnreportedLogs::new();
+
+        let mut partitions = std::mem::take(&mut self.log_comparison.partitions);
+        for (&key, leaderless) in &mut partitions {
+            let Some(partition) = self.state.partition(key) else {
+                continue;
+            };
+            let Some(election) = self.prepare_election(partition, leaderless, now) else {
+                continue;
+            };
+            let topic = self.state.topic(key.topic_id);
+            let outcome = if topic.is_some_and(|topic| self.unclean_enabled(&topic.name)) {
+                election.unclean_outcome()
+            } else {
+                election.outcome()
+            };
+
+            match outcome {
+                Outcome::Elect(replica) if records.len() < ELECTIONS_PER_TICK_MAX => {
+                    let change =
+                        self.change(key, partition, |change| change.longest = Some(replica));
+                    if let Some((record, version)) = change {
+                        records.push(record, version);
+                    }
+                }
+                Outcome::Elect(_) => next_check = now,
+                Outcome::Wait { until, awaited } => {
+                    let notice_at = waiting.add(key, &awaited, election.longest_since, now);
+                    next_check = next_check.min(until).min(notice_at.unwrap_or(until));
+                    self.collect_queries(key, partition, leaderless, &mut to_query);
+                }
+            }
+        }
+        self.log_comparison.partitions = partitions;
+
+        next_check = next_check.min(self.add_queries(to_query, now));
+        self.log_comparison.waiting = waiting;
+        self.log_comparison.next_check = next_check;
+        (records, next_check <= now)
+    }
+
+    /// Updates the times from which the timeouts of a partition count. Returns `None` if no replica is live.
+    fn prepare_election<'a>(
+        &'a self,
+        partition: &'a Partition,
+        leaderless: &'a mut Leaderless,
+        now: Instant,
+    ) -> Option<Election<'a>> {
+        if leaderless.led_until.is_none() {
+            let history =
+                last_leader(partition).and_then(|leader| self.log_comparison.brokers.get(&leader));
+            leaderless.led_until = history.map(|history| history.last_active);
+        }
+
+        // A replica that fails and returns gets the whole timeout again.
+        let unreported: Vec<BrokerId> = self.unreported(partition, leaderless).collect();
+        leaderless
+            .queried_at
+            .retain(|replica, _| unreported.contains(replica));
+
+        let first_live = self.live_replicas(partition).next();
+        let longest = self.longest_log(partition, leaderless);
+        if first_live.is_none() || longest != leaderless.longest {
+            leaderless.longest = longest;
+            leaderless.longest_since = None;
+        }
+
+        let first_live = first_live?;
+        let longest_since = *leaderless.longest_since.get_or_insert(now);
+        Some(Election {
+            controller: self,
+            partition,
+            leaderless,
+            first_live,
+            longest_since,
+            now,
+        })
+    }
+}
