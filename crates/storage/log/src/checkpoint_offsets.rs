@@ -50,6 +50,8 @@ pub(crate) struct CheckpointOffsets {
     unopened: BTreeMap<TopicPartition, PartitionOffsets>,
     /// Deleted partitions, and which files may still have a line of them.
     stale: BTreeMap<TopicPartition, [bool; 4]>,
+    /// Partitions that had records according to their lines, but whose directories were missing.
+    lost: BTreeSet<TopicPartition>,
     /// Whether each file has any line.
     filled: [bool; 4],
 }
@@ -72,8 +74,17 @@ impl CheckpointOffsets {
             .collect();
         for partition in stale {
             reached("a checkpoint names a partition whose directory is gone");
+            let mut offsets = self.unopened[&partition].into_iter().flatten();
             self.partition_removed(&partition);
+            if offsets.any(|offset| offset > Offset::ZERO) {
+                self.lost.insert(partition);
+            }
         }
+    }
+
+    /// Whether a partition of this name had records according to the files, but no directory when they were read.
+    pub fn was_lost(&self, partition: &TopicPartition) -> bool {
+        self.lost.contains(partition)
     }
 
     /// The offset of a partition whose log was not opened yet.
@@ -170,6 +181,7 @@ mod tests {
         assert_eq!(start(&lines, &existing), Some(Offset(5)));
         assert_eq!(start(&lines, &removed), None);
         assert!(lines.is_stale(&removed) && !lines.is_stale(&existing));
+        assert!(lines.was_lost(&removed) && !lines.was_lost(&existing));
 
         lines.log_opened(&existing);
         assert_eq!(start(&lines, &existing), None, "its log knows better");

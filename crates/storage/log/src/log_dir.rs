@@ -275,6 +275,12 @@ impl LogDir {
         self.lines().offset_of(Checkpoint::HighWatermark, partition)
     }
 
+    /// Whether [`LogDir::load`] found no directory for a partition that had records according to the checkpoints. They
+    /// have no topic ids, so the records may have belonged to an earlier topic of this name.
+    pub fn was_partition_lost(&self, partition: &TopicPartition) -> bool {
+        self.lines().was_lost(partition)
+    }
+
     /// The first dirty offset of a compacted log in the checkpoint.
     pub fn cleaned_to(&self, partition: &TopicPartition) -> Option<Offset> {
         self.lines().offset_of(Checkpoint::CleanedTo, partition)

@@ -1,18 +1,24 @@
 //! Tests eligible leader replicas (KIP-966), which can lead without data loss after the ISR is gone. A dedicated
 //! controller lets any broker fail.
 
+use std::fs;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use milena_base::Uuid;
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::describe_topic_partitions_request::TopicRequest;
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::update_features_request::FeatureUpdateKey;
-use milena_protocol::{DescribeTopicPartitionsRequest, UpdateFeaturesRequest};
+use milena_protocol::{
+    DescribeTopicPartitionsRequest, ListOffsetsRequest, Str, UpdateFeaturesRequest,
+};
 
 use super::cluster::Client;
 use super::write;
 use crate::cluster::{node_dir, static_voters, until};
 use crate::node::{Node, NodeDir};
+use crate::wire::Wire;
 
 const TOPIC: &str = "eligible";
 const TOPIC_RESOURCE: i8 = 2;
@@ -159,9 +165,86 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     brokers.take(3).stop();
     wait_for_state(&client, (2, &[2], &[3], &[]));
     let (_, leader) = until("a leader", || client.leader(TOPIC, 0));
-    let mut wire = crate::wire::Wire::connect(&leader);
+    let mut wire = Wire::connect(&leader);
     let altered = wire.alter_config(TOPIC_RESOURCE, TOPIC, "min.insync.replicas", Some("1"));
     assert_eq!(altered.0, 0, "{:?}", altered.1);
     wait_for_state(&client, (2, &[2], &[], &[]));
     assert_eq!(wire.log_end(TOPIC), 300);
+}
+
+/// Both replicas stop cleanly, and only broker 2 stays eligible. Its directory is damaged, and it returns first.
+fn assert_records_survive(damage: impl Fn(&Path), reason: &str) {
+    let mut brokers = Brokers::start(&[]);
+    let client = Client::new(brokers.addresses.clone());
+    client.create_topic(TOPIC, &[&[2, 3]], 1);
+    assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
+    brokers.take(3).stop();
+    brokers.take(2).stop();
+    wait_for_state(&client, (-1, &[], &[2], &[2]));
+
+    let dir = brokers.node_dirs[1].data().join(format!("{TOPIC}-0"));
+    damage(&dir);
+    brokers.restart(2);
+    wait_for_state(&client, (-1, &[], &[], &[2]));
+    brokers.node_dirs[1].wait_for_log(&format!("have lost records: {TOPIC}-0. Reason: {reason}"));
+
+    // The next process finds an ordinary empty log, and still reports the loss.
+    brokers.take(2).stop();
+    brokers.restart(2);
+    assert!(reports_lost_records(&brokers));
+
+    brokers.restart(3);
+    wait_for_state(&client, (3, &[2, 3], &[], &[]));
+    let (_, leader) = until("a leader", || client.serving_leader(TOPIC, 0));
+    assert_eq!(Wire::connect(&leader).log_end(TOPIC), 100);
+    until("the mark is removed", || {
+        (!dir.join("records-lost").exists()).then_some(())
+    });
+    assert!(!reports_lost_records(&brokers));
+}
+
+/// Queries broker 2 as the controller does.
+fn reports_lost_records(brokers: &Brokers) -> bool {
+    const DEBUGGING_REPLICA: i32 = -2;
+    let partition = ListOffsetsPartition {
+        timestamp: milena_base::list_offsets::LATEST,
+        ..ListOffsetsPartition::default()
+    };
+    let topics = vec![(Str::from_static(TOPIC), vec![partition])];
+    let request = ListOffsetsRequest::for_replica(DEBUGGING_REPLICA, topics);
+
+    let node = brokers.nodes[1].as_ref().expect("it runs");
+    let response = Wire::connect(&node.address).try_call(&request, 9).unwrap();
+    let partition = &response.topics[0].partitions[0];
+    assert_eq!(partition.error_code, 0);
+    partition.has_lost_records
+}
+
+#[test]
+fn a_replica_without_its_directory_waits_for_the_other_one() {
+    assert_records_survive(
+        |dir| fs::remove_dir_all(dir).unwrap(),
+        "their directories are missing",
+    );
+}
+
+#[test]
+fn a_replica_with_a_damaged_topic_id_waits_for_the_other_one() {
+    let text = format!("version: 0\ntopic_id: {}", Uuid([9; 16]));
+    let damage = |dir: &Path| fs::write(dir.join("partition.metadata"), &text).unwrap();
+    assert_records_survive(damage, "partition.metadata names another topic id");
+}
+
+#[test]
+fn a_replica_that_never_had_records_has_lost_none() {
+    let mut brokers = Brokers::start(&[]);
+    let client = Client::new(brokers.addresses.clone());
+    client.create_topic(TOPIC, &[&[2, 3]], 1);
+    brokers.take(3).stop();
+    brokers.take(2).stop();
+
+    fs::remove_dir_all(brokers.node_dirs[1].data().join(format!("{TOPIC}-0"))).unwrap();
+    brokers.restart(2);
+    wait_for_state(&client, (2, &[2], &[], &[]));
+    assert!(!brokers.node_dirs[1].log().contains("have lost records"));
 }

@@ -246,11 +246,14 @@ fn look_up_offset(
     let look_up = || source.look_up(lookup, epoch);
     let found = partitions.read_limit(&hosted).run_unless_hung(look_up);
     let found = found.ok_or(ErrorCode::KafkaStorageError)?;
-    match RemoteLookup::new_if_needed(&hosted, lookup, requester, epoch) {
-        Some(search) => Ok(PartitionLookup::Remote(search)),
-        None => partition_response(requested.partition_index, found, caller, partitions, out)
-            .map(PartitionLookup::Local),
+    if let Some(search) = RemoteLookup::new_if_needed(&hosted, lookup, requester, epoch) {
+        return Ok(PartitionLookup::Remote(search));
     }
+
+    let mut response =
+        partition_response(requested.partition_index, found, caller, partitions, out)?;
+    response.has_lost_records = requester == LookupRequester::Debugger && hosted.has_lost_records();
+    Ok(PartitionLookup::Local(response))
 }
 
 fn partition_response(

@@ -251,17 +251,19 @@ impl Lifecycle {
         self.next_heartbeat = now.mono + self.heartbeat_interval();
     }
 
-    /// A registration that is complete or in flight has a later epoch than the clean shutdown marker, so the controller
-    /// treats the next one as following an unclean shutdown.
+    /// Losses are found only after the first registration is committed, although its response may be late or lost. It
+    /// has a later epoch than the clean shutdown marker, so the controller treats the registration of another
+    /// incarnation as following an unclean shutdown.
     fn on_records_lost(&mut self, incarnation: Uuid, now: Now) {
-        let Some(registration) = &mut self.registration else {
+        if self.registration.is_none() {
             return;
-        };
+        }
         match &mut self.state {
-            State::Registering(attempt) if attempt.stale_epoch.is_none() => match self.call {
-                Call::None => registration.previous_broker_epoch = -1,
-                Call::InFlight | Call::Outdated => attempt.next_incarnation = Some(incarnation),
-            },
+            State::Registering(attempt)
+                if attempt.stale_epoch.is_none() && self.call != Call::None =>
+            {
+                attempt.next_incarnation = Some(incarnation);
+            }
             State::Registering(_) | State::Registered { .. } => self.register_as(incarnation, now),
             State::ShuttingDown { .. } | State::Stopped | State::Terminated => {}
         }

@@ -22,6 +22,7 @@ mod elections;
 mod empty_logs;
 mod initial;
 mod logs;
+mod losses;
 mod opening;
 mod preload;
 mod retry;
@@ -33,9 +34,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{
-    BrokerId, Epoch, Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached,
-};
+use milena_base::{BrokerId, Epoch, Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid};
 use milena_config::TopicSettings;
 use milena_group::{DeletedTopic, TopicsDeleted};
 use milena_metadata::{Delta, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta};
@@ -63,8 +62,7 @@ pub struct Publisher {
     /// The incarnation id of the registration that the first publish waits for. `None` on a controller-only node.
     incarnation: Option<Uuid>,
     published_once: bool,
-    /// Whether some log ends before an offset that was known to be committed.
-    has_lost_records: bool,
+    losses: losses::Losses,
     caught_up: bool,
     /// Logs that were opened in advance, with their directory index. The boxes are freed one by one as the logs are
     /// hosted.
@@ -92,7 +90,7 @@ impl Publisher {
             prng,
             incarnation,
             published_once: false,
-            has_lost_records: false,
+            losses: losses::Losses::default(),
             caught_up: false,
             preloaded: BTreeMap::new(),
             cached_topic: None,
@@ -167,12 +165,7 @@ impl Publisher {
         if !self.published_once {
             self.published_once = true;
             self.broker.partitions.dirs.set_in_use();
-            if self.has_lost_records && self.broker.partitions.dirs.had_clean_shutdown() {
-                reached("a node that was stopped cleanly comes back with less");
-                let key = &self.broker.view.settings.forwarding_key;
-                let incarnation = key.incarnation(Uuid::random(&mut self.prng));
-                out.post(LifecycleEvent::RecordsLost(incarnation));
-            }
+            self.report_losses(out);
             out.post(LifecycleEvent::LogsLoaded);
             out.post(HousekeepingTask::LogsLoaded);
         }

@@ -31,6 +31,8 @@ pub struct Hosted {
     lag: AtomicI64,
     /// The broker whose replica was demoted and has not been in sync since. −1 if there is none.
     pub(super) demoted_replica: AtomicI32,
+    /// See `lost_records`.
+    pub(super) has_lost_records: AtomicBool,
     /// Whether the partition is no longer hosted here.
     is_removed: AtomicBool,
     /// Whether a follower's fetch has posted a check of the ISR that has not begun yet.
@@ -57,6 +59,7 @@ impl Hosted {
             retention_changes: AtomicU64::new(0),
             lag: AtomicI64::new(0),
             demoted_replica: AtomicI32::new(-1),
+            has_lost_records: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
             is_isr_check_posted: AtomicBool::new(false),
             traffic,

@@ -12,6 +12,7 @@ pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;
 mod log_starts;
+mod lost_records;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod recovery_points;

@@ -3,14 +3,14 @@
 //! No single request returns the start offset, the end offset and the last leader epoch of a replica that is not the
 //! leader. A query therefore has three steps, which Apache Kafka's brokers support as well:
 //!
-//! 1. ListOffsets with the debugging replica id returns the log end offset.
+//! 1. ListOffsets with the debugging replica id returns the log end offset. Milena also reports a loss of records there.
 //! 2. A second ListOffsets returns the log start offset.
 //! 3. A Fetch that names a leader epoch returns the end offset of that epoch, or an error if the log has no such epoch
 //!    or a later one (KIP-595). A few of these fetches, which read no records, find the last epoch by binary search.
 //!
 //! Each request contains all partitions of the query that are not complete yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -52,6 +52,8 @@ struct PendingQuery {
     end_offsets: BTreeMap<TopicIdPartition, i64>,
     searches: BTreeMap<TopicIdPartition, EpochSearch>,
     results: BTreeMap<TopicIdPartition, LogEnd>,
+    /// The replicas that have lost records. This is added to the results at the end.
+    lost: BTreeSet<TopicIdPartition>,
 }
 
 /// Searches for the epoch of a log's last record, which is the earliest epoch that ends at the log end offset. Later
@@ -119,6 +121,7 @@ impl EpochSearch {
             epoch: self.found_epoch.unwrap_or(self.lower_epoch),
             offset: self.end_offset,
             start_offset: self.start_offset,
+            has_lost_records: false,
         })
     }
 }
@@ -142,6 +145,7 @@ impl LogEndQueries {
             end_offsets: BTreeMap::new(),
             searches: BTreeMap::new(),
             results: BTreeMap::new(),
+            lost: BTreeSet::new(),
         };
         self.send(pending, request, i16::MAX, now, out);
     }
@@ -198,7 +202,7 @@ impl LogEndQueries {
             let request = pending.epoch_probe_request();
             self.send(pending, request, FETCH_VERSION, now, out);
         } else {
-            return Ok(Some((pending.query, pending.results)));
+            return Ok(Some(pending.finish()));
         }
         Ok(None)
     }
@@ -232,6 +236,13 @@ fn group_by_topic<'a, P>(
 }
 
 impl PendingQuery {
+    fn finish(mut self) -> QueryResult {
+        for (id, log) in &mut self.results {
+            log.has_lost_records = self.lost.contains(id);
+        }
+        (self.query, self.results)
+    }
+
     fn partitions_in<'a, T>(
         &'a self,
         map: &'a BTreeMap<TopicIdPartition, T>,
@@ -248,9 +259,9 @@ impl PendingQuery {
             .collect()
     }
 
-    /// The offsets of a ListOffsets response, without the partitions that have an error.
+    /// The offsets of a ListOffsets response, without the partitions that have an error. Reported losses are recorded.
     fn decode_offsets(
-        &self,
+        &mut self,
         response: PeerResponse,
     ) -> Result<BTreeMap<TopicIdPartition, i64>, CallError> {
         let ids = self.ids_by_name();
@@ -259,6 +270,7 @@ impl PendingQuery {
             for partition in topic.partitions.iter().filter(|p| p.error_code == 0) {
                 if let Some(id) = ids.get(&(topic.name.clone(), partition.partition_index)) {
                     offsets.insert(*id, partition.offset);
+                    self.lost.extend(partition.has_lost_records.then_some(*id));
                 }
             }
         }
@@ -274,6 +286,7 @@ impl PendingQuery {
                     epoch: -1,
                     offset,
                     start_offset: offset,
+                    has_lost_records: false,
                 };
                 self.results.insert(id, empty_log);
             }
@@ -431,6 +444,11 @@ mod tests {
             }
         }
 
+        /// An arbitrary half of the logs, including the empty ones.
+        fn has_lost_records(&self) -> bool {
+            self.end % 2 == 0
+        }
+
         fn expected_log_end(&self) -> LogEnd {
             let is_emptied = self.start == self.end && self.end > 0;
             let epochs = self.epochs.iter();
@@ -439,6 +457,7 @@ mod tests {
                 epoch: written_epochs.next_back().map_or(-1, |(epoch, _)| *epoch),
                 offset: self.end,
                 start_offset: self.start,
+                has_lost_records: self.has_lost_records(),
             }
         }
     }
@@ -475,6 +494,7 @@ mod tests {
         let partition = |(at, log): (usize, &Log)| ListOffsetsPartitionResponse {
             partition_index: at as i32,
             offset: offset(log),
+            has_lost_records: log.has_lost_records(),
             ..ListOffsetsPartitionResponse::default()
         };
         ListOffsetsResponse {

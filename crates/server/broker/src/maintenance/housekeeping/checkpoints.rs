@@ -35,6 +35,9 @@ impl Checkpoints {
         self.find_changes(kind, &partitions.hosted_in(index));
         // A topic may have been created and deleted since the last check.
         if dir.log_dir.has_stale_lines() {
+            if !partitions.dirs.is_in_use() {
+                return; // until the logs are opened, such a line is the only evidence of a lost partition directory
+            }
             self.mark_all_stale();
         }
         if !std::mem::take(&mut self.stale[kind as usize]) || dir.is_offline() {

@@ -146,6 +146,24 @@ fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
 }
 
 #[test]
+fn lost_records_need_another_incarnation_even_if_the_first_registration_timed_out() {
+    let mut out = Outbox::default();
+    let now = Now::default();
+    let new_incarnation = Uuid::from_parts(1, 2);
+    let mut lifecycle = lifecycle();
+    lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
+    let timed_out = Box::new(BrokerRegistrationResponse {
+        error_code: ErrorCode::RequestTimedOut.code(),
+        ..BrokerRegistrationResponse::default()
+    });
+    lifecycle.step(LifecycleEvent::Registered(timed_out), now, &mut out);
+
+    lifecycle.step(LifecycleEvent::RecordsLost(new_incarnation), now, &mut out);
+    lifecycle.tick(now, &mut out);
+    assert_eq!(last_registration(&mut out).0, new_incarnation);
+}
+
+#[test]
 fn a_stopping_broker_waits_only_while_a_controller_responds() {
     let mut lifecycle = lifecycle();
     let mut out = Outbox::default();

@@ -30,6 +30,7 @@ impl Publisher {
             self.broker.view.set_broker_epoch(registration.epoch);
         }
         let full_delta = Delta::between(&Image::default(), self.loader.image());
+        self.find_lost_directories(&full_delta);
         self.publish(&full_delta, now, out);
         self.retire_stray_dirs(now, out);
         let offset = self.loader.image().provenance.offset.0;

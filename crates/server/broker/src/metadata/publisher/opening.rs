@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_base::{Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached};
 use milena_log::names::DirectoryKind;
 use milena_log::{AppendError, Fault, LogOptions};
 use milena_metadata::{Image, Partition as Assigned};
-use tracing::warn;
 
 use super::Publisher;
 use super::empty_logs::has_marker;
+use super::losses::Loss;
 use super::preload::OpenResult;
 use crate::broker::Broker;
 use crate::events::mailbox::Action;
@@ -23,9 +23,14 @@ use crate::partitions::hosted::Hosted;
 pub(super) struct OpenedLog {
     result: OpenResult,
     /// The leftovers of another topic with the same name, which were set aside.
-    stray_dir: Option<PathBuf>,
+    stray_dir: Option<StrayDir>,
     /// See `empty_logs`.
     has_marker: bool,
+}
+
+struct StrayDir {
+    path: PathBuf,
+    has_records: bool,
 }
 
 impl Publisher {
@@ -52,7 +57,13 @@ impl Publisher {
             return None;
         };
         self.retries.end_open(id);
-        self.stray_dirs.extend(opened.stray_dir);
+
+        if let Some(stray) = opened.stray_dir {
+            self.stray_dirs.push(stray.path);
+            if stray.has_records {
+                self.note_loss(id, name, assigned, Loss::OtherTopicId);
+            }
+        }
         let log = opened.result;
         let log = log.map_err(|fault| self.on_open_fault(id, Some(dir), fault, now, out));
         let log = log.ok()?;
@@ -60,17 +71,12 @@ impl Publisher {
             report_new_log(id, out);
         }
         self.note_if_empty(id, &log.log, opened.has_marker);
-        let end = log.log.log_end();
+
         let committed = log.high_watermark;
-        // A crash after a follower has deleted its segments leaves the same files as a loss.
-        if committed > end {
-            warn!(partition = %name,
-                "The log ends at offset {end}, but had committed records up to {committed}. Either the disk has lost \
-                 records, or the broker crashed while this follower was replacing its log, for example to start from \
-                 remote storage.");
-            self.has_lost_records = true;
-        }
         let hosted = Arc::new(partitions.new_hosted(id, name, dir, log, &settings));
+        self.check_log_end(&hosted, assigned, committed);
+        self.mark_if_lost(&hosted, assigned, out);
+
         partitions.add_hosted(id, hosted.clone());
         if let Some(size) = self.partitions_per_dir.get_mut(dir) {
             *size += 1;
@@ -228,7 +234,7 @@ impl Opening {
         self,
         dirs: &Dirs,
         preloaded: Option<OpenResult>,
-        stray_dir: &mut Option<PathBuf>,
+        stray_dir: &mut Option<StrayDir>,
     ) -> OpenResult {
         let open = || dirs.open(self.dir, &self.name, self.options.clone(), self.now);
         let mut opened = preloaded.unwrap_or_else(open)?;
@@ -239,9 +245,11 @@ impl Opening {
                 reached("a directory of another topic of the name is set aside");
             }
         }
+        let has_records = opened.log.log_end() > Offset::ZERO;
         drop(opened);
         let kind = DirectoryKind::Stray;
-        *stray_dir = Some(dirs.retire_partition_dir(self.dir, &self.name, kind, self.unique_id)?);
+        let path = dirs.retire_partition_dir(self.dir, &self.name, kind, self.unique_id)?;
+        *stray_dir = Some(StrayDir { path, has_records });
         let mut opened = open()?;
         let assigned = opened.log.assign_topic_id(self.id.topic_id);
         let path = opened.log.dir();

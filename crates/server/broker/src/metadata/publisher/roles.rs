@@ -88,8 +88,12 @@ impl Publisher {
             return;
         }
         let should_truncate = planted(Plant::Kip101) && (is_new_epoch || self.was_leader(id));
+        let is_in_sync = assigned.has_leader() && assigned.isr.contains(&self.node_id());
         let apply = move |broker: &Broker, out: &mut Outbox| {
             let _io_guard = broker.partitions.begin_io(&hosted);
+            if is_in_sync {
+                broker.partitions.clear_records_lost(&hosted);
+            }
             if assignment.leader != broker.view.node() {
                 follow(&hosted.partition, &assignment, should_truncate, now);
             } else if lead(broker, &hosted.partition, &assignment, now) {
