@@ -36,18 +36,21 @@ from confluent_kafka import (
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from launcher import Cluster, LaunchError, machines, replication_settings
+from launcher import Cluster, LaunchError, Node, machines, replication_settings
 
 WRITE_AND_WAIT = 7  # the flags of sync_file_range
 TIMEOUT_SECONDS = 90
 PARTITIONS = 2
 
-Scene = collections.namedtuple("Scene", "nodes victims flushes")  # flushes: "nothing", "transactions" or "all"
+# flushes: "nothing", "transactions" or "all". With late_seconds, the other nodes crash together with the victims but keep
+# their page cache, and the victims return so much later than they do.
+Scene = collections.namedtuple("Scene", "nodes victims flushes late_seconds", defaults=[0])
 SCENES = {
     "one-default": Scene(1, 1, "nothing"),
     "one-flushed": Scene(1, 1, "all"),
     "one-transactions": Scene(1, 1, "transactions"),
     "one-of-three-default": Scene(3, 1, "nothing"),
+    "one-of-three-late": Scene(3, 1, "nothing", late_seconds=120),
     "three-default": Scene(3, 3, "nothing"),
     "three-transactions": Scene(3, 3, "transactions"),
     "three-flushed": Scene(3, 3, "all"),
@@ -458,6 +461,14 @@ def interrupt(victims, moment):
     return 2
 
 
+def interrupt_all(nodes: list[Node], victims: list[Node], late_seconds: int) -> None:
+    """Kills all nodes, cuts the power of the victims, and lets the others wait for them."""
+    stop(nodes)
+    cut(victims)
+    start([node for node in nodes if node not in victims])
+    time.sleep(late_seconds)
+
+
 def play(folder, nodes, scene, rounds, counts):
     servers = ",".join(node.address for node in nodes)
     promises, is_all_promised = Promises(servers, counts), scene.flushes == "all" or scene.victims < scene.nodes
@@ -480,7 +491,12 @@ def play(folder, nodes, scene, rounds, counts):
             wait_for_facts(journal, awaited)
             time.sleep(random.uniform(0.5, 3))
             require(are_ready(nodes), "a node does not serve")
-            counts["cuts"] += interrupt(victims, moment)
+            if scene.late_seconds:
+                load.kill()  # its transactions would time out
+                interrupt_all(nodes, victims, scene.late_seconds)
+                counts["cuts"] += 1
+            else:
+                counts["cuts"] += interrupt(victims, moment)
             if not is_all_promised:  # the manual says to restart the clients
                 load.kill()
             start(victims)
@@ -517,7 +533,7 @@ def play_all(options):
             nodes = create_nodes(folder, kind, scene)
             message = None
             try:
-                play(folder, nodes, scene, options.rounds, counts)
+                play(folder, nodes, scene, 1 if scene.late_seconds else options.rounds, counts)
             except Violation as violation:
                 message = f"{kind} {name}: {violation}"
                 failures.append(message)

@@ -276,6 +276,7 @@ impl World {
             Kind::Sick { symptom, time } => self.fall_sick(node, symptom, time),
             Kind::CorruptMetadata { selector } => self.corrupt_metadata(node, selector),
             Kind::Reformat { down } => self.reformat(node, down),
+            Kind::Outage { loss, down } => self.outage(node, loss, down),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {
                 loss,

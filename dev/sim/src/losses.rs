@@ -81,6 +81,19 @@ impl World {
                 self.kill(other, down)
             }
         }
+        self.lose_at_next_start(node, loss);
+    }
+
+    /// Crashes one node, which may lose data.
+    pub fn outage(&mut self, node: usize, loss: Option<Loss>, down: Time) {
+        let Some(loss) = loss else {
+            return self.kill(node, down);
+        };
+        self.lose_power(node, down);
+        self.lose_at_next_start(node, loss);
+    }
+
+    fn lose_at_next_start(&mut self, node: usize, loss: Loss) {
         let target = &mut self.nodes[node];
         if loss != Loss::Unsynced {
             target.loses_logs = true;

@@ -311,6 +311,8 @@ pub enum Kind {
         order: u64,
         spread: Time,
     },
+    /// It crashes, and may stay down for minutes. This is never skipped, so the scene must keep a copy of all records.
+    Outage { loss: Option<Loss>, down: Time },
     /// It is killed, and restarts without this checkpoint or with the one from its backup.
     LoseCheckpoint {
         checkpoint: &'static str,
@@ -442,8 +444,8 @@ impl Plan {
             }
         };
         let end = |f: &Fault| match f.kind {
-            // A failed directory may have to outlast the controller's wait for its replicas.
-            Kind::BadDir { time } => f.at + waits(f) + time,
+            // These may have to outlast the controller's wait for a replica.
+            Kind::BadDir { time } | Kind::Outage { down: time, .. } => f.at + waits(f) + time,
             _ => (f.at + waits(f) + f.kind.duration()).min(FAULT_WINDOW + 15 * SECOND),
         };
         self.faults.iter().map(end).max().unwrap_or(0) + 2 * SECOND
@@ -459,6 +461,7 @@ impl Kind {
             | Kind::Restart { down }
             | Kind::Replace { down }
             | Kind::Reformat { down }
+            | Kind::Outage { down, .. }
             | Kind::LoseCheckpoint { down, .. } => *down,
             Kind::Blackout { spread, .. } => *spread,
             Kind::Pause { time }

@@ -377,7 +377,7 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
     ),
     (
         "power-cuts --long",
-        "112 power cuts of one and of three nodes under load, on ext4 and XFS, against docs/durability.md",
+        "118 power cuts of one and of three nodes under load, some with a late return, on ext4 and XFS, against docs/durability.md",
         power_cuts::run_long,
     ),
     (

@@ -74,6 +74,8 @@ const SCENES: &[(&str, Source)] = &[
         "stop-before-recovery",
         Faults(directed::stop_before_recovery),
     ),
+    ("late-last-leader", Faults(directed::late_last_leader)),
+    ("slow-returns", Faults(directed::slow_returns)),
     ("stale-consumer", Faults(directed::stale_consumer)),
     (
         "deposed-leaders",

@@ -4,7 +4,7 @@
 use milena_base::Prng;
 
 use super::{
-    Calls, Cut, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, Peers, Plan, Roles, SECOND, Shape,
+    Calls, Cut, Fault, Kind, Loss, MILLI, PAST_REQUEST_TIMEOUT, Peers, Plan, Roles, SECOND, Shape,
     TRANSIENT_TOPIC, Target, Time, Trigger,
 };
 use crate::node::{GROUPS, HOUSEKEEPING, METADATA, TO_CONTROLLER, TRANSACTIONS};
@@ -37,6 +37,8 @@ const SCENES: &[Scene] = &[
     stop_before_recovery,
     stale_consumer,
     late_marker,
+    late_last_leader,
+    slow_returns,
 ];
 
 /// Returns the plan of an ordinary seed that belongs to this kind. Such seeds have the scenes in turn.
@@ -414,4 +416,37 @@ pub(super) fn stale_consumer(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
         replicas.rotate_left(1);
     }
     faults
+}
+
+/// All brokers crash, and return after these times. The third one fails last, so it is the last leader. Only it loses
+/// data, and one of the others has every committed record.
+fn outage(shape: &mut Shape, loss: Loss, downtimes: [Time; 3], prng: &mut Prng) -> Vec<Fault> {
+    let mut brokers = separate_brokers(shape);
+    prng.shuffle(&mut brokers);
+    write_steadily(shape);
+
+    let failures = [
+        (4 * SECOND, None),
+        (6 * SECOND, None),
+        (10 * SECOND, Some(loss)),
+    ];
+    let mut faults = vec![on_node(READY, brokers[2], Kind::Copy)];
+    for (index, (at, loss)) in failures.into_iter().enumerate() {
+        let down = downtimes[index];
+        faults.push(on_node(at, brokers[index], Kind::Outage { loss, down }));
+    }
+    faults
+}
+
+/// The last leader returns without its logs, long after the controller has begun to wait for it.
+pub(super) fn late_last_leader(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    let downtimes = [12 * SECOND, 12 * SECOND, 70 * SECOND];
+    outage(shape, Loss::Empty, downtimes, prng)
+}
+
+/// The brokers return in any order, up to several minutes apart.
+pub(super) fn slow_returns(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    let loss = [Loss::Empty, Loss::Older, Loss::Unsynced][prng.below(3) as usize];
+    let downtimes = std::array::from_fn(|_| 12 * SECOND + prng.below(360 * SECOND));
+    outage(shape, loss, downtimes, prng)
 }
