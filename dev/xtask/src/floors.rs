@@ -49,7 +49,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("interop", &["compat", "parts"]),
-    ("log", &["cleaner", "log", "segment", "producers"]),
+    ("log", &["cleaner", "log", "verify", "segment", "producers"]),
     (
         "node",
         &[

@@ -92,6 +92,12 @@ impl CheckpointOffsets {
         self.unopened.get(partition)?[checkpoint as usize]
     }
 
+    /// Lowers a partition's log start offset to `limit`. Returns the previous one if it was higher.
+    pub fn limit_log_start(&mut self, partition: &TopicPartition, limit: Offset) -> Option<Offset> {
+        let offset = self.unopened.get_mut(partition)?[Checkpoint::LogStart as usize].as_mut()?;
+        (*offset > limit).then(|| std::mem::replace(offset, limit))
+    }
+
     /// The offsets of one file for logs that were not opened yet.
     pub fn unopened(
         &self,

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use milena_base::{ErrorCode, reached};
 
+use crate::damage::Damage;
+
 /// The disk failed. Unless the fault [may pass](Fault::is_transient), the log directory is offline from now on. A failed
 /// write or sync is never repeated as if the first one had changed nothing.
 #[derive(Debug)]
@@ -94,7 +96,15 @@ pub enum ReadError {
     OutOfRange,
     /// The log is corrupt at this offset. The text gives the location.
     Corrupt(String),
+    /// A read has met a hole while another replica is in sync, or a scan has found damage.
+    Damaged(Damage),
     Fault(Fault),
+}
+
+impl From<Damage> for ReadError {
+    fn from(damage: Damage) -> ReadError {
+        ReadError::Damaged(damage)
+    }
 }
 
 impl From<Fault> for ReadError {

@@ -13,12 +13,15 @@
 //!
 //! Compaction is a [`Cleaning`]. Its owner calls it step by step without the partition's lock, and takes the lock to
 //! replace the old segments ([`Log::replace_segments`]).
+//!
+//! A [`Verifier`] finds [`Damage`] in a segment and its indexes. [`LogReader::scan_segment`] runs one in steps.
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;
 mod checkpoint_offsets;
 pub mod clean_shutdown;
 mod cleaner;
+mod damage;
 mod epochs;
 mod error;
 mod failed_sync;
@@ -32,15 +35,18 @@ pub mod partition_metadata;
 mod producers;
 mod proof;
 mod reader;
+mod recorded_starts;
 mod segment;
+mod verify;
 
 pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, Cleaning};
+pub use damage::{Damage, DamageKind};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
 pub use log::{
     Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,
-    RetentionResult, SegmentSummary, TopicIdStep, Unsynced,
+    RetentionResult, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
 pub use options::{Cleanup, LogOptions, Tiering};
@@ -53,7 +59,9 @@ pub use proof::{
     SourceLogStart, UploadProof,
 };
 pub use reader::{FoundOffset, LogReader, Slice};
+pub use recorded_starts::RecordedStart;
 pub use segment::{
     AbortedTxn, OFFSET_ENTRY_BYTES, OffsetEntry, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, TimeEntry,
     parse_offset_index, parse_time_index, parse_txn_index, remove_files,
 };
+pub use verify::{RebuiltIndex, SegmentContext, Verified, Verifier};

@@ -17,6 +17,7 @@ use crate::failed_sync::{self, FAILED_SYNC_FILE};
 use crate::log::OpenHints;
 use crate::meta_properties::{self, MetaProperties};
 use crate::names::{self, DirectoryKind};
+use crate::recorded_starts::{self, RecordedStart, RecordedStarts};
 
 const LOCK: &str = ".lock";
 /// Kafka keeps the indexes of remote segments in this directory.
@@ -50,6 +51,8 @@ pub struct LogDir {
     broker_epoch: Option<i64>,
     /// The offsets of the checkpoint files. Their lock is held while a file is written.
     lines: Mutex<CheckpointOffsets>,
+    /// The log start offsets of the logs that are closed, from a clean shutdown.
+    starts: Mutex<RecordedStarts>,
     /// Copies of partitions that were in progress when the directory was loaded.
     futures: BTreeMap<TopicPartition, PathBuf>,
     /// The number of partitions when the directory was loaded.
@@ -103,6 +106,7 @@ impl LogDir {
             clean: false,
             broker_epoch: None,
             lines: Mutex::default(),
+            starts: Mutex::default(),
             futures: BTreeMap::new(),
             partitions_loaded: 0,
             warnings: Vec::new(),
@@ -147,13 +151,53 @@ impl LogDir {
         self.partitions_loaded = existing.len();
         self.lines = Mutex::new(lines);
         let marker = self.path.join(clean_shutdown::FILE);
-        if let Some(text) = read_text(&*self.disk, &marker)? {
+        if let Some(bytes) = read_all(&*self.disk, &marker, CHECKPOINT_BYTES_MAX)? {
+            let text = String::from_utf8_lossy(&bytes);
+            self.load_starts(&text, &existing);
             self.clean = true;
             self.broker_epoch = clean_shutdown::parse(&text).ok();
             self.disk.remove_file(&marker)?;
             self.disk.sync_dir(&self.path)?;
         }
         Ok(())
+    }
+
+    /// Reads the log start offsets in the clean shutdown file. They have a checksum, so they override a higher offset in
+    /// the checkpoint, which would delete records.
+    fn load_starts(&mut self, text: &str, existing: &BTreeSet<TopicPartition>) {
+        let mut starts = recorded_starts::parse(text).unwrap_or_else(|malformed| {
+            let path = self.path.join(clean_shutdown::FILE);
+            self.warnings.push(format!(
+                "ignoring the log start offsets in {}: {malformed}",
+                path.display()
+            ));
+            RecordedStarts::new()
+        });
+        starts.retain(|partition, _| existing.contains(partition));
+
+        for (partition, start) in &starts {
+            let replaced = self.lines().limit_log_start(partition, start.log_start);
+            if let Some(wrong) = replaced {
+                self.warnings.push(format!(
+"ignoring the offset {wrong} of {partition} in {}: the log started at {} at the last shutdown",
+self.path.join(Checkpoint::LogStart.file()).display(), start.log_start));
+            }
+        }
+        self.starts = Mutex::new(starts);
+    }
+
+    fn starts(&self) -> MutexGuard<'_, RecordedStarts> {
+        self.starts.lock().expect("no panic while held")
+    }
+
+    /// Where a log that was not opened yet began at the last shutdown, for [`Log::check_start`](crate::Log::check_start).
+    pub fn recorded_start(&self, partition: &TopicPartition) -> Option<RecordedStart> {
+        self.starts().get(partition).copied()
+    }
+
+    /// Adds the start of a closed log to what [`LogDir::write_clean_shutdown`] writes.
+    pub fn record_start(&self, partition: &TopicPartition, start: RecordedStart) {
+        self.starts().insert(partition.clone(), start);
     }
 
     /// Writes all data that may not be on the disk again, if a sync of an earlier process has failed. Call it after
@@ -289,11 +333,13 @@ impl LogDir {
     /// A partition's log was opened. From now on it knows its offsets itself.
     pub fn log_opened(&self, partition: &TopicPartition) {
         self.lines().log_opened(partition);
+        self.starts().remove(partition);
     }
 
     /// A partition's directory was renamed. Its lines in the checkpoints do not count any more.
     pub fn partition_removed(&self, partition: &TopicPartition) {
         self.lines().partition_removed(partition);
+        self.starts().remove(partition);
     }
 
     /// Whether a checkpoint may still have a line of a deleted partition. Writing all checkpoints removes these lines.
@@ -524,7 +570,12 @@ impl LogDir {
     /// Writes the file of a clean stop. All logs are closed and all checkpoints written before.
     pub fn write_clean_shutdown(&self, broker_epoch: i64) -> Result<(), Fault> {
         self.check_syncs()?;
-        self.write(clean_shutdown::FILE, &clean_shutdown::format(broker_epoch))
+        let plain = clean_shutdown::format(broker_epoch);
+        let with_starts = recorded_starts::add_to(&plain, &self.starts());
+        match self.write(clean_shutdown::FILE, &with_starts) {
+            Err(fault) if fault.is_full() => self.write(clean_shutdown::FILE, &plain),
+            written => written,
+        }
     }
 
     fn write(&self, name: &str, text: &str) -> Result<(), Fault> {

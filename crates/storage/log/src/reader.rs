@@ -178,9 +178,15 @@ impl LogReader {
         if offset < self.local_start() {
             return Err(ReadError::OutOfRange);
         }
-        for segment in &segments[floor(&segments, offset)..] {
+        for (index, segment) in segments.iter().enumerate().skip(floor(&segments, offset)) {
             let end = self.checked(end_below(segment, upper_bound))?;
             let Some(first) = self.checked(segment.find(offset, end))? else {
+                if let Some(next) = segments
+                    .get(index + 1)
+                    .filter(|_| segment.base() < upper_bound)
+                {
+                    self.check_gap(segment, offset, next.base())?;
+                }
                 continue;
             };
             let bytes = if at_least_one {
@@ -205,7 +211,7 @@ impl LogReader {
     }
 
     /// A missing file was deleted or truncated after the list of segments was loaded. Its records are out of range.
-    fn checked<T>(&self, result: io::Result<T>) -> Result<T, ReadError> {
+    pub(crate) fn checked<T>(&self, result: io::Result<T>) -> Result<T, ReadError> {
         result.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ReadError::OutOfRange,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
@@ -417,7 +423,7 @@ pub(crate) fn floor(segments: &[Arc<Segment>], offset: Offset) -> usize {
 }
 
 /// The position in the segment's file where the batches below `upper_bound` end.
-fn end_below(segment: &Segment, upper_bound: Offset) -> io::Result<u32> {
+pub(crate) fn end_below(segment: &Segment, upper_bound: Offset) -> io::Result<u32> {
     let (next, size) = segment.end();
     if upper_bound >= next {
         return Ok(size);

@@ -77,6 +77,7 @@ pub fn copy_some(
         // The log was truncated, or its start moved, between the two reads. The next call sees it.
         Err(ReadError::OutOfRange) => None,
         Err(ReadError::Corrupt(reason)) => return Err(CopyError::Unreadable(reason)),
+        Err(ReadError::Damaged(hole)) => return Err(CopyError::Unreadable(hole.to_string())),
         Err(ReadError::Fault(fault)) => return Err(fault.into()),
     };
     let Some(slice) = slice else {

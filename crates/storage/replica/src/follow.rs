@@ -57,6 +57,7 @@ impl Partition {
             );
             return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
+        inherit_missing_start(&mut inner, leader_epoch, leader_log_start);
         let offsets = (leader_high_watermark, leader_log_start);
         let mut high_watermark_moved = false;
         if leader_log_start == fetched_from {
@@ -164,6 +165,7 @@ impl Partition {
         reached("a follower drops its log and begins at the leader's log start");
         log.truncate_fully_and_start_at(leader_log_start, now)?;
         self.raise_high_watermark(&mut inner, leader_log_start);
+        inner.restarted_in = Some(position.leader_epoch);
         Ok(())
     }
 
@@ -240,6 +242,17 @@ impl Partition {
             }
             (None, _) | (_, Role::Offline) => Err(rejection(ErrorCode::KafkaStorageError)),
         }
+    }
+}
+
+/// A leader's log start offset never falls within its epoch. If it sends a lower one than this follower has just
+/// restarted at, it has lost the records in between. This replica must not make the others delete them either.
+fn inherit_missing_start(inner: &mut Inner, leader_epoch: Epoch, leader_log_start: Offset) {
+    if inner.restarted_in.take() == Some(leader_epoch)
+        && leader_log_start >= Offset::ZERO
+        && let Some(log) = &mut inner.log
+    {
+        log.mark_missing_from(leader_log_start);
     }
 }
 

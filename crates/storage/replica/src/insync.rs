@@ -216,6 +216,7 @@ impl Partition {
             } => {
                 if *leader_epoch == leader.epoch && *partition_epoch >= leader.partition_epoch {
                     leader.commit(*partition_epoch, isr);
+                    inner.update_hole_rule();
                 }
                 (self.advance_high_watermark(&mut inner), false)
             }

@@ -86,11 +86,28 @@ pub(crate) struct Inner {
     pub log: Option<Log>,
     pub role: Role,
     pub min_insync: i32,
+    /// The leader epoch in which this follower has restarted at the leader's log start offset, until its next fetch.
+    pub restarted_in: Option<Epoch>,
     pub mirror: MirrorState,
     pub verifications: PendingVerifications,
     pub rejected: RejectedBatches,
     /// Committed offsets that were truncated, until the leader's batches show whether records were lost.
     pub truncated: Option<Range<Offset>>,
+}
+
+impl Inner {
+    /// Makes reads fail at a hole in the log only while another replica could serve them. It follows every change of the
+    /// role or the ISR.
+    pub(crate) fn update_hole_rule(&mut self) {
+        let is_other_in_sync = match &self.role {
+            Role::Leader(leader) => leader.isr.len() > 1,
+            Role::Follower(follower) => follower.leader != BrokerId::NONE,
+            Role::Offline => false,
+        };
+        if let Some(log) = &mut self.log {
+            log.set_other_replica_in_sync(is_other_in_sync);
+        }
+    }
 }
 
 /// One replica of a partition. See the crate documentation.
@@ -143,6 +160,7 @@ impl Partition {
                 log: Some(log),
                 role: Role::Offline,
                 min_insync: 1,
+                restarted_in: None,
                 mirror: MirrorState::Unmarked,
                 verifications: PendingVerifications::default(),
                 rejected: RejectedBatches::default(),
@@ -338,6 +356,7 @@ impl Partition {
             }
         }
         let moved = self.advance_high_watermark(&mut inner);
+        inner.update_hole_rule();
         self.publish_role(&inner.role);
         moved
     }
@@ -354,6 +373,7 @@ impl Partition {
             epoch: assignment.leader_epoch,
             partition_epoch: assignment.partition_epoch,
         });
+        inner.update_hole_rule();
         self.publish_role(&inner.role);
     }
 

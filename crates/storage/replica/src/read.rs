@@ -52,6 +52,7 @@ pub struct ReadResult {
     pub divergence: Option<Divergence>,
     pub high_watermark: Offset,
     pub last_stable: Offset,
+    /// A follower deletes its records below this offset, so it gets [`LogReader::proven_start`].
     pub log_start: Offset,
     /// For read-committed consumers: the aborted transactions between the offsets in `slice`, each with its producer id
     /// and first offset.
@@ -74,6 +75,8 @@ impl From<ReadError> for ReadFailure {
         match error {
             ReadError::OutOfRange => ReadFailure::Code(ErrorCode::OffsetOutOfRange),
             ReadError::Corrupt(_) => ReadFailure::Code(ErrorCode::CorruptMessage),
+            // Clients retry after this error, and continue once another replica leads.
+            ReadError::Damaged(_) => ReadFailure::Code(ErrorCode::KafkaStorageError),
             ReadError::Fault(fault) => ReadFailure::Fault(fault),
         }
     }
@@ -94,7 +97,11 @@ impl Partition {
                 self.leader_for(request.current_leader_epoch)?
             }
         };
-        self.unless_epoch_changed(role, self.read_log(request))
+        let mut result = self.unless_epoch_changed(role, self.read_log(request))?;
+        if request.from == ReadFrom::Replica {
+            result.log_start = result.log_start.min(self.reader().proven_start());
+        }
+        Ok(result)
     }
 
     fn read_log(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
@@ -117,7 +124,9 @@ impl Partition {
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         let role = self.leader_for(request.current_leader_epoch)?;
         let outcome = self.read_and_record(role.leader_epoch, request, fetch, now);
-        self.unless_epoch_changed(role, outcome)
+        let (mut result, update) = self.unless_epoch_changed(role, outcome)?;
+        result.log_start = result.log_start.min(self.reader().proven_start());
+        Ok((result, update))
     }
 
     fn read_and_record(

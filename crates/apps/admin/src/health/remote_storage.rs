@@ -60,7 +60,8 @@ fn failures(snapshot: &Snapshot, report: &mut Report) {
 fn remedy(error: &str) -> &'static str {
     if error.contains("cannot read the local segment") {
         "The store is not at fault: check that broker's disk. Move the partition's leadership to another replica, which \
-         uploads its own copy. Without one, delete the damaged records with kafka-delete-records."
+         uploads its own copy. Without one, delete the damaged records with kafka-delete-records. See \
+         docs/operations/damaged-files.md."
     } else if error.contains("cannot list all lost records") {
         "The store is not at fault, but the losses of the last 30 days may be listed incompletely. Read that file, and \
          search the broker's log for \"are lost\". Then remove the file, which ends this report within a minute."

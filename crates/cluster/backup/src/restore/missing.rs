@@ -32,7 +32,7 @@ pub(super) struct RecordedSegment {
 impl RecordedSegment {
     pub fn new(segment: &SegmentMetadata) -> RecordedSegment {
         let time = match segment.max_timestamp {
-            Timestamp::NONE => segment.event_timestamp,
+            Timestamp(..=0) => segment.event_timestamp,
             newest => newest.min(segment.event_timestamp),
         };
         RecordedSegment {

@@ -73,7 +73,7 @@ impl DeletedLog {
             deletion: Deletion {
                 topic: log.partition().topic.clone(),
                 id,
-                log_start: log.log_start(),
+                log_start: reader.proven_start(),
                 first_upload: if kind == LogKind::Tiered && next < log_end {
                     reader.segment_base_of(next)
                 } else {

@@ -1,13 +1,14 @@
 //! Completes the backup of a compacted log whose topic was deleted.
 
+use std::ops::Range;
 use std::sync::Mutex;
 
-use milena_base::{Epoch, Instant, Timestamp};
+use milena_base::{Epoch, Instant, Offset, Timestamp};
 use milena_log::LogReader;
 use milena_tiered::RemoteStorage;
 
 use super::DeletedLog;
-use super::logs::{copy, epoch_before, is_prefix_of};
+use super::logs::{copy, epoch_before, is_prefix_of, read_failure};
 use crate::layout::{Layout, Piece, current_chain};
 use crate::{Error, blobs};
 
@@ -56,16 +57,55 @@ pub(super) async fn write(
             ((epoch, time), reader.log_start())
         }
     };
-    let piece = Piece {
-        chain,
-        from,
-        to,
-        last_epoch,
-        time,
-        key_time: time,
-        stored_bytes: 0,
-    };
-    let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
-    let written = copy(reader, from, to, &mut blob).await;
-    blobs::close(blob, written).await.map(drop)
+
+    // No other replica is left, so a hole becomes a missing piece, which `milena undo` reports.
+    let holes = reader
+        .find_holes()
+        .map_err(|error| read_failure(reader, error))?;
+    let ranges = ranges_between(from..to, holes.into_iter().map(|hole| hole.offsets));
+    for range in ranges {
+        // Only the first piece of a chain may have the time of its start.
+        let time = Timestamp(time.0.saturating_add(i64::from(range.start > from)));
+        let piece = Piece {
+            chain,
+            from: range.start,
+            to: range.end,
+            last_epoch: epoch_before(reader, range.end),
+            time,
+            key_time: time,
+            stored_bytes: 0,
+        };
+        let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
+        let written = copy(reader, range.start, range.end, &mut blob).await;
+        blobs::close(blob, written).await?;
+    }
+    Ok(())
+}
+
+/// The parts of `offsets` outside of the holes, which are in ascending order.
+fn ranges_between(
+    mut offsets: Range<Offset>,
+    holes: impl Iterator<Item = Range<Offset>>,
+) -> Vec<Range<Offset>> {
+    let mut ranges = Vec::new();
+    for hole in holes {
+        ranges.push(offsets.start..hole.start);
+        offsets.start = offsets.start.max(hole.end);
+    }
+    ranges.push(offsets);
+    ranges.retain(|range| !range.is_empty());
+    ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pieces_leave_out_the_holes() {
+        let range = |(from, to)| Offset(from)..Offset(to);
+        let holes = [(0, 5), (8, 12), (20, 30), (30, 40)].map(range);
+        let ranges = ranges_between(range((10, 50)), holes.into_iter());
+        assert_eq!(ranges, [(12, 20), (40, 50)].map(range));
+    }
 }

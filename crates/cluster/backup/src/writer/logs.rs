@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_base::{Epoch, Instant, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_log::{LogReader, ReadError};
-use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
 use tracing::{info, warn};
 
@@ -62,7 +61,7 @@ impl<H: Host> Round<'_, H> {
         let damaged = self.writer.damaged.lock().get(&id).copied();
         let period = self.settings.intervals(INSPECTION_INTERVALS);
         let inspected_at = known.and_then(|it| it.inspection(now.wall));
-        let is_empty = end <= leader.reader.log_start();
+        let is_empty = end <= leader.reader.proven_start();
         let is_valid = |at: &Instant| {
             let is_recent = now.mono.since(*at) < period && damaged.is_none();
             (is_recent || planted(Plant::UnverifiedBackup)) && !is_empty
@@ -147,6 +146,11 @@ impl<H: Host> Round<'_, H> {
         leader: &LeaderPartition,
         earlier: &[Piece],
     ) -> Result<Piece, Error> {
+        // The new chain would replace one that may still have those records.
+        if let Some(missing) = leader.reader.missing_start() {
+            return Err(read_failure(&leader.reader, missing.into()));
+        }
+
         let previous = earlier.iter().max_by_key(|it| (it.chain, it.time));
         let time = self.time_after(previous.map_or(Timestamp::NONE, |piece| match piece.chain {
             (epoch, _) if epoch < leader.leader_epoch => piece.time,
@@ -333,7 +337,7 @@ fn has_erased_values(
 ) -> bool {
     let copied = copied_clean_to.filter(|(chain, _)| *chain == first.chain);
     let clean_to = copied.map_or(first.from, |(_, offset)| offset.max(first.from));
-    let has_removed = leader.cleaned_to > clean_to || leader.reader.log_start() > first.from;
+    let has_removed = leader.cleaned_to > clean_to || leader.reader.proven_start() > first.from;
     let age_ms = now.0.saturating_sub(first.time.0);
     has_removed && !(0..leader.delete_retention_ms.min(ERASURE_MS_MAX)).contains(&age_ms)
 }
@@ -371,34 +375,34 @@ fn can_extend(
         && growth <= first.stored_bytes.max(CHAIN_GROWTH_MIN)
 }
 
+/// Verifies and writes the batches of a range. A restore rebuilds the indexes, so they do not matter.
 pub(super) async fn copy(
     reader: &LogReader,
     mut from: Offset,
     to: Offset,
     blob: &mut BlobWriter,
 ) -> Result<(), Error> {
-    let failed = |error: &dyn std::fmt::Display| {
-        Error::Local(format!("cannot read {}: {error}", reader.partition()))
-    };
+    let failed = |error| read_failure(reader, error);
     while from < to {
-        let slice = reader
-            .read(from, READ_BYTES, to, true)
-            .map_err(|error| match error {
-                ReadError::OutOfRange => failed(&"its records were deleted during the backup"),
-                ReadError::Corrupt(error) => failed(&error),
-                ReadError::Fault(fault) => failed(&fault),
-            })?;
-        let Some(file) = slice.file.filter(|file| file.length > 0) else {
-            break;
-        };
-        let bytes = Bytes::from(file.read().map_err(|error| failed(&error))?);
-        let batches = check_replicated(bytes.clone()).map_err(|error| failed(&error))?;
-        let next = batches.last().map(|last| last.header().next_offset());
-        from = next
-            .filter(|next| *next > from)
-            .ok_or_else(|| failed(&"a batch is incomplete"))?;
-        let length = batches.iter().map(|batch| batch.len()).sum();
-        blob.write(&bytes[..length]).await?;
+        let mut scan = reader.scan_batches(from..to).map_err(failed)?;
+        while let Some(bytes) = scan.step(READ_BYTES).map_err(failed)? {
+            blob.write(&bytes).await?;
+        }
+        from = scan.end_offset();
+        scan.finish().map_err(failed)?;
     }
     Ok(())
+}
+
+pub(super) fn read_failure(reader: &LogReader, error: ReadError) -> Error {
+    let partition = reader.partition();
+    let damaged = |reason| format!("{partition}: cannot read the local segment: {reason}");
+    Error::Local(match error {
+        ReadError::OutOfRange => {
+            format!("cannot read {partition}: its records were deleted during the backup")
+        }
+        ReadError::Corrupt(reason) => damaged(reason),
+        ReadError::Damaged(damage) => damaged(damage.to_string()),
+        ReadError::Fault(fault) => format!("cannot read {partition}: {fault}"),
+    })
 }

@@ -73,7 +73,7 @@ impl<H: Host> Round<'_, H> {
                 continue;
             };
             let position = Position {
-                log_start: leader.reader.log_start(),
+                log_start: leader.reader.proven_start(),
                 high_watermark: leader.high_watermark,
             };
             if is_backed_up(topic, &leader) {

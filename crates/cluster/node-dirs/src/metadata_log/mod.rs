@@ -402,6 +402,7 @@ impl ReplicatedLog for MetadataLog {
                 )));
             }
             Err(ReadError::Corrupt(reason)) => return Err(Fault::corrupt(reason)),
+            Err(ReadError::Damaged(damage)) => return Err(Fault::corrupt(damage.to_string())),
         };
         let Some(file) = slice.file else {
             return Ok(Bytes::new());

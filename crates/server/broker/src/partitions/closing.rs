@@ -77,6 +77,14 @@ impl ClosingLog {
     }
 }
 
+/// Future replicas are left out, because each takes over the start of the log that it replaces.
+fn record_starts(dir: &LogDir, rows: &[CheckpointRow]) {
+    for row in rows.iter().filter(|row| row.hosted.dir() == row.dir) {
+        let partition = &row.hosted.partition;
+        dir.record_start(&partition.name, partition.reader().start_to_record());
+    }
+}
+
 /// Fails if the next start has to rebuild files that did not fit on the disk.
 fn check_fully_written(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let incomplete = rows.iter().filter(|row| !row.offsets.is_complete).count();
@@ -118,6 +126,7 @@ impl Partitions {
         }
         let written = closed.and_then(|rows| {
             write_checkpoints(&dir.log_dir, &rows)?;
+            record_starts(&dir.log_dir, &rows);
             check_fully_written(&dir.log_dir, &rows)
         });
         self.write_clean_marker(dir, written);

@@ -286,7 +286,7 @@ impl Dirs {
     ) -> Result<OpenLog, Fault> {
         let dir = &self.dirs[index].log_dir;
         dir.remove_stale_lines(partition)?;
-        let (log, opened) = Log::open(
+        let (mut log, opened) = Log::open(
             self.disk.clone(),
             &dir.partition_path(partition),
             partition.clone(),
@@ -296,6 +296,9 @@ impl Dirs {
         )?;
         if planted(Plant::Kafka16814) && !opened.created && log.topic_id().is_none() {
             return Err(Fault::new(&log.dir(), std::io::ErrorKind::NotFound.into()));
+        }
+        if let Some(recorded) = dir.recorded_start(partition) {
+            log.check_start(recorded);
         }
         let has_lost_data = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
         if has_lost_data || opened.recovered_bytes >= RECOVERY_LOG_BYTES_MIN {

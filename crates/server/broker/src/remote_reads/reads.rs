@@ -407,6 +407,7 @@ fn local_read_error(error: ReadError) -> RemoteError {
     RemoteError::Local(match error {
         ReadError::OutOfRange => "it was deleted".into(),
         ReadError::Corrupt(reason) => reason,
+        ReadError::Damaged(damage) => damage.to_string(),
         ReadError::Fault(fault) => fault.to_string(),
     })
 }

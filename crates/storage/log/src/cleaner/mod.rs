@@ -44,7 +44,7 @@ use milena_records::{Batch, BatchHeader};
 use crate::error::Fault;
 use crate::log::{Log, Segments};
 use crate::options::LogOptions;
-use crate::reader::aborted_between;
+use crate::reader::{LogReader, aborted_between};
 use crate::segment::{AbortedTxn, AppendedBatch, Appender, Env, Segment};
 pub use dirty::Cleanable;
 use filter::{CleaningRules, Counts, LastBatch, RetainedPart};
@@ -121,6 +121,7 @@ pub struct CleanStats {
 
 /// The cleaning of one log.
 pub struct Cleaning {
+    reader: LogReader,
     env: Arc<Env>,
     view: Arc<Segments>,
     options: LogOptions,
@@ -195,6 +196,7 @@ impl Log {
         };
         let dirty = cleanable.first_dirty..cleanable.first_uncleanable;
         let mut cleaning = Cleaning {
+            reader: self.reader(),
             env,
             view,
             options: self.options.clone(),
@@ -451,6 +453,13 @@ impl Cleaning {
         let segment = &self.view[index];
         let next = self.view.get(index + 1).map(|next| next.base());
         let to = next.unwrap_or(segment.next_offset());
+        // A cleaning allows gaps, so it would turn a hole into a valid one.
+        if !self.reader.shared.holes.is_gap_allowed_before(to)
+            && let Some(hole) = self.reader.find_hole(segment, to - 1, to)?
+        {
+            return Err(source::invalid(hole));
+        }
+
         let aborted = self.aborted_between(segment.base(), to)?;
         self.transactions.add(aborted);
         SegmentReader::new(segment, 0)

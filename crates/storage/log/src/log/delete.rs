@@ -18,6 +18,8 @@ use crate::segment::{Segment, rename_to_deleted};
 /// A timestamp is reported only if it is further ahead than this. Records arrive while a check of many logs is running,
 /// and the clocks of producers differ a little.
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
+/// One retention check reads the headers of about this many bytes of batches to confirm the dates of segments.
+const DATE_CHECK_BYTES_MAX: u32 = 4 << 20;
 
 /// The result of a retention check.
 #[derive(Debug, Default)]
@@ -36,6 +38,8 @@ pub struct RetentionResult {
     pub newest_expired: Option<Timestamp>,
     /// A timestamp in the oldest segment that lies in the future. It is reported once for each segment.
     pub future_timestamp: Option<Timestamp>,
+    /// Whether a segment seems to have expired, and further checks are needed to confirm its date.
+    pub is_unfinished: bool,
 }
 
 /// A segment that was dropped for its room.
@@ -178,9 +182,8 @@ impl Log {
         };
         let deleted_before = result.segments;
         let mut timestamps = Vec::new();
-        self.drop_while(result, check, reason, |segment, next| {
-            let newest = segment.age_timestamp()?;
-            timestamps.push(newest);
+        let mut is_expired = |segment: &Segment, next: Option<Offset>| -> std::io::Result<bool> {
+            let newest = segment.presumed_age_timestamp()?;
             let time = if newest > now.wall {
                 future_timestamp = Some((segment.base(), newest));
                 segment.written_at()?
@@ -192,8 +195,21 @@ impl Log {
             } else {
                 time
             };
-            Ok(now.wall.0 - time.0 > ms_max)
+            Ok(now.wall.0.saturating_sub(time.0) > ms_max)
+        };
+
+        let mut budget_bytes = DATE_CHECK_BYTES_MAX;
+        let mut is_unfinished = false;
+        self.drop_while(result, check, reason, |segment, next| {
+            if !is_expired(segment, next)? {
+                return Ok(false);
+            }
+            is_unfinished = !segment.confirm_date(&mut budget_bytes)?;
+            timestamps.push(segment.presumed_age_timestamp()?);
+            Ok(!is_unfinished && is_expired(segment, next)?)
         })?;
+
+        result.is_unfinished = is_unfinished;
         timestamps.truncate(result.segments - deleted_before);
         result.newest_expired = timestamps.into_iter().max();
         result.future_timestamp = future_timestamp
@@ -281,12 +297,19 @@ impl Log {
         let start = segments
             .first()
             .map_or(self.log_end(), |segment| segment.base());
+        let hole = removed
+            .last()
+            .and_then(|last| self.hole_before(last, start));
         if removed.len() > 1 {
             self.allow_gaps(start)?; // a power cut may bring some of the segments back
         }
         match removal {
             Removal::Records => {
                 self.raise_log_start(start);
+                // The missing records are newer than the expired ones, so other replicas must keep them.
+                if let Some(hole) = hole {
+                    self.mark_missing_from(hole.offsets.start);
+                }
                 if self.options.may_be_tiered || self.options.tiering.is_some() {
                     // After a crash, a tiered log starts at its first leader epoch, and would expect these records in
                     // remote storage.
@@ -303,6 +326,7 @@ impl Log {
     /// the log start offset moved; it never decreases.
     pub fn advance_log_start(&mut self, proof: &dyn LogStartProof) -> bool {
         let offset = proof.log_start();
+        self.raise_proven_start(offset);
         let moves = offset > self.log_start();
         if moves {
             self.raise_log_start(offset);

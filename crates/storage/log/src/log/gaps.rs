@@ -44,7 +44,9 @@ impl Log {
         let disk = &*self.shared.env.disk;
         let target = path(&dir, offset);
         let renamed = self
-            .gaps_allowed_to
+            .shared
+            .holes
+            .gaps_allowed_to()
             .map(|upto| disk.rename(&path(&dir, upto), &target));
         let result = match renamed {
             // An earlier call may have renamed the file before it failed.
@@ -57,27 +59,44 @@ impl Log {
         self.guard(result)?;
         self.shared.unflushed.dir.mark_changed();
         self.sync_file_names()?;
-        self.gaps_allowed_to = Some(offset);
+        self.shared.holes.set_gaps_allowed_to(offset);
         Ok(())
     }
 
     /// Allows gaps up to `offset`, unless they are allowed already. Without the file, all gaps are.
     pub(crate) fn allow_gaps(&mut self, offset: Offset) -> Result<(), Fault> {
-        if self.gaps_allowed_to.is_some_and(|upto| upto < offset) {
-            self.write_gaps_allowed_to(offset)
-        } else {
+        if self.shared.holes.is_gap_allowed_before(offset) {
             Ok(())
+        } else {
+            self.write_gaps_allowed_to(offset)
         }
     }
 
-    /// The offset up to which gaps are allowed once a new segment begins at `base`. The records of the active segment
-    /// were appended one after another, so there is no gap after its base offset.
-    pub(crate) fn gaps_allowed_before(&self, base: Offset) -> Offset {
+    /// Whether a new segment at `base` would follow a gap. Even one at the log end offset can, if the log was truncated
+    /// to an offset that no batch ends at.
+    pub(super) fn is_gap_before(&mut self, base: Offset) -> Result<bool, Fault> {
         if base > self.log_end() {
-            base
-        } else {
-            let active = self.active.base();
-            self.gaps_allowed_to.map_or(active, |upto| upto.min(active))
+            return Ok(true);
         }
+        match self.active.find(base - 1, self.active.size()) {
+            // Damage must not stop the appends. Its readers get the error.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
+                ) =>
+            {
+                Ok(false)
+            }
+            last_batch => Ok(self.guard(last_batch)?.is_none()),
+        }
+    }
+
+    /// The offset up to which gaps are allowed once a new segment directly follows the active one. The records of the
+    /// active segment were appended one after another, so there is no gap after its base offset.
+    pub(super) fn gaps_allowed_after_roll(&self) -> Offset {
+        let active = self.active.base();
+        let allowed = self.shared.holes.gaps_allowed_to();
+        allowed.map_or(active, |upto| upto.min(active))
     }
 }

@@ -7,10 +7,13 @@ mod delete;
 mod duplicates;
 mod flush;
 mod gaps;
+mod holes;
 mod open;
+mod proven_start;
 mod recover;
 mod replace;
 mod roll;
+mod scanning;
 mod snapshots;
 mod suffix;
 mod tiered;
@@ -37,7 +40,9 @@ pub use append::LogAppended;
 pub use close::{Closed, Unsynced};
 pub use delete::{Dropped, RetentionResult};
 pub use flush::Flush;
+use holes::HoleRules;
 pub use open::{OpenHints, Opened};
+pub use scanning::SegmentScan;
 use tiered::Tiers;
 pub use tiered::{ClosedSegment, RemoteState, SegmentSummary};
 use unflushed::Unflushed;
@@ -55,8 +60,11 @@ pub(crate) struct Shared {
     pub epochs: ArcSwap<LeaderEpochs>,
     pub generation: Generation,
     pub unflushed: Unflushed,
+    pub holes: HoleRules,
     tiers: Tiers,
     log_start: AtomicI64,
+    /// The records from here to `log_start` were lost, not deleted ([`proven_start`]). It is usually the largest offset.
+    missing_from: AtomicI64,
     log_end: AtomicI64,
     recovery_point: AtomicI64,
     deferred_from: AtomicI64,
@@ -151,8 +159,6 @@ pub struct Log {
     indexed_to: Offset,
     last_flush: Instant,
     pub(crate) deletions: Vec<Deletion>,
-    /// Gaps between segments are allowed up to this offset; `None` if all are (see [`gaps`]).
-    pub(crate) gaps_allowed_to: Option<Offset>,
     /// The last segment for which timestamps in the future were reported.
     pub(crate) reported_future: Option<Offset>,
     /// The lowest offset to which the log was truncated since the last call of [`Log::cleanable`].
@@ -376,6 +382,9 @@ impl Log {
     }
 
     fn set_log_start(&self, offset: Offset) {
+        if offset != self.log_start() {
+            self.raise_proven_start(Offset::MAX);
+        }
         self.shared.log_start.store(offset.0, Ordering::Release);
         if self.recovery_point() < offset {
             self.set_recovery_point(offset);

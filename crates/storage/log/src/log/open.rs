@@ -34,7 +34,7 @@ use crate::epochs::LeaderEpochs;
 use crate::error::{Fault, unless_full};
 use crate::log::recover::{Rebuilt, epochs_of, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions};
+use crate::log::{HoleRules, Log, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
@@ -523,6 +523,7 @@ impl LogLoader<'_> {
         let unflushed = Unflushed::at_start(self.snapshots.unsynced(), recovered, is_dir_unsynced);
         let shared = Shared {
             unflushed,
+            holes: HoleRules::new(self.gaps_allowed_to),
             tiers: self.tiers(start, local_start),
             env: Arc::clone(&self.env),
             partition,
@@ -530,6 +531,7 @@ impl LogLoader<'_> {
             epochs: ArcSwap::from_pointee(self.epochs),
             generation: Generation::new(),
             log_start: AtomicI64::new(start.0),
+            missing_from: AtomicI64::new(Offset::MAX.0),
             log_end: AtomicI64::new(next.0),
             recovery_point: AtomicI64::new(recovery_point.0),
             deferred_from: AtomicI64::new(Offset::MAX.0),
@@ -540,7 +542,6 @@ impl LogLoader<'_> {
             active,
             producers,
             snapshots: self.snapshots,
-            gaps_allowed_to: self.gaps_allowed_to,
             topic_id,
             epochs_dirty: self.epochs_dirty,
             indexed_to,
@@ -593,7 +594,6 @@ struct Parts {
     active: Arc<Segment>,
     producers: ProducerState,
     snapshots: ProducerSnapshots,
-    gaps_allowed_to: Option<Offset>,
     topic_id: Option<Uuid>,
     epochs_dirty: bool,
     /// See [`Log::recovered_from`].
@@ -623,7 +623,6 @@ impl Parts {
             indexed_to: self.indexed_to,
             last_flush: now,
             deletions: Vec::new(),
-            gaps_allowed_to: self.gaps_allowed_to,
             reported_future: None,
             truncated_to: None,
             broken: None,

@@ -29,6 +29,10 @@ impl Log {
             drop(self.roll_at(other.log_end(), now)?);
         }
         self.raise_log_start(other.log_start());
+        if let Some(missing) = other.reader().missing_start() {
+            self.mark_missing_from(missing.offsets.start);
+        }
+        self.set_other_replica_in_sync(other.shared.holes.is_other_replica_in_sync());
         self.set_options(other.options.clone());
         self.set_highest_remote(other.reader().highest_remote());
         let are_lost = other.reader().is_missing_remote_epochs();

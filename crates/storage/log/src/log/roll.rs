@@ -24,9 +24,14 @@ impl Log {
         if base == self.active.base() {
             return Ok(None);
         }
+        let gaps_allowed_to = if self.is_gap_before(base)? {
+            base
+        } else {
+            self.gaps_allowed_after_roll()
+        };
         let completed = self.complete_active(base);
         self.guard(unless_full(completed))?;
-        self.open_segment(base, now)
+        self.open_segment(base, gaps_allowed_to, now)
     }
 
     /// Opens a segment that begins at `base`, or at the log end offset if that is larger.
@@ -36,13 +41,16 @@ impl Log {
         if base == self.active.base() {
             return Ok(None);
         }
-        if base > self.log_end() {
+        let gaps_allowed_to = if self.is_gap_before(base)? {
             reached("a segment begins after a gap");
             self.flush(now.mono)?;
-        }
+            base
+        } else {
+            self.gaps_allowed_after_roll()
+        };
         let completed = self.complete_active(base);
         self.guard(completed)?;
-        self.open_segment(base, now)
+        self.open_segment(base, gaps_allowed_to, now)
     }
 
     /// Completes the indexes of the active segment, and writes the producer snapshot for the next one at `base`.
@@ -54,8 +62,13 @@ impl Log {
         written.map(drop)
     }
 
-    fn open_segment(&mut self, base: Offset, now: Now) -> Result<Option<Flush>, Fault> {
-        self.sync_before_next_segment(base)?;
+    fn open_segment(
+        &mut self,
+        base: Offset,
+        gaps_allowed_to: Offset,
+        now: Now,
+    ) -> Result<Option<Flush>, Fault> {
+        self.sync_before_next_segment(gaps_allowed_to)?;
         let created = Segment::create(&self.shared.env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
         self.shared.unflushed.dir.mark_changed();
@@ -65,12 +78,12 @@ impl Log {
         self.start_flush_upto(base)
     }
 
-    /// Makes durable what a recovery could not notice once the next segment exists at `base`:
+    /// Makes durable what a recovery could not notice once the next segment exists:
     /// - the first segment's files. (If a later segment is lost, a gap shows it.)
     /// - the offset up to which gaps are allowed ([`gaps`](crate::log::gaps)).
     /// - the indexes and the producer snapshot, if the recovery point is at the log end offset. Then a recovery begins
     ///   after this segment.
-    fn sync_before_next_segment(&mut self, base: Offset) -> Result<(), Fault> {
+    fn sync_before_next_segment(&mut self, gaps_allowed_to: Offset) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let is_first = shared.segments.load().len() == 1;
         let is_flushed = self.recovery_point() == self.log_end();
@@ -80,9 +93,8 @@ impl Log {
             let synced = synced.and_then(|()| shared.unflushed.snapshots.sync(&shared.env, end));
             self.guard(synced)?;
         }
-        let gaps = self.gaps_allowed_before(base);
-        if self.gaps_allowed_to != Some(gaps) {
-            self.write_gaps_allowed_to(gaps)?;
+        if shared.holes.gaps_allowed_to() != Some(gaps_allowed_to) {
+            self.write_gaps_allowed_to(gaps_allowed_to)?;
         } else if is_first || is_flushed {
             self.sync_file_names()?;
         }

@@ -9,6 +9,7 @@ use milena_base::Offset;
 use super::{ClosedSegment, Log};
 use crate::error::Fault;
 use crate::segment::{Segment, TXN_ENTRY_BYTES, parse_txn_index};
+use crate::verify::Indexes;
 
 impl Log {
     /// Like [`Log::closed_segment`], but without the records below `from` if the segment can be split there. Also
@@ -33,6 +34,14 @@ impl Log {
         files.offset_index = shift_offset_index(&files.offset_index, offsets, position);
         files.time_index = shift_time_index(&files.time_index, offsets);
         files.txn_index = files.txn_index.and_then(|it| trim_txn_index(&it, from));
+
+        files.context.offsets.start = from;
+        files.context.open_transactions.clear();
+        files.context.indexes = Some(Indexes {
+            offsets: files.offset_index.clone(),
+            times: files.time_index.clone(),
+            transactions: files.txn_index.clone().unwrap_or_default(),
+        });
         Ok(Some((from, files)))
     }
 }

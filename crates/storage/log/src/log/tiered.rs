@@ -17,12 +17,12 @@ use super::{Log, Shared};
 use crate::checkpoint::{format_epochs, parse_epochs};
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, Malformed};
-use crate::names::FileKind;
 use crate::options::{LogOptions, Tiering};
 use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
 use crate::proof::{DisablingProof, UploadProof};
 use crate::reader::LogReader;
 use crate::segment::Segment;
+use crate::verify::SegmentContext;
 
 /// A local segment, as the upload and retention decisions need it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub struct ClosedSegment {
     pub producer_snapshot: Bytes,
     /// The leader epoch checkpoint from the log start to the segment's end.
     pub leader_epochs: Bytes,
+    /// What a [`Verifier`](crate::Verifier) compares `records` with.
+    pub context: SegmentContext,
 }
 
 /// What a log needs in order to continue after records that are only in remote storage.
@@ -235,6 +237,17 @@ impl Log {
         });
     }
 
+    /// Lowers the log start offset of a log that was just opened. The records from there on are in remote storage, and
+    /// so are their leader epochs.
+    pub(super) fn restore_remote_start(&mut self, start: Offset) {
+        let tiers = &self.shared.tiers;
+        tiers
+            .offloaded_to
+            .store(self.shared.local_start().0, Ordering::Release);
+        tiers.set_epochs_lost(true);
+        self.set_log_start(start);
+    }
+
     /// The content of the leader epoch checkpoint. It stays empty while epochs are missing, because the next start
     /// would raise the log start offset to its first entry.
     pub(super) fn epochs_text(&self) -> String {
@@ -336,22 +349,24 @@ impl Log {
         self.guard(files).map(Some)
     }
 
-    fn files_of(&mut self, segment: &Segment, end: Offset) -> io::Result<ClosedSegment> {
+    fn files_of(&mut self, segment: &Arc<Segment>, end: Offset) -> io::Result<ClosedSegment> {
         segment.write_indexes()?;
         let mut epochs = LeaderEpochs::clone(&self.shared.epochs.load());
         epochs.truncate_from_start(self.log_start());
         epochs.truncate_from_end(end);
         let producers = self.producers_at(end)?;
-        let txn_index = segment.read_index(FileKind::TxnIndex)?;
+        let mut context = self.shared.context_of(segment, end);
+        let indexes = self.shared.add_indexes(segment, &mut context)?;
         let file = segment.log_file()?;
         let generation = &self.shared.generation;
         Ok(ClosedSegment {
             records: FileSlice::new(file, 0, segment.size(), generation, generation.current()),
-            offset_index: segment.read_index(FileKind::OffsetIndex)?.into(),
-            time_index: segment.read_index(FileKind::TimeIndex)?.into(),
-            txn_index: (!txn_index.is_empty()).then(|| txn_index.into()),
+            offset_index: indexes.offsets,
+            time_index: indexes.times,
+            txn_index: Some(indexes.transactions).filter(|index| !index.is_empty()),
             producer_snapshot: format_snapshot(producers.iter()).into(),
             leader_epochs: format_epochs(&epochs).into(),
+            context,
         })
     }
 

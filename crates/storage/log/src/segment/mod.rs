@@ -1,6 +1,7 @@
 //! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without the
 //! partition's lock.
 
+mod date;
 mod indexed;
 mod offset_index;
 mod recent;
@@ -10,7 +11,9 @@ mod time_index;
 mod txn_index;
 mod write;
 
+use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -18,9 +21,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use milena_base::{Offset, Plant, Timestamp, planted};
 use milena_disk::{CachedFile, Disk, File, OpenMode, open_empty};
 
+use crate::damage::{Damage, DamageKind, MANUAL_PAGE};
 use crate::error::Fault;
 use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
+use date::DateCheck;
 use offset_index::OffsetIndex;
 pub use offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry, parse_offset_index};
 use recent::RecentBatches;
@@ -111,6 +116,10 @@ pub(crate) struct Segment {
     times_file: CachedFile,
     txns_len: AtomicU32,
     txns_file: CachedFile,
+    /// This lock is taken before that of `times`.
+    date: Mutex<DateCheck>,
+    /// The kinds of damage that were logged.
+    reported: Mutex<BTreeSet<DamageKind>>,
 }
 
 /// A batch in a segment's file.
@@ -144,6 +153,8 @@ impl Segment {
             times_file: CachedFile::default(),
             txns_len: AtomicU32::new(lens.txn_index as u32),
             txns_file: CachedFile::default(),
+            date: Mutex::new(DateCheck::new(lens.log == 0)),
+            reported: Mutex::default(),
         };
         segment.set_end(next, lens.log as u32);
         segment
@@ -463,19 +474,16 @@ impl Segment {
         self.set_end(next, self.size());
     }
 
-    /// The largest timestamp of a record, and the last offset of its batch.
-    pub(crate) fn largest_timestamp(&self) -> io::Result<Option<(Timestamp, Offset)>> {
-        let largest = self.loaded_times()?.largest();
-        Ok(largest.map(|entry| (entry.timestamp, entry.offset(self.base))))
+    pub(crate) fn damage(&self, kind: DamageKind, offsets: Range<Offset>) -> Damage {
+        Damage::new(&self.env.dir(), self.base, kind, offsets)
     }
 
-    /// The largest timestamp, or the time of the last write if there are no timestamps. Retention uses it as the
-    /// segment's age.
-    pub(crate) fn age_timestamp(&self) -> io::Result<Timestamp> {
-        if let Some((timestamp, _)) = self.largest_timestamp()? {
-            return Ok(timestamp);
+    /// Logs the first finding of each kind. All damage that is found in a segment is reported here.
+    pub(crate) fn report(&self, damage: &Damage) {
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.insert(damage.kind) {
+            tracing::warn!("Found damage in {damage}. See {MANUAL_PAGE}.");
         }
-        self.written_at()
     }
 
     /// The time of the last write to the log file.
@@ -490,6 +498,9 @@ impl Segment {
         timestamp: Timestamp,
         from: Offset,
     ) -> io::Result<Scan<SmallWindow>> {
+        if self.date_check().is_index_suspect {
+            return self.scan_from(from);
+        }
         let times = self.loaded_times()?;
         let entry = self.index_entry(times.floor(timestamp, || self.times_file()))?;
         drop(times);

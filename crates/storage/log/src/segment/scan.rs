@@ -12,15 +12,15 @@ use milena_records::OldCrc;
 /// Bytes of a batch header of format 2.
 pub(crate) const HEADER_BYTES: usize = 61;
 /// Number of bytes before those that the length field counts.
-const LENGTH_OVERHEAD: u64 = 12;
+const LENGTH_OVERHEAD: u32 = 12;
 /// Number of bytes up to the message format ("magic"), with it.
-const MAGIC_END: usize = 17;
+pub(crate) const MAGIC_END: usize = 17;
 /// Size of a message header of format 1, with the timestamp.
 const LEGACY_BYTES: usize = 26;
 /// The CRC of format 2 covers the bytes from here on.
-const CRC_COVERS_FROM: u64 = 21;
+const CRC_COVERS_FROM: usize = 21;
 /// The CRC of formats 0 and 1 covers the bytes from here on.
-const LEGACY_CRC_COVERS_FROM: u64 = 16;
+const LEGACY_CRC_COVERS_FROM: usize = 16;
 
 const CONTROL: i16 = 1 << 5;
 const TRANSACTIONAL: i16 = 1 << 4;
@@ -72,6 +72,15 @@ impl BatchView {
         }
         let delta = self.last_offset - self.base_offset;
         ((i64::from(self.base_sequence) + delta) & i64::from(i32::MAX)) as i32
+    }
+
+    /// Parses the header of a batch with `size` bytes. `head` reaches at least to the magic byte.
+    pub(crate) fn parse(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
+        match (head[16], head.first_chunk()) {
+            (2, Some(head)) => BatchView::from_current_format(position, size, head),
+            (0 | 1, _) => BatchView::from_legacy_format(position, size, head),
+            _ => None,
+        }
     }
 
     fn from_current_format(
@@ -128,6 +137,50 @@ impl BatchView {
             producer_epoch: -1,
             base_sequence: -1,
         })
+    }
+}
+
+/// The size of the batch that begins with `head`, unless its length is negative.
+pub(crate) fn batch_size(head: &[u8]) -> Option<u32> {
+    let length = u32::try_from(i32_at(head, 8)).ok()?;
+    Some(length + LENGTH_OVERHEAD)
+}
+
+/// The checksum of a batch, computed piece by piece.
+pub(crate) enum Checksum {
+    Current(u32),
+    /// Formats 0 and 1.
+    Legacy(OldCrc),
+}
+
+impl Checksum {
+    pub(crate) fn of_format(magic: u8) -> Checksum {
+        match magic {
+            0 | 1 => Checksum::Legacy(OldCrc::new()),
+            _ => Checksum::Current(0),
+        }
+    }
+
+    /// The number of bytes at the beginning of a batch that are not covered.
+    pub(crate) fn covers_from(&self) -> usize {
+        match self {
+            Checksum::Current(_) => CRC_COVERS_FROM,
+            Checksum::Legacy(_) => LEGACY_CRC_COVERS_FROM,
+        }
+    }
+
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
+        match self {
+            Checksum::Current(crc) => *crc = milena_records::crc32c_append(*crc, bytes),
+            Checksum::Legacy(crc) => crc.update(bytes),
+        }
+    }
+
+    pub(crate) fn value(&self) -> u32 {
+        match self {
+            Checksum::Current(crc) => *crc,
+            Checksum::Legacy(crc) => crc.sum(),
+        }
     }
 }
 
@@ -209,20 +262,16 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
         let position = self.position;
         let read_length = remaining.min(HEADER_BYTES as u64) as usize;
         let head = self.bytes(u64::from(position), read_length)?;
-        let length = i32_at(head, 8);
-        let Some(size) = u32::try_from(length)
-            .ok()
-            .and_then(|length| length.checked_add(LENGTH_OVERHEAD as u32))
-        else {
+        let Some(size) = batch_size(head) else {
             return Ok(Step::Corrupt);
         };
-        let view = match (head[16], head.first_chunk()) {
-            (2, Some(head)) => BatchView::from_current_format(position, size, head),
-            (0 | 1, _) => BatchView::from_legacy_format(position, size, head),
-            _ => None,
-        };
-        let Some(view) = view else {
-            return Ok(Step::Corrupt);
+        let Some(view) = BatchView::parse(position, size, head) else {
+            let is_header_cut = read_length < HEADER_BYTES && u64::from(size) > remaining;
+            return Ok(if is_header_cut {
+                Step::End
+            } else {
+                Step::Corrupt
+            });
         };
         if u64::from(size) > remaining {
             return Ok(Step::End);
@@ -246,28 +295,16 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
     /// Whether the CRC of the batch matches. (A torn header of format 2 can look like one of format 0. The CRC of
     /// format 0 shows the difference.)
     pub(crate) fn is_intact(&mut self, batch: &BatchView) -> io::Result<bool> {
-        let legacy = batch.magic < 2;
-        let covers_from = if legacy {
-            LEGACY_CRC_COVERS_FROM
-        } else {
-            CRC_COVERS_FROM
-        };
-        let mut at = u64::from(batch.position) + covers_from;
+        let mut checksum = Checksum::of_format(batch.magic);
+        let mut at = u64::from(batch.position) + checksum.covers_from() as u64;
         let end = u64::from(batch.end());
         let capacity = self.window.as_ref().len() as u64;
-        let mut crc = 0;
-        let mut old_crc = OldCrc::new();
         while at < end {
             let length = (end - at).min(capacity) as usize;
-            let bytes = self.bytes(at, length)?;
-            if legacy {
-                old_crc.update(bytes);
-            } else {
-                crc = milena_records::crc32c_append(crc, bytes);
-            }
+            checksum.add(self.bytes(at, length)?);
             at += length as u64;
         }
-        Ok(batch.crc == if legacy { old_crc.sum() } else { crc })
+        Ok(checksum.value() == batch.crc)
     }
 
     /// `length` bytes at `position`, at most the size of the window.

@@ -292,6 +292,10 @@ impl Segment {
 
     /// Truncates the segment before the batch that holds `offset`.
     pub(crate) fn truncate_to(&self, offset: Offset) -> io::Result<()> {
+        // The lock keeps a concurrent lookup from dating the segment by a removed batch.
+        let mut date_check = self.date_check();
+        date_check.restart();
+
         let (next, size) = self.end();
         let position = match self.find(offset, size)? {
             Some(batch) => batch.position,

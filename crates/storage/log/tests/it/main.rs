@@ -4,6 +4,7 @@ mod aborts;
 mod basics;
 mod cleaning;
 mod copies;
+mod damage;
 mod deferred;
 mod duplicates;
 mod faults;

@@ -390,6 +390,7 @@ impl LogAndModel {
     }
 
     fn on_reopened(&mut self) {
+        crate::damage::assert_sound(&self.log().reader(), "reopened");
         self.mark_dropped_producers();
         let end = Offset(self.model.end());
         self.log().on_high_watermark(end);

@@ -51,6 +51,7 @@ fn append_mixed_formats(log: &mut Log) {
 
 fn offsets(log: &Log) -> Vec<i64> {
     let reader = log.reader();
+    crate::damage::assert_sound(&reader, "old formats");
     let mut found = Vec::new();
     let mut next = log.log_start();
     while next < log.log_end() {

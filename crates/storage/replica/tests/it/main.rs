@@ -2,6 +2,7 @@
 //! beside a writer, and three replicas that copy from one another.
 
 mod copies;
+mod damage;
 mod deletion;
 mod durable;
 mod fetching;

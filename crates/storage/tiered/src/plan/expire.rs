@@ -68,9 +68,10 @@ fn retained_from(
     });
     let mut log_start = local.log_start;
     for (entry, bytes) in distinct(remote, local) {
-        // Without a usable timestamp, the age counts from the upload.
+        // Without a usable timestamp, the age counts from the upload. Apache Kafka and earlier releases record 0 for a
+        // segment whose time index ends in zeros.
         let newest = match entry.max_timestamp {
-            newest if newest == Timestamp::NONE || newest > now => upload_time(remote, entry, now),
+            newest if newest <= Timestamp(0) || newest > now => upload_time(remote, entry, now),
             newest => newest,
         };
         let age_ms = now.0.saturating_sub(newest.0);

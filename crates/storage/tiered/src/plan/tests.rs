@@ -122,6 +122,20 @@ fn a_segment_with_a_future_timestamp_expires_by_the_time_of_its_upload() {
 }
 
 #[test]
+fn a_segment_that_was_dated_by_a_zeroed_index_expires_by_the_time_of_its_upload() {
+    let mut segments = hundreds(1);
+    segments[0].max_timestamp = Timestamp(0);
+    let remote = log_of(&segments);
+    let log = local(0, 100, 150, &[(0, 0)]);
+    let retention = Retention {
+        ms: Some(1000),
+        bytes: None,
+    };
+    let start_at = |now| starts(&expire(&remote, &log, 0, retention, Timestamp(now))).0;
+    assert_eq!([start_at(1004), start_at(1005)], [0, 100]);
+}
+
+#[test]
 fn an_upload_that_is_dated_in_the_future_expires_by_the_time_of_the_next() {
     let mut segments = hundreds(2);
     segments[0].max_timestamp = Timestamp(i64::MAX);

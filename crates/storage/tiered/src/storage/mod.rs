@@ -23,7 +23,6 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod upload;
-mod verify;
 mod waiting;
 
 use std::fmt;

@@ -7,9 +7,10 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use milena_base::{BrokerId, Epoch, Now, Uuid};
 use milena_disk::{Disk, FileSlice, Generation, OpenMode, SimDisk};
-use milena_log::EpochEntry;
+use milena_log::{EpochEntry, SegmentContext};
 use milena_records::{BatchBuilder, Compression, NewRecord, batches};
 
+mod damage;
 mod guards;
 mod read_ahead;
 mod verification;
@@ -79,6 +80,7 @@ fn sample(partition: i32, start: i64, count: i64, batch_bytes: usize) -> Sample 
             txn_index: None,
             producer_snapshot: Bytes::from_static(b"snapshot"),
             leader_epochs: Bytes::from_static(b"0\n1\n0 0\n"),
+            context: SegmentContext::of_offsets(Offset(start)..Offset(start + 2 * count)),
         },
         generation,
     }

@@ -1,16 +1,15 @@
 //! Streams a segment into its objects in bounded memory, and deletes them.
 
-use std::io;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_disk::FileSlice;
-use milena_log::ClosedSegment;
+use milena_log::{ClosedSegment, Verified, Verifier};
 use milena_records::{BatchHeader, Compression, HEADER_BYTES, crc32c};
 
 use super::cache::segment_key;
-use super::verify::Verifier;
 use super::{CompressionMode, RemoteError, Shared};
 use crate::objects::{
     ChunkIndex, DataKey, IndexLocation, Manifest, ObjectKeys, SEAL_BYTES, WrappedKey, compress,
@@ -22,14 +21,14 @@ use crate::{SegmentMetadata, SegmentState, StoreError};
 /// A segment that is neither compressed nor encrypted is read in pieces of this size.
 const PIECE_BYTES: u32 = 1 << 20;
 
-pub(super) fn local(error: io::Error) -> RemoteError {
+pub(super) fn local(error: impl Display) -> RemoteError {
     RemoteError::Local(error.to_string())
 }
 
 pub(super) async fn upload(
     shared: &Shared,
     segment: &SegmentMetadata,
-    files: ClosedSegment,
+    mut files: ClosedSegment,
 ) -> Result<Option<Bytes>, RemoteError> {
     if files.records.length != segment.size {
         return Err(RemoteError::Local("its size has changed".into()));
@@ -45,7 +44,10 @@ pub(super) async fn upload(
         key,
     };
     let mut upload = shared.store.start_upload(&keys.log()).await?;
-    let chunks = match encoder.write_records(&files.records, &mut *upload).await {
+    let chunks = match encoder
+        .write_records(segment, &mut files, &mut *upload)
+        .await
+    {
         Ok(chunks) => chunks,
         Err(error) => {
             // If this fails too, `delete` discards the pieces.
@@ -72,6 +74,24 @@ pub(super) async fn upload(
     // The store may have been exchanged during the upload.
     shared.verify().await?;
     Ok(custom)
+}
+
+fn apply_verification(
+    verified: Verified,
+    segment: &SegmentMetadata,
+    files: &mut ClosedSegment,
+) -> Result<(), RemoteError> {
+    if let Some(rebuilt) = verified.time_index {
+        // Remote retention would use the recorded date. The log now corrects it, so the next attempt succeeds.
+        if verified.max_timestamp > segment.max_timestamp {
+            return Err(local(rebuilt.damage));
+        }
+        files.time_index = rebuilt.bytes;
+    }
+    if let Some(rebuilt) = verified.offset_index {
+        files.offset_index = rebuilt.bytes;
+    }
+    Ok(())
 }
 
 fn check_not_truncated(records: &FileSlice) -> Result<(), RemoteError> {
@@ -123,23 +143,26 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    /// Uploads and verifies the log file. Damaged indexes in `files` are replaced.
     async fn write_records(
         &self,
-        records: &FileSlice,
+        segment: &SegmentMetadata,
+        files: &mut ClosedSegment,
         upload: &mut dyn Upload,
     ) -> Result<ChunkIndex, RemoteError> {
+        let records = &files.records;
         let chunk_bytes = self.shared.settings.chunk_bytes;
         let is_plain = !self.is_compressed && self.key.is_none();
         let step = if is_plain { PIECE_BYTES } else { chunk_bytes };
         let mut sizes = Vec::new();
-        let mut verifier = Verifier::default();
+        let mut verifier = Verifier::new(files.context.clone(), records.length);
         for position in (0..records.length).step_by(step as usize) {
             let mut piece = records.head(step.min(records.length - position));
             piece.position += u64::from(position);
             let mut bytes = piece.read().map_err(local)?;
             // A truncation after the read cannot have changed these bytes.
             check_not_truncated(records)?;
-            verifier.add(&bytes)?;
+            verifier.add(&bytes).map_err(local)?;
             if self.is_compressed {
                 bytes = compress(&bytes).map_err(local)?;
             }
@@ -152,12 +175,13 @@ impl Encoder<'_> {
                 upload.write(bytes.into()).await?;
             }
         }
-        verifier.finish()?;
+        apply_verification(verifier.finish().map_err(local)?, segment, files)?;
+
         if self.is_compressed {
-            return Ok(ChunkIndex::variable(chunk_bytes, records.length, &sizes));
+            return Ok(ChunkIndex::variable(chunk_bytes, segment.size, &sizes));
         }
         let overhead = if is_plain { 0 } else { SEAL_BYTES };
-        Ok(ChunkIndex::fixed(chunk_bytes, records.length, overhead))
+        Ok(ChunkIndex::fixed(chunk_bytes, segment.size, overhead))
     }
 
     fn seal(&self, bytes: Vec<u8>) -> Vec<u8> {

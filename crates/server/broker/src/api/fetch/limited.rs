@@ -65,7 +65,10 @@ pub(super) fn without_records(found: &HostedPartition<'_>) -> ReadResult {
         divergence: None,
         high_watermark: offsets.high_watermark,
         last_stable: offsets.last_stable,
-        log_start: offsets.log_start,
+        // A follower deletes its records below this offset.
+        log_start: offsets
+            .log_start
+            .min(found.hosted.partition.reader().proven_start()),
         aborted: None,
         at_bound: false,
         remote_bound: None,

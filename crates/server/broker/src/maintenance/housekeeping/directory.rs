@@ -292,7 +292,12 @@ impl DirHousekeeper {
         for (id, hosted) in unvisited.split_off(unvisited.len().saturating_sub(STEP_LOGS_MAX)) {
             let flush = match job {
                 _ if hosted.dir() != self.index => continue, // only its future replica is here
-                DirJob::Retention => self.apply_retention(&hosted, now),
+                DirJob::Retention => self.apply_retention(&hosted, now).map(|retention| {
+                    if retention.is_unfinished {
+                        unvisited.insert(0, (id, hosted));
+                    }
+                    retention.rolled
+                }),
                 DirJob::FlushCheck => self.delete_files_and_check_flush(&hosted, now),
                 _ => {
                     hosted.partition.expire_producers(now.wall);
@@ -315,18 +320,16 @@ impl DirHousekeeper {
         false
     }
 
-    /// Returns the flush of a segment that it has closed.
-    fn apply_retention(&self, hosted: &Hosted, now: Now) -> Result<Option<Flush>, Fault> {
+    fn apply_retention(&self, hosted: &Hosted, now: Now) -> Result<RetentionResult, Fault> {
         let high_watermark = hosted.partition.high_watermark();
         let _io_guard = self.broker.partitions.begin_io(hosted);
         let result = hosted.partition.with_log(|log| {
             log.close_idle_files();
             log.retention(now, high_watermark)
         });
-        Ok(result.transpose()?.and_then(|retention| {
-            log_retention_result(hosted, &retention);
-            retention.rolled
-        }))
+        let retention = result.transpose()?.unwrap_or_default();
+        log_retention_result(hosted, &retention);
+        Ok(retention)
     }
 
     /// Removes the files whose delay has passed. Returns a flush if `flush.ms` has passed or writes were deferred.

@@ -104,6 +104,7 @@ impl Model {
     /// Compares a log with the model. `now` is the time of the last cleaning.
     pub fn check(&self, log: &Log, delete_retention_ms: i64, compared: &mut ComparisonCounts) {
         let reader = log.reader();
+        crate::damage::assert_sound(&reader, "compacted");
         let found = read_all(&reader, log.log_end());
         compared.checks += 1;
         compared.records += found.len() as u64;

@@ -455,6 +455,7 @@ impl RecoveredState {
     /// Each way to find a record gives the same result as reading all records.
     pub fn check_lookups(&self, node: &Node, context: &str) {
         let reader = node.log.reader();
+        crate::damage::assert_sound(&reader, context);
         for stored in &self.batches {
             for offset in [stored.base, stored.last] {
                 if offset < self.start {

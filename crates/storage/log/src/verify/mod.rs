@@ -1,0 +1,232 @@
+//! Verifies a segment and its indexes.
+//!
+//! After an upload, all replicas delete their copies, and a backup replaces the previous one. Damage on the leader's disk
+//! would then be permanent. Checksums do not prevent that: they cover neither a batch's base offset, leader epoch and
+//! magic byte, nor the indexes, and they cannot show that a batch is missing.
+//!
+//! A [`Verifier`] therefore compares the bytes of the log file with a [`SegmentContext`], which is what the rest of the
+//! log knows about them. It does no I/O, and accepts pieces of any size. An upload thus verifies exactly the bytes that it
+//! sends, and a [`SegmentScan`](crate::SegmentScan) can stop after each piece.
+//!
+//! A false alarm would stop a partition's uploads. Each rule requires only what readers depend on, because releases of
+//! Apache Kafka differ in the rest.
+
+mod batches;
+mod indexes;
+mod transactions;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_base::{Epoch, Offset, Timestamp};
+
+use crate::damage::{Damage, DamageKind};
+use crate::epochs::LeaderEpochs;
+use crate::segment::Segment;
+use crate::segment::scan::BatchView;
+use batches::BatchSplitter;
+use indexes::IndexCheck;
+use transactions::TransactionCheck;
+
+/// What a log knows about a part of one of its segments.
+#[derive(Clone, Debug)]
+pub struct SegmentContext {
+    /// The segment that findings are reported for.
+    pub(crate) segment: Option<Arc<Segment>>,
+    /// The part has no record outside of these offsets. Its indexes are relative to the first one.
+    pub(crate) offsets: Range<Offset>,
+    /// Whether the last batch may end before `offsets` does.
+    pub(crate) may_end_early: bool,
+    pub(crate) log_start: Offset,
+    pub(crate) epochs: Arc<LeaderEpochs>,
+    /// `None` if only the batches are verified.
+    pub(crate) indexes: Option<Indexes>,
+    /// The first offsets of the transactions that are known to be open before the first batch, by producer id.
+    pub(crate) open_transactions: BTreeMap<i64, Offset>,
+}
+
+/// The contents of the index files. A missing file is empty.
+#[derive(Clone, Debug)]
+pub(crate) struct Indexes {
+    pub offsets: Bytes,
+    pub times: Bytes,
+    pub transactions: Bytes,
+}
+
+impl SegmentContext {
+    /// The context of batches that belong to no log, and whose last one ends with `offsets`.
+    pub fn of_offsets(offsets: Range<Offset>) -> SegmentContext {
+        SegmentContext {
+            segment: None,
+            log_start: offsets.start,
+            offsets,
+            may_end_early: false,
+            epochs: Arc::default(),
+            indexes: None,
+            open_transactions: BTreeMap::new(),
+        }
+    }
+
+    /// Describes a finding from the offset `from` on, and logs it.
+    fn report(&self, kind: DamageKind, from: Offset) -> Damage {
+        let offsets = from..self.offsets.end;
+        let Some(segment) = &self.segment else {
+            return Damage::new(Path::new(""), self.offsets.start, kind, offsets);
+        };
+        let damage = segment.damage(kind, offsets);
+        segment.report(&damage);
+        if kind == DamageKind::TimeIndex {
+            segment.distrust_time_index();
+        }
+        damage
+    }
+}
+
+/// The result for a segment whose batches and transaction index are sound.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verified {
+    /// −1 if no batch has a timestamp.
+    pub max_timestamp: Timestamp,
+    /// Set if the offset index is damaged.
+    pub offset_index: Option<RebuiltIndex>,
+    /// Set if the time index is damaged.
+    pub time_index: Option<RebuiltIndex>,
+}
+
+/// A damaged index, and a replacement in the file's format.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RebuiltIndex {
+    pub damage: Damage,
+    pub bytes: Bytes,
+}
+
+/// The verification of one segment; see the module's description. It ends at its first error.
+pub struct Verifier {
+    context: SegmentContext,
+    splitter: BatchSplitter,
+    previous: Option<BatchView>,
+    max_timestamp: Timestamp,
+    indexes: Option<(IndexCheck, TransactionCheck)>,
+}
+
+impl Verifier {
+    /// A verifier for `size` bytes of batches.
+    pub fn new(context: SegmentContext, size: u32) -> Verifier {
+        let indexes = context.indexes.as_ref().map(|indexes| {
+            (
+                IndexCheck::new(context.offsets.clone(), indexes),
+                TransactionCheck::new(&context, &indexes.transactions),
+            )
+        });
+        Verifier {
+            context,
+            splitter: BatchSplitter::new(size),
+            previous: None,
+            max_timestamp: Timestamp::NONE,
+            indexes,
+        }
+    }
+
+    /// Checks the next bytes of the log file.
+    pub fn add(&mut self, mut bytes: &[u8]) -> Result<(), Damage> {
+        while !bytes.is_empty() {
+            match self.splitter.consume(&mut bytes) {
+                Ok(Some(batch)) => self.check_batch(batch)?,
+                Ok(None) => {}
+                Err(kind) => return Err(self.context.report(kind, self.next_offset())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that nothing is missing after the bytes that were added.
+    pub fn finish(self) -> Result<Verified, Damage> {
+        let next = self.next_offset();
+        if !self.splitter.is_complete() {
+            return Err(self.context.report(DamageKind::PartialBatch, next));
+        }
+        if self.are_records_missing() {
+            return Err(self.context.report(DamageKind::MissingRecords, next));
+        }
+
+        let mut verified = Verified {
+            max_timestamp: self.max_timestamp,
+            offset_index: None,
+            time_index: None,
+        };
+        if let Some((indexes, transactions)) = self.indexes {
+            let report = |kind| self.context.report(kind, self.context.offsets.start);
+            if !transactions.is_well_formed() {
+                return Err(report(DamageKind::TxnIndex));
+            }
+            let rebuilt = |kind, bytes| RebuiltIndex {
+                damage: report(kind),
+                bytes,
+            };
+            let (offsets, times) = indexes.into_replacements();
+            verified.offset_index = offsets.map(|bytes| rebuilt(DamageKind::OffsetIndex, bytes));
+            verified.time_index = times.map(|bytes| rebuilt(DamageKind::TimeIndex, bytes));
+        }
+        Ok(verified)
+    }
+
+    fn next_offset(&self) -> Offset {
+        self.previous
+            .map_or(self.context.offsets.start, |batch| batch.last_offset + 1)
+    }
+
+    /// Even if a gap is allowed, compaction leaves no index entry for a batch that it has removed.
+    fn are_records_missing(&self) -> bool {
+        let missing = self.next_offset().max(self.context.log_start)..self.context.offsets.end;
+        let size = self.previous.map_or(0, |batch| batch.end());
+        let are_indexed = self
+            .indexes
+            .as_ref()
+            .is_some_and(|(indexes, _)| indexes.has_entry_beyond(size, &missing));
+        !missing.is_empty() && (!self.context.may_end_early || are_indexed)
+    }
+
+    fn check_batch(&mut self, batch: BatchView) -> Result<(), Damage> {
+        let next = self.next_offset();
+        let first = self.context.offsets.start;
+        if batch.base_offset < next || batch.last_offset >= self.context.offsets.end {
+            // A base offset that is too high shows only at the next batch, so the place is not known.
+            return Err(self.context.report(DamageKind::OffsetOrder, first));
+        }
+        if !self.is_epoch_possible(&batch) {
+            let from = self.previous.map_or(first, |previous| previous.base_offset);
+            return Err(self.context.report(DamageKind::LeaderEpoch, from));
+        }
+
+        if let Some((indexes, transactions)) = &mut self.indexes {
+            indexes.add(&batch, next);
+            if let Err(from) = transactions.add(&batch, self.splitter.first_record_bytes()) {
+                return Err(self.context.report(DamageKind::TxnIndex, from));
+            }
+        }
+        self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
+        self.previous = Some(batch);
+        Ok(())
+    }
+
+    /// The checkpoint can lack epochs, for example after a change of the message format. So an epoch only has to lie
+    /// between the entries around its batch, and must not fall between them.
+    fn is_epoch_possible(&self, batch: &BatchView) -> bool {
+        let entries = self.context.epochs.entries();
+        let started = entries.partition_point(|entry| entry.start_offset <= batch.last_offset);
+        let Some(entry) = entries[..started].last() else {
+            return true;
+        };
+        let highest = entries.get(started).unwrap_or(entry).epoch;
+        let lowest = match self.previous {
+            Some(previous) if previous.last_offset >= entry.start_offset => {
+                previous.leader_epoch.max(entry.epoch)
+            }
+            _ => entry.epoch,
+        };
+        batch.leader_epoch == Epoch::NONE || (lowest..=highest).contains(&batch.leader_epoch)
+    }
+}

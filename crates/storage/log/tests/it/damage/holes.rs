@@ -1,0 +1,76 @@
+//! Reads and compaction at a segment that is cut or missing.
+
+use milena_log::CleanError;
+
+use super::*;
+use crate::cleaning::{clean, cleaner};
+
+/// The first offset that a read returns, or the hole at which it fails.
+fn read_from(
+    log: &mut Log,
+    offset: i64,
+    is_other_in_sync: bool,
+) -> Result<i64, (DamageKind, Range<i64>)> {
+    log.set_other_replica_in_sync(is_other_in_sync);
+    match log.reader().read(Offset(offset), 1, Offset::MAX, true) {
+        Err(ReadError::Damaged(hole)) => Err(summary(&hole)),
+        slice => Ok(slice.unwrap().first_offset.0),
+    }
+}
+
+#[test]
+fn a_cut_at_any_position_is_a_hole_until_the_operator_accepts_it() {
+    for length in 0..=2 * batch_bytes() {
+        let stopped = Stopped::new();
+        stopped.edit(FileKind::Log, 10, |file| file.truncate(length));
+        let first = 10 + 2 * (length / batch_bytes()) as i64;
+        let kind = match length % batch_bytes() {
+            0 => DamageKind::MissingRecords,
+            _ => DamageKind::PartialBatch,
+        };
+
+        let mut log = stopped.open();
+        for offset in [first, 19] {
+            assert_eq!(read_from(&mut log, offset, true), Err((kind, first..20)));
+            assert_eq!(read_from(&mut log, offset, false), Ok(20));
+        }
+        assert_eq!(read_from(&mut log, first - 2, true), Ok(first - 2));
+        assert_eq!(summary(&findings(&log.reader(), 50)[0]), (kind, first..20));
+
+        // These are the steps in the manual.
+        stopped.remove_gap_marker();
+        stopped.remove(FileKind::OffsetIndex, 10);
+        let mut log = stopped.open();
+        assert_eq!(read_from(&mut log, first, true), Ok(20));
+        assert_sound(&log.reader(), "accepted");
+    }
+}
+
+#[test]
+fn compaction_does_not_hide_a_missing_segment() {
+    let mut stopped = Stopped::new();
+    stopped.0.options.cleanup.compact = true;
+    stopped.remove(FileKind::Log, 10);
+
+    let mut log = stopped.open();
+    let cleaned = clean(&mut log, None, START, &cleaner());
+    assert!(matches!(cleaned, Err(CleanError::Uncleanable(_))));
+    assert_eq!(
+        read_from(&mut log, 10, true),
+        Err((DamageKind::MissingRecords, 10..20))
+    );
+}
+
+#[test]
+fn a_segment_that_is_closed_after_a_truncation_into_a_gap_has_no_hole() {
+    let mut log = Stopped::new().open();
+    let mut after_gap = batch(2, 20, START);
+    after_gap.stamp(Offset(40), milena_base::Epoch(0), None);
+    log.append_as_follower(&[after_gap], at(START)).unwrap();
+    log.truncate_to(Offset(35), at(START)).unwrap();
+    roll(&mut log);
+    append(&mut log, batch(2, 20, START));
+
+    assert_eq!(read_from(&mut log, 30, true), Ok(35));
+    assert_sound(&log.reader(), "truncated");
+}
