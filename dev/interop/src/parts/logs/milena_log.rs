@@ -160,7 +160,9 @@ impl MilenaLog {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let partition = TopicPartition::new("t", 0);
         let opened = Log::open(disk, Path::new(dir), partition, options, hints, now());
-        self.log = Some(opened.map_err(fault)?.0);
+        let (log, _) = opened.map_err(fault)?;
+        verify_segments(&log).map_err(|error| format!("a false alarm: {error:?}"))?;
+        self.log = Some(log);
         Ok("ok".into())
     }
 
@@ -349,4 +351,20 @@ impl MilenaLog {
         let found = self.log()?.reader().end_offset_for_epoch(Epoch(epoch));
         Ok(found.map_or("none".into(), |(epoch, offset)| format!("{epoch} {offset}")))
     }
+}
+
+/// The verifier must accept every closed segment and index, whichever implementation has written them.
+fn verify_segments(log: &Log) -> Result<(), ReadError> {
+    let reader = log.reader();
+    for (base, _) in reader.segment_sizes() {
+        let Some(mut scan) = reader.scan_segment(base)? else {
+            break;
+        };
+        while scan.step(1 << 20)?.is_some() {}
+        let verified = scan.finish()?;
+        if let Some(index) = verified.offset_index.or(verified.time_index) {
+            return Err(index.damage.into());
+        }
+    }
+    Ok(())
 }
