@@ -2,7 +2,8 @@
 //! system ([`OsDisk`]), and a simulated disk that loses data, is full, or fails ([`SimDisk`]).
 //!
 //! The crate knows no file formats, repeats no operation and reads no clock. It does not map files into memory, since
-//! an I/O error would then be a signal. It never reports success for an operation that has failed.
+//! an I/O error would then be a signal. It never reports success for an operation that has failed, except for a
+//! change of a file's mode.
 //!
 //! Start at [`Disk`]. [`replace`] changes a small file so that a crash leaves the old or the new content.
 #![forbid(unsafe_code)]
@@ -10,6 +11,7 @@
 mod blocking;
 mod conformance;
 mod error;
+mod modes;
 mod open_files;
 mod os;
 mod os_lock;

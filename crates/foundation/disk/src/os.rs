@@ -12,6 +12,7 @@ use milena_base::Timestamp;
 use rustix::fs::statvfs;
 
 use crate::blocking::{avoids_blocking, check_may_block, run_blocking};
+use crate::modes::warn_if_refused;
 use crate::tail::Tail;
 use crate::{
     Advice, DirEntry, DirLock, Disk, DiskError, File, FileSystem, Op, OpenFiles, OpenMode, Space,
@@ -39,9 +40,7 @@ impl Disk for OsDisk {
         }
         let file = options.open(path).map_err(with_context(Op::Open, path))?;
         if let Some(private) = private {
-            private
-                .restrict(&file)
-                .map_err(with_context(Op::Open, path))?;
+            warn_if_refused(private.restrict(&file), path);
         }
         if mode != OpenMode::Read {
             platform::disable_access_time(&file);
@@ -125,7 +124,8 @@ impl Disk for OsDisk {
         let metadata = fs::metadata(path).map_err(with_context(Op::SetReadOnly, path))?;
         let mut permissions = metadata.permissions();
         permissions.set_mode(permissions.mode() & !0o222);
-        fs::set_permissions(path, permissions).map_err(with_context(Op::SetReadOnly, path))
+        warn_if_refused(fs::set_permissions(path, permissions), path);
+        Ok(())
     }
 
     fn make_private(&self, dir: &Path) -> io::Result<()> {

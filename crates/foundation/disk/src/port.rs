@@ -114,10 +114,11 @@ pub trait Disk: Send + Sync + Debug {
     /// The properties of a path; `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>>;
 
-    /// Makes a file read-only. Handles that are already open for writing keep working.
+    /// Makes a file read-only, if its file system permits that. Handles that are already open for writing keep working.
     fn set_read_only(&self, path: &Path) -> io::Result<()>;
 
-    /// Restricts access to the directory's existing and future files to its owner and group.
+    /// Restricts access to the directory's existing and future files to its owner and group. It fails if an existing
+    /// file cannot be restricted. A future one is created nevertheless.
     fn make_private(&self, dir: &Path) -> io::Result<()>;
 
     /// Sets the time of a file's last change.

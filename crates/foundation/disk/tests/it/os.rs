@@ -212,3 +212,16 @@ fn a_read_that_may_wait_for_a_slot_fails_only_if_reads_hang() {
         });
     }
 }
+
+/// `/proc` refuses `chmod`, even for root.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_refused_change_of_mode_fails_neither_an_open_nor_a_write_protection() {
+    let dir = tempfile::tempdir().unwrap();
+    OsDisk.make_private(dir.path()).unwrap();
+    let path = dir.path().join("file");
+    std::os::unix::fs::symlink("/proc/self/comm", &path).unwrap();
+
+    OsDisk.open(&path, OpenMode::Create).unwrap();
+    OsDisk.set_read_only(&path).unwrap();
+}
