@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use milena_base::{ErrorCode, Instant};
+use milena_base::{ErrorCode, Instant, invariant};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, EncodeError, Request, SaslAuthenticateRequest,
     SaslHandshakeRequest, Str,
@@ -506,6 +506,12 @@ impl<W> Link<W> {
         {
             match self.enqueue_call(&*call.request, call.version_max, call.deadline) {
                 Ok(encoded) => encoded.recipient = call.waiter.map(ResponseRecipient::Caller),
+                Err(SendError::Encode(error)) => {
+                    // The caller would retry forever, as if the peer were down.
+                    let api = call.request.api();
+                    invariant!(false, "a {api} request cannot be encoded: {error}");
+                    self.complete_call(call.waiter, Err(CallError::Unencodable));
+                }
                 Err(_) => self.complete_call(call.waiter, Err(CallError::UnsupportedVersion)),
             }
         }
@@ -522,6 +528,7 @@ impl<W> Link<W> {
             return Err(SendError::Closed);
         };
         let version = versions.negotiate(request.api(), version_max);
+        let version = version.filter(|version| *version >= request.version_min());
         let version = version.ok_or(SendError::Unsupported)?;
         self.enqueue(self.in_flight.len(), request, version, deadline)
             .map_err(SendError::Encode)

@@ -11,6 +11,12 @@ use crate::call;
 pub trait PeerRequest: fmt::Debug + Send {
     fn api(&self) -> ApiKey;
 
+    /// The lowest version that has this request's meaning. With an older peer, the call fails with
+    /// [`CallError::UnsupportedVersion`].
+    fn version_min(&self) -> i16 {
+        0
+    }
+
     /// Encodes the whole frame. Fails if this version cannot represent the request.
     fn encode_frame(
         &self,
@@ -61,7 +67,8 @@ impl RawResponse {
 }
 
 /// The reason why a request got no response. The peer may still have executed it, except after [`CallError::Unknown`],
-/// [`CallError::Refused`], [`CallError::UnsupportedVersion`] and [`CallError::Overloaded`].
+/// [`CallError::Refused`], [`CallError::UnsupportedVersion`], [`CallError::Unencodable`] and
+/// [`CallError::Overloaded`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallError {
     /// No address is known.
@@ -71,8 +78,10 @@ pub enum CallError {
     /// The connection failed or was closed.
     Unreachable,
     TimedOut,
-    /// The peer does not support the API in a version that can represent the request.
+    /// The peer lacks the API, or has only versions below [`PeerRequest::version_min`].
     UnsupportedVersion,
+    /// The negotiated version cannot represent the request. This is a bug of the sender, which the link has logged.
+    Unencodable,
     /// The maximum number of pending calls was reached.
     Overloaded,
     /// The response cannot be decoded in its API version.

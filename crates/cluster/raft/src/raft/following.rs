@@ -192,6 +192,11 @@ impl Raft {
         if role.leader.id != from {
             return;
         }
+        if reason == CallError::UnsupportedVersion {
+            // A leader before Apache Kafka 3.9 lacks UpdateRaftVoter, and each attempt would delay a fetch.
+            role.has_updated = true;
+            return;
+        }
         // The leader may restart with a different log.
         role.last_batch_matches = false;
         if role.has_fetched && reason == CallError::Refused {

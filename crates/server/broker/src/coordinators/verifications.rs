@@ -13,7 +13,8 @@ use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str
 
 use super::lanes::{LaneEntry, Lanes, Target};
 use crate::events::coordinators::{DispatcherOf, RespondTo, TxnKind};
-use crate::events::peers::{PeerChannel, PeerRequest, PeerResponse, Requester};
+use crate::events::older_versions::VerifyTransactions;
+use crate::events::peers::{CallError, PeerChannel, PeerRequest, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 use crate::events::verification::PendingVerification;
 use crate::view::{View, topics};
@@ -40,7 +41,7 @@ impl LaneEntry for PendingVerification {
     }
 
     fn request(entries: &[PendingVerification]) -> Box<dyn PeerRequest> {
-        Box::new(add_partitions_request(entries))
+        Box::new(VerifyTransactions(add_partitions_request(entries)))
     }
 }
 
@@ -149,6 +150,13 @@ impl Verifications {
         let Some((broker, entries)) = self.remote.complete(&response, now.mono) else {
             return;
         };
+        if matches!(response.result, Err(CallError::UnsupportedVersion)) {
+            for pending in entries {
+                pending.request.skip(out);
+            }
+            return;
+        }
+
         let response = response
             .decode::<AddPartitionsToTxnRequest>()
             .unwrap_or_default();

@@ -15,6 +15,7 @@ use milena_protocol::{
 use milena_raft::RaftRequest;
 
 use super::caller::{Caller, Operation, Resource, ResponseFilters};
+use super::older_versions;
 use super::peers::PeerRequest;
 use super::reply::{Outbox, ReplyTo};
 
@@ -68,6 +69,13 @@ impl PeerRequest for QuorumRequest {
         }
     }
 
+    fn version_min(&self) -> i16 {
+        match self {
+            QuorumRequest::Controller(..) => 0,
+            QuorumRequest::Quorum(request) => older_versions::raft_version_min(request),
+        }
+    }
+
     fn encode_frame(
         &self,
         version: i16,
@@ -81,8 +89,12 @@ impl PeerRequest for QuorumRequest {
             client_id,
         };
         call::encode_with_body(header, |w| match self {
-            QuorumRequest::Controller(request, _) => request.encode(w, version),
-            QuorumRequest::Quorum(request) => encode_raft(request, w, version),
+            QuorumRequest::Controller(request, _) => {
+                older_versions::controller_request(request, version).encode(w, version)
+            }
+            QuorumRequest::Quorum(request) => {
+                encode_raft(&older_versions::raft_request(request, version), w, version)
+            }
         })
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod lag_sampler;
 pub(crate) mod mailbox;
 pub(crate) mod maintenance;
 pub(crate) mod metadata;
+pub(crate) mod older_versions;
 pub(crate) mod peers;
 pub(crate) mod replication;
 pub(crate) mod reply;

@@ -236,7 +236,7 @@ impl PeerCall {
     pub fn new(
         to: PeerAddress,
         channel: PeerChannel,
-        request: impl Request,
+        request: impl PeerRequest + 'static,
         deadline: Instant,
         requester: Requester,
         call_id: u64,

@@ -116,6 +116,13 @@ impl VerificationRequest {
         self.waiter.resume(results, out);
     }
 
+    /// Resumes the client request unverified, as Apache Kafka does if the coordinator is older than 3.6. A cluster with
+    /// such a broker cannot have `transaction.version` 2, so the client has added its partitions itself.
+    pub(crate) fn skip(self, out: &mut Outbox) {
+        let results = self.same_error_for_all(ErrorCode::None);
+        self.waiter.resume(results, out);
+    }
+
     /// The result of each partition, mapped to errors that the client supports.
     fn partition_results(&self, result: &AddPartitionsToTxnResult) -> VerificationResults {
         let partitions = result.topic_results.iter().flat_map(|topic| {

@@ -283,6 +283,19 @@ fn frames_may_arrive_in_any_fragments() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, should_panic(expected = "request cannot be encoded"))]
+fn a_call_that_cannot_be_encoded_is_reported_as_a_bug() {
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 2)]);
+    let mut call = heartbeat_call(1, at_second(30));
+    call.request = Box::new(HeartbeatRequest {
+        group_instance_id: Some("from version 3".into()),
+        ..HeartbeatRequest::default()
+    });
+    harness.0.call(call, at_second(0));
+    assert_eq!(harness.poll_actions(at_second(0)), ["1 Unencodable"]);
+}
+
+#[test]
 fn an_unsupported_request_is_not_sent() {
     let mut harness = Harness::open(&[(ApiKey::Metadata, 12)]);
     harness

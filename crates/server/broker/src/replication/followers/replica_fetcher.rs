@@ -15,6 +15,7 @@ use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use super::sync_wait::{is_sync_pending, wake_when_synced};
 use crate::broker::Broker;
+use crate::events::older_versions::ReplicaFetch;
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
@@ -232,6 +233,7 @@ impl ReplicaFetcher {
                     let quota_share = i32::try_from(quota_share.max(1)).unwrap_or(i32::MAX);
                     request.max_bytes = request.max_bytes.min(quota_share);
                 }
+                let request = ReplicaFetch(request);
                 PeerCall {
                     version_max: broker.view.fetch_version_max(),
                     ..PeerCall::new(to, channel, request, deadline, requester, call_id)
@@ -255,10 +257,10 @@ impl ReplicaFetcher {
         };
         let view = &self.broker.view;
         let (channel, requester) = self.channel_and_requester(fetcher_id);
-        let request = FetchRequest {
+        let request = ReplicaFetch(FetchRequest {
             max_wait_ms: 0,
             ..fetch_request(view, &final_fetch)
-        };
+        });
         let to = PeerAddress::Broker(fetcher_id.0);
         let call_id = self.call_ids.next_call_id();
         let deadline = now.mono + view.settings.replica_socket_timeout;
