@@ -14,8 +14,10 @@ use milena_protocol::api_versions_response::{
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, Str};
 
+use super::envelope::is_forwardable;
 use super::{Broker, Caller, Outbox, Reply};
 use crate::view::View;
+use crate::view::settings::ListenerKind;
 
 pub(super) fn handle(
     broker: &Broker,
@@ -73,11 +75,21 @@ fn apply_forwarded_client(view: &View, caller: &Caller, claim: &[u8]) -> Result<
     }
 }
 
-/// The APIs that this listener serves, in ascending key order.
+/// The APIs that this listener serves, in ascending key order. Those that a broker forwards are limited to the versions
+/// of the active controller.
 fn served_versions(view: &View, listener: usize) -> Vec<ApiVersion> {
     let kind = view.listener_kind(listener);
-    let all = super::served_keys(kind).map(|api| api_version(api, view.settings.max_version(api)));
-    all.collect()
+    let controller = view.active_controller_versions();
+    let controller = controller.filter(|_| kind == ListenerKind::Broker);
+    let served = super::served_keys(kind).filter_map(|api| {
+        let local_max = view.settings.max_version(api);
+        let max_version = match &controller {
+            Some(controller) if is_forwardable(api) => controller.negotiate(api, local_max)?,
+            _ => local_max,
+        };
+        Some(api_version(api, max_version))
+    });
+    served.collect()
 }
 
 /// The enabled features, including `metadata.version` and `kraft.version`, which are stored separately.

@@ -79,7 +79,7 @@ fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Mirrors Kafka's `ApiKeys.forwardable`.
-fn is_forwardable(api: ApiKey) -> bool {
+pub(super) fn is_forwardable(api: ApiKey) -> bool {
     matches!(
         api,
         ApiKey::CreateTopics

@@ -23,7 +23,7 @@ use crate::events::peers::{
     CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
     Requester,
 };
-use crate::events::reply::Outbox;
+use crate::events::reply::{Outbox, Reply};
 
 /// The retry backoff.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -160,6 +160,7 @@ impl ToController {
         let is_enveloped = call.client.is_some();
         let result = match peer_response.result {
             Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
+            Err(CallError::Unencodable) => Err(ErrorCode::UnknownServerError),
             Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
             Err(reason) => {
                 debug!(api = %call.request.api(), "why" = ?reason, "the controller did not respond");
@@ -170,6 +171,7 @@ impl ToController {
         };
         match result {
             Err(ErrorCode::NotController) => self.retry(call, now, out),
+            Err(ErrorCode::UnsupportedVersion) => reject_unsupported(*call, out),
             Err(code) => call.reject(code, out),
             Ok((version, body)) => self.deliver(call, version, body, now, out),
         }
@@ -245,6 +247,19 @@ impl ToController {
             }
         }
     }
+}
+
+/// An older controller may have become active since the client negotiated its versions. As in Apache Kafka, its
+/// connection is closed, so that it negotiates them again.
+fn reject_unsupported(call: ControllerCall, out: &mut Outbox) {
+    let Some(to) = call.reply_to().filter(|_| call.callback.is_none()) else {
+        return call.reject(ErrorCode::UnsupportedVersion, out);
+    };
+    let reason = format!(
+        "the active controller does not support {} v{}",
+        to.api, to.version
+    );
+    out.replies.push((to, Reply::Close(reason)));
 }
 
 /// Whether the controller mutation quota applies to this API.

@@ -7,6 +7,7 @@ pub(crate) mod auto_create;
 pub(crate) mod configs;
 mod console;
 mod controller;
+mod controller_versions;
 mod creations;
 pub(crate) mod demotions;
 pub(crate) mod durability;
@@ -73,6 +74,7 @@ pub struct View {
     pub(crate) encoded_topics: encoded_topics::EncodedTopics,
     broker_epoch: AtomicI64,
     active_controller: AtomicI32,
+    controller_versions: controller_versions::ControllerVersions,
     kraft_version: AtomicI16,
     /// Set if the I/O layer has a reloadable log filter.
     loggers: OnceLock<Loggers>,
@@ -123,6 +125,7 @@ impl View {
             encoded_topics: encoded_topics::EncodedTopics::default(),
             broker_epoch: AtomicI64::new(-1),
             active_controller: AtomicI32::new(-1),
+            controller_versions: controller_versions::ControllerVersions::default(),
             kraft_version: AtomicI16::new(0),
             loggers: OnceLock::new(),
             memory_budget: OnceLock::new(),
@@ -304,6 +307,7 @@ impl View {
     }
 
     pub(crate) fn set_active_controller(&self, id: BrokerId) {
+        self.controller_versions.set_active(id);
         self.active_controller.store(id.0, Ordering::Release);
     }
 

@@ -29,7 +29,7 @@ use milena_broker::requests::{
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::RemoteTask;
-use milena_connection::{Connection, IncomingRequest, Limits, LinkOptions, Login};
+use milena_connection::{Connection, IncomingRequest, Limits, LinkOptions, Login, PeerVersions};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -570,7 +570,8 @@ impl PeerContext for NodeContext {
             .on_link_refused(peer, channel, self.clock.mono());
     }
 
-    fn on_opened(&self, peer: BrokerId, channel: PeerChannel) {
+    fn on_opened(&self, peer: BrokerId, channel: PeerChannel, versions: Arc<PeerVersions>) {
+        self.broker.view.set_peer_versions(peer, channel, versions);
         self.broker.view.on_link_opened(peer, channel);
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::BrokerId;
 use milena_broker::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse};
-use milena_connection::{ExpectedPeer, LinkOptions, Login};
+use milena_connection::{ExpectedPeer, LinkOptions, Login, PeerVersions};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -42,7 +42,7 @@ pub trait PeerContext: Send + Sync + 'static {
     /// The peer has accepted a connection, and closed it before it was set up.
     fn on_refused(&self, _peer: BrokerId, _channel: PeerChannel) {}
 
-    fn on_opened(&self, _peer: BrokerId, _channel: PeerChannel) {}
+    fn on_opened(&self, _peer: BrokerId, _channel: PeerChannel, _versions: Arc<PeerVersions>) {}
 
     /// The task of a connection has panicked, so its calls will never be completed.
     fn on_panic(&self) {}

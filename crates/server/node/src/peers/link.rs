@@ -118,12 +118,12 @@ impl LinkTask {
         while let Some(action) = self.link.poll(self.clock.mono()) {
             match action {
                 Action::Connect => self.connect(),
-                Action::Opened(_) => {
+                Action::Opened(versions) => {
                     self.has_logged_status = true;
                     self.is_open = true;
                     self.has_logged_wrong_peer = false;
                     if let Some(peer) = self.target.node {
-                        self.context.on_opened(peer, self.target.channel);
+                        self.context.on_opened(peer, self.target.channel, versions);
                     }
                     self.context
                         .record_link_event(self.target.channel, LinkEvent::Opened);
