@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{BrokerId, Epoch, Offset, TopicIdPartition, Uuid};
 use milena_connection::Reply;
-use milena_metadata::{Image, Provenance};
+use milena_metadata::{Image, MetadataVersion, Provenance};
 use milena_protocol::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use milena_raft::SnapshotId;
 
@@ -63,14 +63,8 @@ pub enum LifecycleEvent {
     Health(HealthEvent),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
-    /// The broker's view has reached this metadata offset.
-    Published {
-        offset: Offset,
-        /// Whether the view shows this broker as unfenced.
-        is_unfenced: bool,
-        /// The cordoned log directories, or `None` if the cluster does not support cordoning.
-        cordoned_dirs: Option<Vec<Uuid>>,
-    },
+    /// The node's view has new metadata.
+    Published(PublishedMetadata),
     /// The disk lost records after a clean shutdown. The broker's registration claims that its logs are complete, so it
     /// registers again as a new incarnation without that claim. Precedes `LogsLoaded`.
     RecordsLost(Uuid),
@@ -84,6 +78,19 @@ pub enum LifecycleEvent {
     Stop,
     /// The node is stopping, and no more requests are sent.
     Terminate,
+}
+
+/// What the lifecycle needs of the metadata in the node's view.
+#[derive(Debug)]
+pub struct PublishedMetadata {
+    pub offset: Offset,
+    pub version: MetadataVersion,
+    /// Whether the view shows this broker as unfenced.
+    pub is_unfenced: bool,
+    /// Whether this broker is registered without log directories.
+    pub lacks_directories: bool,
+    /// The cordoned log directories, or `None` if the cluster does not support cordoning.
+    pub cordoned_dirs: Option<Vec<Uuid>>,
 }
 
 #[derive(Debug)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_base::{BrokerId, ErrorCode, Uuid};
 use milena_controller::ControllerResponse;
+use milena_metadata::MetadataVersion;
 use milena_protocol::ControllerRegistrationRequest;
 use milena_protocol::broker_registration_request as broker;
 use milena_protocol::controller_registration_request as controller;
@@ -35,10 +36,19 @@ impl ControllerCallback for LifecycleCallback {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Due,
+    InFlight,
+    /// Controllers register only from `metadata.version` 3.7-IV0 on.
+    AwaitsUpgrade,
+    Registered,
+}
+
 pub struct ControllerRegistrationState {
     request: ControllerRegistrationRequest,
-    registered: bool,
-    in_flight: bool,
+    progress: Progress,
+    published_version: MetadataVersion,
 }
 
 impl ControllerRegistrationState {
@@ -67,16 +77,17 @@ impl ControllerRegistrationState {
                 listeners: listeners.collect(),
                 features: features.collect(),
             },
-            registered: false,
-            in_flight: false,
+            progress: Progress::Due,
+            published_version: MetadataVersion::MINIMUM,
         }
     }
 
     /// Registers with the active controller, until that has succeeded once.
     pub fn register(&mut self, out: &mut Outbox) {
-        if self.registered || std::mem::replace(&mut self.in_flight, true) {
+        if self.progress != Progress::Due {
             return;
         }
+        self.progress = Progress::InFlight;
         let call =
             ControllerCall::internal(self.request.clone(), Some(Arc::new(LifecycleCallback)));
         out.post(ToControllerEvent::Call(Box::new(call)));
@@ -84,18 +95,31 @@ impl ControllerRegistrationState {
 
     /// Handles the response. After a retriable error, the registration is sent to the next active controller.
     pub fn on_registered(&mut self, code: i16) {
-        self.in_flight = false;
-        // Before metadata version 3.7-IV0 controllers do not register.
-        let is_unsupported = code == ErrorCode::UnsupportedVersion.code();
-        self.registered = code == 0 || is_unsupported;
-        if !self.registered {
-            let name = ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name);
-            warn!("the controller's registration was refused: {name}");
+        let is_supported = self.published_version.supports_controller_registration();
+        self.progress = match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) => Progress::Registered,
+            Some(ErrorCode::UnsupportedVersion) if !is_supported => Progress::AwaitsUpgrade,
+            error => {
+                let name = error.map_or("an unknown error", ErrorCode::name);
+                warn!("the controller's registration was refused: {name}");
+                Progress::Due
+            }
+        };
+    }
+
+    /// Records the published level. Returns true if that makes the registration due.
+    pub fn on_metadata_version(&mut self, version: MetadataVersion) -> bool {
+        self.published_version = version;
+        let is_due =
+            self.progress == Progress::AwaitsUpgrade && version.supports_controller_registration();
+        if is_due {
+            self.progress = Progress::Due;
         }
+        is_due
     }
 
     /// Whether a registration has to be tried again.
     pub fn needs_retry(&self) -> bool {
-        !self.registered && !self.in_flight
+        self.progress == Progress::Due
     }
 }

@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::counters::activity::DiskUse;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Action, Mailbox};
-use crate::events::metadata::{HealthEvent, LifecycleEvent, ToControllerEvent};
+use crate::events::metadata::{HealthEvent, LifecycleEvent, PublishedMetadata, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, LifecycleCallback};
 use crate::metadata::health::HealthMonitor;
@@ -78,6 +78,9 @@ pub struct Lifecycle {
     cordoned_dirs: Option<Vec<Uuid>>,
     call: Call,
     next_heartbeat: Instant,
+    /// Set while the registration lacks the log directories that `metadata.version` now supports. From this time on,
+    /// the next heartbeat is followed by a registration.
+    register_dirs_at: Option<Instant>,
     /// When the controller's registration is tried again.
     controller_retry_at: Instant,
     health: Option<HealthMonitor>,
@@ -116,6 +119,7 @@ impl Lifecycle {
             cordoned_dirs: None,
             call: Call::None,
             next_heartbeat: Instant::NEVER,
+            register_dirs_at: None,
             controller_retry_at: Instant::NEVER,
         }
     }
@@ -153,17 +157,31 @@ impl Lifecycle {
             listeners: registration.listeners.clone(),
             features: registration.features.clone(),
             rack: registration.rack.clone().map(Str::from),
-            log_dirs: self.online_dirs(registration),
+            log_dirs: self.dirs_to_register(registration),
             previous_broker_epoch: registration.previous_broker_epoch,
             ..BrokerRegistrationRequest::default()
         };
         self.send(out, request.into());
     }
 
-    fn online_dirs(&self, registration: &Registration) -> Vec<Uuid> {
+    /// A running broker also registers its failed directories. The controller moves their leaders only if a heartbeat
+    /// then reports a registered directory as failed.
+    fn dirs_to_register(&self, registration: &Registration) -> Vec<Uuid> {
+        if self.state.is_running() {
+            return registration.log_dirs.clone();
+        }
         let dirs = registration.log_dirs.iter().copied();
         dirs.filter(|id| !self.failed_dirs.ids.contains(id))
             .collect()
+    }
+
+    /// The incarnation id is unchanged, so the broker keeps its epoch and its partitions.
+    fn register_dirs_if_due(&mut self, now: Now, out: &mut Outbox) {
+        let is_due = self.register_dirs_at.is_some_and(|at| at <= now.mono);
+        if is_due && self.state.is_running() && self.call == Call::None {
+            self.register_dirs_at = Some(now.mono + self.heartbeat_interval());
+            self.register(out);
+        }
     }
 
     fn send_heartbeat(&mut self, now: Now, out: &mut Outbox) {
@@ -228,6 +246,7 @@ impl Lifecycle {
                 return self.register_as(incarnation, now);
             }
             State::ShuttingDown { epoch: current, .. } => *current = epoch,
+            State::Registered { epoch: current, .. } if *current == epoch => {}
             State::Registering(_) | State::Registered { .. } => {
                 let status = Status::CatchingUp;
                 self.state = State::Registered { epoch, status };
@@ -248,7 +267,11 @@ impl Lifecycle {
         } else {
             self.log_error("registration", code);
         }
-        self.next_heartbeat = now.mono + self.heartbeat_interval();
+        self.next_heartbeat = match self.state {
+            // The registration has delayed the heartbeats of a session that still exists.
+            State::Registered { .. } => now.mono,
+            _ => now.mono + self.heartbeat_interval(),
+        };
     }
 
     /// Losses are found only after the first registration is committed, although its response may be late or lost. It
@@ -322,6 +345,7 @@ impl Lifecycle {
         {
             self.send_heartbeat(now, out);
         }
+        self.register_dirs_if_due(now, out);
     }
 
     fn on_health_event(&mut self, event: HealthEvent, now: Now, out: &mut Outbox) {
@@ -341,22 +365,31 @@ impl Lifecycle {
         self.send_heartbeat(now, out);
     }
 
-    fn on_published(
-        &mut self,
-        offset: Offset,
-        is_unfenced: bool,
-        cordoned_dirs: Option<Vec<Uuid>>,
-        now: Now,
-        out: &mut Outbox,
-    ) {
-        let cordons_changed = cordoned_dirs != self.cordoned_dirs;
-        self.cordoned_dirs = cordoned_dirs;
+    /// A higher `metadata.version` can hold registrations that the controller has dropped or rejected before.
+    fn schedule_registrations(&mut self, published: &PublishedMetadata, now: Now) {
+        if published.lacks_directories && published.version.supports_directory_assignment() {
+            self.register_dirs_at.get_or_insert(now.mono);
+        } else {
+            self.register_dirs_at = None;
+        }
+
+        if let Some(controller) = &mut self.controller
+            && controller.on_metadata_version(published.version)
+        {
+            self.controller_retry_at = now.mono;
+        }
+    }
+
+    fn on_published(&mut self, published: PublishedMetadata, now: Now, out: &mut Outbox) {
+        self.schedule_registrations(&published, now);
+        let cordons_changed = published.cordoned_dirs != self.cordoned_dirs;
+        self.cordoned_dirs = published.cordoned_dirs;
         if let Service::Pending {
             is_unfenced_in_image,
             ..
         } = &mut self.service
         {
-            *is_unfenced_in_image = is_unfenced;
+            *is_unfenced_in_image = published.is_unfenced;
         }
         if let Some(health) = &mut self.health {
             health.on_published(now.mono, out);
@@ -367,7 +400,7 @@ impl Lifecycle {
             State::Registered {
                 epoch,
                 status: Status::CatchingUp,
-            } => offset >= Offset(epoch),
+            } => published.offset >= Offset(epoch),
             State::ShuttingDown { .. } => true,
             _ => cordons_changed,
         };
@@ -526,11 +559,7 @@ impl Mailbox for Lifecycle {
                     }
                 }
             }
-            LifecycleEvent::Published {
-                offset,
-                is_unfenced,
-                cordoned_dirs,
-            } => self.on_published(offset, is_unfenced, cordoned_dirs, now, out),
+            LifecycleEvent::Published(published) => self.on_published(published, now, out),
             LifecycleEvent::RecordsLost(incarnation) => self.on_records_lost(incarnation, now),
             LifecycleEvent::LogsLoaded => self.on_logs_loaded(now, out),
             LifecycleEvent::DirectoryFailed(id) => self.on_directory_failed(id, now, out),

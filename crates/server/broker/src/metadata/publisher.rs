@@ -18,6 +18,7 @@
 
 mod configs;
 mod deposition;
+mod directories;
 mod elections;
 mod empty_logs;
 mod initial;
@@ -47,7 +48,7 @@ use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::maintenance::HousekeepingTask;
-use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
+use crate::events::metadata::{LifecycleEvent, MetadataEvent, PublishedMetadata, QuorumEvent};
 use crate::events::replication::{FollowerAssignment, FollowersEvent, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
@@ -152,16 +153,8 @@ impl Publisher {
         self.notify_groups(delta, out);
         self.notify_tiering(delta, out);
         notify_deleted_topics(delta, out);
-        let registration = image.cluster.broker(self.broker.view.node());
-        out.post(LifecycleEvent::Published {
-            offset: image.provenance.offset,
-            is_unfenced: registration.is_some_and(|broker| !broker.fenced),
-            cordoned_dirs: self
-                .broker
-                .partitions
-                .dirs
-                .cordoned_dir_ids(image.metadata_version()),
-        });
+        self.report_unassigned_replicas(delta, out);
+        self.notify_lifecycle(delta, out);
         if !self.published_once {
             self.published_once = true;
             self.broker.partitions.dirs.set_in_use();
@@ -169,6 +162,19 @@ impl Publisher {
             out.post(LifecycleEvent::LogsLoaded);
             out.post(HousekeepingTask::LogsLoaded);
         }
+    }
+
+    fn notify_lifecycle(&self, delta: &Delta, out: &mut Outbox) {
+        let image = delta.image();
+        let version = image.metadata_version();
+        let registration = image.cluster.broker(self.node_id());
+        out.post(LifecycleEvent::Published(PublishedMetadata {
+            offset: image.provenance.offset,
+            version,
+            is_unfenced: registration.is_some_and(|broker| !broker.fenced),
+            lacks_directories: registration.is_some_and(|broker| broker.directories.is_empty()),
+            cordoned_dirs: self.broker.partitions.dirs.cordoned_dir_ids(version),
+        }));
     }
 
     fn node_id(&self) -> BrokerId {

@@ -462,6 +462,14 @@ impl Partitions {
         replicas: &[(TopicIdPartition, usize)],
         out: &mut Outbox,
     ) {
+        if !self
+            .view
+            .image()
+            .metadata_version()
+            .supports_directory_assignment()
+        {
+            return;
+        }
         for replicas in replicas.chunks(REQUEST_ASSIGNMENTS_MAX) {
             let directories = self.dirs.all().iter().enumerate().map(|(index, dir)| {
                 let in_dir = replicas.iter().filter(|(_, dir)| *dir == index);

@@ -171,17 +171,21 @@ impl Moves {
     fn report_directories(&mut self, now: Now, out: &mut Outbox) {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
+        let recorded_dir = |id: TopicIdPartition| {
+            let partition = image.topics.partition(id.topic_id, id.partition)?;
+            partition.directory(partitions.view.node())
+        };
         let current_dir = |id| {
             let hosted = partitions.hosted_if_open(id);
             let is_moving = hosted.is_some_and(|hosted| hosted.future_replica().is_some());
-            let dir = partitions.dir_index(id);
-            dir.filter(|dir| !is_moving && !partitions.dirs.get(*dir).is_offline())
+            let dir = partitions.dir_index(id).filter(|_| !is_moving);
+            // If a directory failed before `metadata.version` was raised, only this report moves its leaders.
+            let is_untracked = recorded_dir(id) == Some(Uuid::DIRECTORY_MIGRATING);
+            dir.filter(|dir| is_untracked || !partitions.dirs.get(*dir).is_offline())
         };
         let supports_assignment = image.metadata_version().supports_directory_assignment();
         let is_confirmed = |id: TopicIdPartition| {
-            let assigned = image.topics.partition(id.topic_id, id.partition);
-            let assigned =
-                assigned.and_then(|partition| partition.directory(partitions.view.node()));
+            let assigned = recorded_dir(id);
             !supports_assignment
                 || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };

@@ -34,7 +34,7 @@ impl Publisher {
             };
             let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
             let index = assigned.directory(self.node_id());
-            let index = index.and_then(|id| broker.partitions.dirs.index_of(id));
+            let index = index.and_then(|id| self.recorded_dir_index(id));
             if let Some(index) =
                 index.filter(|index| broker.partitions.dirs.is_only_possible_dir(*index, &name))
             {

@@ -1,0 +1,41 @@
+//! Reports the log directories of replicas that are older than `metadata.version` 3.7-IV2.
+//!
+//! Below that level, the metadata names no directories, so the controller notices neither a failed nor a replaced disk.
+//! Raising the level changes no partition, and a replica is otherwise reported only when its log opens. The publisher
+//! therefore reports all of them once, and the lifecycle registers the broker's directories.
+
+use milena_base::{TopicIdPartition, Uuid};
+use milena_metadata::{Delta, Image};
+
+use super::Publisher;
+use crate::events::maintenance::MovesEvent;
+use crate::events::reply::Outbox;
+
+impl Publisher {
+    /// The index of the log directory that the metadata records for a replica. If the replica is older than such
+    /// records, the index is known only on a broker with one directory.
+    pub(super) fn recorded_dir_index(&self, recorded: Uuid) -> Option<usize> {
+        let dirs = &self.broker.partitions.dirs;
+        if recorded == Uuid::DIRECTORY_MIGRATING && dirs.all().len() == 1 {
+            return Some(0);
+        }
+        dirs.index_of(recorded)
+    }
+
+    /// Does nothing unless the delta enables directory assignments, as the first one after a start does too.
+    pub(super) fn report_unassigned_replicas(&self, delta: &Delta, out: &mut Outbox) {
+        let is_enabled = |image: &Image| image.metadata_version().supports_directory_assignment();
+        if is_enabled(delta.base()) || !is_enabled(delta.image()) {
+            return;
+        }
+
+        for topic in delta.image().topics.iter() {
+            for (index, partition) in &topic.partitions {
+                if partition.directory(self.node_id()) == Some(Uuid::DIRECTORY_MIGRATING) {
+                    let id = TopicIdPartition::new(topic.id, *index);
+                    out.post(MovesEvent::ReportDirectory(id));
+                }
+            }
+        }
+    }
+}
