@@ -21,6 +21,7 @@ mod leader_changes;
 mod memory;
 mod metadata_cache;
 mod metrics;
+mod older_releases;
 mod peer_links;
 mod permission_matrix;
 /// `interop` checks Apache Kafka against the same table, and uses more of this module.

@@ -24,6 +24,7 @@ use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{ApiKey, Request, Str, Writer};
 use milena_testkit::temp_dir;
 
+use crate::older_releases::assert_encodable;
 use crate::replica::{CLUSTER, at};
 
 /// The limits on a response's latency and on the number of posts that one event may cause.
@@ -88,13 +89,7 @@ impl TestNode {
         extra: &str,
         holds: fn(&Action) -> bool,
     ) -> TestNode {
-        let text = format!(
-            "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{extra}",
-            dir.display()
-        );
-        let properties = Properties::parse(text.as_bytes()).unwrap();
-        let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+        let config = node_config(dir, extra);
         let mut request = FormatRequest::new(&config, CLUSTER);
         request.ignore_formatted = true;
         format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
@@ -192,6 +187,7 @@ impl TestNode {
         let (parts, now) = (&self.parts, self.now);
         match effect {
             Action::Call(call) => {
+                assert_encodable(&call);
                 out.post(call.complete((self.peer_responder)(&call)).into_action());
                 self.peer_calls.push((now, *call));
             }
@@ -406,6 +402,17 @@ impl TestNode {
         }
         panic!("no answer to {:?}", R::API_KEY);
     }
+}
+
+/// The configuration of a combined broker and controller. `extra` holds additional property lines.
+pub fn node_config(dir: &Path, extra: &str) -> NodeConfig {
+    let text = format!(
+        "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{extra}",
+        dir.display()
+    );
+    let properties = Properties::parse(text.as_bytes()).unwrap();
+    NodeConfig::from_properties(&properties).unwrap().0
 }
 
 /// A response without its length prefix.
