@@ -63,10 +63,6 @@ pub const NEVER: &[(&str, &str)] = &[
         "the checkpoint of the recovery points is damaged",
         "checkpoints are missing or older, never damaged",
     ),
-    (
-        "the last in-sync replica came back from a crash, without ELR",
-        "every cluster has eligible leader replicas",
-    ),
     ("the leader has lost committed metadata", OLDER),
     (
         "the leader has lost records that a metadata snapshot of this node holds",

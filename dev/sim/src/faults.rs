@@ -136,6 +136,9 @@ impl World {
         if needs_process(kind) && target.live.is_none() {
             return Some("it is down");
         }
+        if self.exceeds_levels(kind) {
+            return Some("the cluster's feature levels do not protect against it");
+        }
         if matches!(kind, Kind::Blackout { .. }) {
             return (!self.is_replicated_elsewhere(node))
                 .then_some("it holds the only copy of some data");
@@ -292,6 +295,7 @@ impl World {
             Kind::DeleteRecords { quarters } => self.delete_records(quarters),
             Kind::Configure { topic, key, value } => self.configure(topic, key, value),
             Kind::DemotionMode(mode) => self.request_admin_op(AdminOp::SetDemotionMode(mode)),
+            Kind::Upgrade(release) => self.upgrade(release),
             Kind::AddPartition => self.add_partition(),
             Kind::Assign { replicas } => self.assign(&replicas),
             _ => unreachable!("it was dealt with"),
@@ -507,6 +511,7 @@ fn needs_process(kind: &Kind) -> bool {
             | Kind::Recreate { .. }
             | Kind::DeleteRecords { .. }
             | Kind::Configure { .. }
+            | Kind::Upgrade(_)
             | Kind::AddPartition
             | Kind::Permit { .. }
             | Kind::Elect

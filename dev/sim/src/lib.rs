@@ -27,6 +27,7 @@ mod election_checks;
 mod faults;
 mod histories;
 mod last_batches;
+mod levels;
 mod lifecycle;
 mod link;
 mod logins;

@@ -50,6 +50,9 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
         let config = config(index as i32 + 1, *roles, shape)?;
         let disk = SimDisk::new(prng.next_u64());
         let mut request = FormatRequest::new(&config, CLUSTER);
+        if let Some(levels) = &shape.levels {
+            request.features = levels.at_format(shape);
+        }
         if shape.dynamic_quorum && roles.controller {
             request.initial_controllers = InitialControllers::Listed(initial.join(","));
         }

@@ -166,6 +166,7 @@ impl World {
             }
         }
         self.pending_moves()
+            .or_else(|| self.incomplete_registration())
             .or_else(|| self.misplaced())
             .or_else(|| self.lagging())
             .or_else(|| self.unsettled_in_bucket())
@@ -173,13 +174,14 @@ impl World {
 
     /// Replicas that are still moving, or are not in the directory that the metadata names.
     fn misplaced(&self) -> Option<String> {
+        let version = self.newest_image()?.metadata_version();
         for (id, name, partition) in self.partitions() {
             for (replica, assigned_dir) in partition.replicas.iter().zip(&partition.directories) {
                 let node = &self.nodes[replica.0 as usize - 1];
                 let live = node.live.as_ref()?;
                 let actual_dir = live.broker.partitions.hosted(id).map(|hosted| hosted.dir());
                 let actual_dir = actual_dir.map(|dir| live.broker.partitions.dirs.get(dir).id);
-                if actual_dir != Some(*assigned_dir) {
+                if version.supports_directory_assignment() && actual_dir != Some(*assigned_dir) {
                     let replica_name = format!("{name}-{} on n{replica}", id.partition);
                     return Some(format!(
                         "{replica_name} lies in {actual_dir:?}, not in {assigned_dir}"

@@ -8,6 +8,7 @@ mod comparison;
 mod directed;
 mod disks;
 mod extras;
+mod levels;
 mod losses;
 mod mirrors;
 mod power;
@@ -20,12 +21,14 @@ mod tiered;
 use std::fmt;
 
 use milena_base::{Plant, Prng};
+use milena_metadata::MetadataVersion;
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
 pub use catalog::Scene;
 pub use comparison::COMPARED_TOPICS;
 pub use disks::{DiskScene, SOLE_TOPIC};
+pub use levels::Levels;
 pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
 pub use scaling::Scale;
 pub use sickness::{SickScene, Symptom};
@@ -62,6 +65,8 @@ pub struct Shape {
     pub nodes: Vec<Roles>,
     /// KIP-853 voters instead of `controller.quorum.voters`.
     pub dynamic_quorum: bool,
+    /// Set if the cluster is formatted with other levels than the newest.
+    pub levels: Option<Levels>,
     /// As in ZooKeeper mode, a controller is configured only with its own address, and learns those of running nodes.
     pub discovers_controllers: bool,
     /// Partitions of each topic. Every partition has three replicas, two of which must be in sync.
@@ -331,6 +336,8 @@ pub enum Kind {
     },
     /// `broker.demotion.mode` is set for the cluster.
     DemotionMode(&'static str),
+    /// The features are raised to the levels of this release, as by `kafka-features.sh upgrade --release-version`.
+    Upgrade(MetadataVersion),
     /// The first topic gets one partition more.
     AddPartition,
     /// The ACL that lets the guest describe the first topic is created or deleted.
@@ -416,11 +423,8 @@ impl Plan {
         if let Some(plan) = sickness::plan(seed).or_else(|| directed::plan(seed, &shape)) {
             return plan;
         }
-        if let Some(plan) = scaling::plan(seed, &shape) {
-            return plan;
-        }
-        if let Some(plan) = tiered::plan(seed, &shape) {
-            return plan;
+        if let Some(plan) = scaling::plan(seed, &shape).or_else(|| tiered::plan(seed, &shape)) {
+            return levels::draw(plan);
         }
         let mut faults = if prng.chance(1, 2) {
             scenes::draw(&mut shape, &mut prng)
@@ -431,7 +435,7 @@ impl Plan {
         faults.extend(random_faults(more, &shape, &mut prng));
         extras::draw(&mut shape, &mut faults, seed);
         let batches = 20 + prng.below(100);
-        Plan::new(seed, shape, faults, batches)
+        levels::draw(Plan::new(seed, shape, faults, batches))
     }
 
     /// When the last fault is over: everything is healed then.
@@ -495,6 +499,7 @@ impl Kind {
             | Kind::DeleteRecords { .. }
             | Kind::Configure { .. }
             | Kind::DemotionMode(_)
+            | Kind::Upgrade(_)
             | Kind::AddPartition
             | Kind::Permit { .. }
             | Kind::Elect
@@ -553,6 +558,7 @@ fn shape(prng: &mut Prng) -> Shape {
         logs_in: false,
         discovers_controllers: false,
         threads: Vec::new(),
+        levels: None,
         mistake: None,
         mirroring: None,
         tiered: None,

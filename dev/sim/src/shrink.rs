@@ -63,6 +63,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
             3
         ]
     });
+    with(&|p| p.shape.levels = None);
     with(&|p| p.shape.skew = 0);
     with(&|p| p.shape.spikes = 0);
     with(&|p| p.shape.small_segments = false);
@@ -93,6 +94,7 @@ impl Plan {
             shape.compacts,
             shape.has_transient_topic,
             shape.logs_in,
+            shape.levels.is_some(),
             shape.second_dirs > 0,
         ];
         let extras = extras.iter().filter(|on| **on).count() as u64;

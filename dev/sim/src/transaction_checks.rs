@@ -2,9 +2,12 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+use std::collections::BTreeMap;
+
 use milena_base::TopicIdPartition;
 use milena_broker::storage::Hosted;
 use milena_coordinator::{KeyValue, Shard};
+use milena_protocol::Str;
 use milena_records::Limits;
 use milena_txn::{State, Transaction, Transactions, TxnShard};
 
@@ -12,6 +15,9 @@ use crate::node::{Corruption, Node};
 use crate::partition_checks::{Check, Violation, violation, walk};
 
 const TOPIC: &str = "__transaction_state";
+
+/// The version of the last record of each transactional id.
+type RecordVersions = BTreeMap<Str, i16>;
 
 /// [42]: checks all transactions that a node coordinates.
 pub fn check_matches_log(node: &Node) -> Check {
@@ -45,8 +51,9 @@ pub fn check_matches_log(node: &Node) -> Check {
             .runtime()
             .loaded_shard(index)
             .expect("it is active");
-        let in_memory = without_last_epochs(shard.transactions());
-        let logged = without_last_epochs(&logged(&hosted)?);
+        let (logged, versions) = logged(&hosted)?;
+        let in_memory = comparable(shard.transactions(), &versions);
+        let logged = comparable(&logged, &versions);
         if in_memory != logged {
             let replica_name = format!("{} on n{}", hosted.partition.name, node.id());
             return violation(
@@ -58,7 +65,8 @@ pub fn check_matches_log(node: &Node) -> Check {
     Ok(())
 }
 
-fn logged(hosted: &Hosted) -> Result<Transactions, Violation> {
+fn logged(hosted: &Hosted) -> Result<(Transactions, RecordVersions), Violation> {
+    let mut versions = RecordVersions::new();
     let mut logged = Transactions::new();
     let reader = hosted.partition.reader();
     walk(hosted, reader.log_start(), reader.log_end(), |batch| {
@@ -80,11 +88,12 @@ fn logged(hosted: &Hosted) -> Result<Transactions, Violation> {
                 let details = format!("{name}: {transaction:?} after {before:?}");
                 return violation("decisions-are-completed-once", details);
             }
+            versions.insert(record.transactional_id.clone(), record.version);
             logged.insert(record.transactional_id, transaction);
         }
         Ok(())
     })?;
-    Ok(logged)
+    Ok((logged, versions))
 }
 
 /// [39], [42]: a prepare state is followed by its complete state, which follows no other state.
@@ -98,12 +107,18 @@ fn may_follow(before: Option<State>, next: State) -> bool {
     }
 }
 
-/// Clears the field that records of version 0 do not store.
-fn without_last_epochs(transactions: &Transactions) -> Transactions {
-    let cleared = |transaction: &Transaction| Transaction {
-        last_producer_epoch: -1,
-        ..transaction.clone()
+/// Clears the fields that records of version 0 do not store.
+fn comparable(transactions: &Transactions, versions: &RecordVersions) -> Transactions {
+    let cleared = |id: &Str, transaction: &Transaction| {
+        let mut transaction = transaction.clone();
+        transaction.last_producer_epoch = -1;
+        if versions.get(id) == Some(&0) {
+            transaction.previous_producer_id = -1;
+        }
+        transaction
     };
     let entries = transactions.iter();
-    entries.map(|(id, t)| (id.clone(), cleared(t))).collect()
+    entries
+        .map(|(id, t)| (id.clone(), cleared(id, t)))
+        .collect()
 }

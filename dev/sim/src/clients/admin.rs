@@ -6,7 +6,7 @@ use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_broker::peers::RawResponse;
 use milena_protocol::{
     AddRaftVoterRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    IncrementalAlterConfigsRequest, RemoveRaftVoterRequest,
+    IncrementalAlterConfigsRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest,
 };
 
 use super::share_member::SHARE_GROUP;
@@ -113,6 +113,8 @@ pub enum AdminOp {
     /// Topic, key and value.
     Configure(&'static str, &'static str, &'static str),
     SetDemotionMode(&'static str),
+    /// Raises these features to these levels.
+    Upgrade(Vec<(&'static str, i16)>),
     /// Increases a topic's partition count to this number.
     CreatePartitions(String, i32),
     Elect,
@@ -170,9 +172,9 @@ impl Admin {
             AdminOp::Delete(..) => {
                 matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId))
             }
-            AdminOp::ConfigureShareGroup(..) | AdminOp::SetDemotionMode(_) => {
-                code == Some(ErrorCode::None)
-            }
+            AdminOp::ConfigureShareGroup(..)
+            | AdminOp::SetDemotionMode(_)
+            | AdminOp::Upgrade(_) => code == Some(ErrorCode::None),
             AdminOp::DeleteRecords(..) | AdminOp::Configure(..) => {
                 if !has_response {
                     self.deletes_after = cx.now + IN_TRANSIT_MAX;
@@ -229,6 +231,7 @@ impl Actor for Admin {
                 3,
                 tag,
             ),
+            AdminOp::Upgrade(levels) => cx.send(node, admin_requests::upgrade(levels), 2, tag),
             AdminOp::Elect => cx.send(node, admin_requests::elect_leaders(), 2, tag),
             AdminOp::Permit { may_see: true } => {
                 cx.send(node, admin_requests::create_acl(), 3, tag)
@@ -307,6 +310,7 @@ fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
             let decoded = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
             decoded.responses.first()?.error_code
         }
+        AdminOp::Upgrade(_) => response.decode::<UpdateFeaturesRequest>().ok()?.error_code,
         AdminOp::AddVoter(..) => response.decode::<AddRaftVoterRequest>().ok()?.error_code,
         AdminOp::RemoveVoter(..) => response.decode::<RemoveRaftVoterRequest>().ok()?.error_code,
         _ => 0,

@@ -16,11 +16,12 @@ use milena_protocol::delete_acls_request::DeleteAclsFilter;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest,
     CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
     DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    RemoveRaftVoterRequest, Str,
+    RemoveRaftVoterRequest, Str, UpdateFeaturesRequest,
 };
 
 use super::admin::{NewTopic, topic_name};
@@ -112,6 +113,19 @@ fn alter_config(
                 value: Some(Str::copy(value)),
             }],
         }],
+        validate_only: false,
+    }
+}
+
+pub fn upgrade(levels: &[(&'static str, i16)]) -> UpdateFeaturesRequest {
+    let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
+        feature: (*name).into(),
+        max_version_level: *level,
+        ..FeatureUpdateKey::default()
+    });
+    UpdateFeaturesRequest {
+        timeout_ms: TIMEOUT_MS,
+        feature_updates: updates.collect(),
         validate_only: false,
     }
 }

@@ -5,7 +5,7 @@ use milena_base::Prng;
 
 use super::{
     DiskScene, Fault, MILLI, Mistake, Plan, Roles, SECOND, Shape, SickScene, Time, changes,
-    directed, extras, losses, scenes, shape, standalone, tiered,
+    directed, extras, levels, losses, scenes, shape, standalone, tiered,
 };
 use Source::{Backup, Disk, Extra, Faults, Plans, Sick, Tiered};
 
@@ -34,6 +34,8 @@ enum Source {
 const SCENES: &[(&str, Source)] = &[
     ("random", Plans(Plan::of_seed)),
     ("mirrors", Plans(Plan::with_mirrors)),
+    ("older-levels", Plans(older_levels)),
+    ("oldest-level", Faults(levels::oldest_level)),
     ("slow-syncs", Plans(slow_syncs)),
     (
         "stale-high-watermark",
@@ -204,4 +206,8 @@ fn select(generate: fn(u64) -> Plan, seed: u64, matches: impl Fn(&Shape) -> bool
 fn slow_syncs(seed: u64) -> Plan {
     let matches = |shape: &Shape| shape.has_slow_syncs && shape.disk_scene.is_none();
     select(Plan::of_seed, seed, matches)
+}
+
+fn older_levels(seed: u64) -> Plan {
+    select(Plan::of_seed, seed, |shape| shape.levels.is_some())
 }

@@ -4,6 +4,7 @@ mod backups;
 mod checks;
 mod command;
 mod invariants;
+mod levels;
 mod mirrors;
 mod plants;
 mod scaling;
@@ -129,6 +130,7 @@ fn has_moved_and_failed(outcome: &Outcome) -> bool {
 fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_clean_stop() {
     for shift in 0..5 {
         let mut plan = Plan::of_seed(2);
+        plan.shape.levels = None;
         plan.shape.second_dirs = plan.shape.nodes.len();
         plan.shape.delay = 20 * MILLI;
         let fault = |at, kind| Fault::new(at, Target::Node(2), kind);
@@ -152,6 +154,7 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
         let mut plan = Plan::of_seed(seed);
         plan.shape.compacts = true;
         plan.shape.expires_tombstones = true;
+        plan.shape.levels = None;
         plan.shape.second_dirs = plan.shape.nodes.len();
         let node = plan.shape.nodes.len() - 1;
         let fault = |at, kind| Fault::new(at, Target::Node(node), kind);
