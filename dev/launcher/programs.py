@@ -24,6 +24,10 @@ class LaunchError(Exception):
     """A command has failed, or something did not happen in time."""
 
 
+class WaitTimeoutError(LaunchError):
+    """Something did not happen in time."""
+
+
 @dataclass(frozen=True)
 class Server:
     """The commands of one implementation. `start` takes a properties file, and `storage` is `kafka-storage`."""
@@ -76,7 +80,7 @@ def run(
             words, input=stdin, capture_output=True, text=True, timeout=timeout_s, env=environment, check=False
         )
     except subprocess.TimeoutExpired:
-        raise LaunchError(f"{name} did not finish within {timeout_s:.0f} s") from None
+        raise WaitTimeoutError(f"{name} did not finish within {timeout_s:.0f} s") from None
     if done.returncode:
         raise LaunchError(f"{name} exited with status {done.returncode}: {(done.stderr or done.stdout).strip()[-600:]}")
     return done.stdout
@@ -100,5 +104,5 @@ def wait_until(what: str, holds: Callable[[], object], timeout_s: float = 120, p
     deadline = time.monotonic() + timeout_s
     while not holds():
         if time.monotonic() > deadline:
-            raise LaunchError(f"timed out after {timeout_s:.0f} s waiting until {what}")
+            raise WaitTimeoutError(f"timed out after {timeout_s:.0f} s waiting until {what}")
         time.sleep(pause_s)

@@ -43,6 +43,7 @@ mod moves;
 mod node_dir;
 mod oauth;
 mod offset_mirror;
+mod older;
 mod operations;
 mod package;
 mod power_cuts;
@@ -220,6 +221,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "way-back",
         "rollback of migrated 1.0.2, 2.5.0 and 3.9.2 clusters to their old brokers, keeping newer writes",
         rollback::run,
+    ),
+    (
+        "older",
+        "a running cluster of Apache Kafka 3.9 moves to Milena and back, node by node, under transactions",
+        || older::run("short"),
     ),
     (
         "takeover",
@@ -508,6 +514,31 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "share-cluster",
         "Java and librdkafka share consumers in a mixed cluster while leaders and coordinators move",
         share_cluster::run,
+    ),
+    (
+        "older-3.5",
+        "the roll of `older` with 3.5 at metadata.version 3.3; then to Milena again, where the levels are raised",
+        || older::run("3.5"),
+    ),
+    (
+        "older-3.7",
+        "the roll of `older` with 3.7 and separate controllers, brokers first",
+        || older::run("3.7"),
+    ),
+    (
+        "older-3.9",
+        "the roll of `older` with 3.9 after its own migration from ZooKeeper, controller first",
+        || older::run("3.9"),
+    ),
+    (
+        "older-4.0",
+        "the roll of `older` with 4.0 and mutual TLS between the nodes, active controller first",
+        || older::run("4.0"),
+    ),
+    (
+        "older-4.1",
+        "the roll of `older` with 4.1 and a dynamic quorum",
+        || older::run("4.1"),
     ),
     (
         "takeover-killed",
