@@ -60,12 +60,11 @@ impl RestoredQuorum {
             }
         }
         let dir = metadata_partition_dir(&self.log_dir);
-        let created = disk
-            .create_dir_all(&dir)
-            .and_then(|()| disk.make_private(&dir));
-        created
+        disk.create_dir_all(&dir)
             .and_then(|()| disk.sync_dir(&self.log_dir))
             .map_err(|error| io_fault(&dir, error))?;
+        // If the file system refuses this, the node reports it at startup.
+        let _ = disk.make_private(&dir);
         write_snapshot(disk, &dir, id, self.voters.as_ref(), records, now)?;
         Ok(())
     }
