@@ -1,10 +1,11 @@
 //! Sends frames over a socket: bytes and small file slices by `writev`, large file slices by `sendfile`. With TLS, file slices are
-//! read and encrypted in pieces.
+//! read and encrypted in pieces. They are also read if the file system or a sandbox does not support `sendfile`.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
+use std::sync::Once;
 
 use bytes::{Buf, Bytes};
 use milena_connection::{Frame, FramePart};
@@ -373,13 +374,32 @@ fn send_slice(socket: &TcpStream, slice: &FileSlice, length: usize) -> io::Resul
     let sent = socket.try_io(Interest::WRITABLE, || {
         platform::send_file(socket.as_fd(), fd, slice.position, length)
     });
-    sent.inspect_err(|error| slice.report_error(error))
+    match sent {
+        Err(error) if is_sendfile_unsupported(&error) => {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| {
+                tracing::warn!("sendfile is not supported, so fetched records are copied: {error}");
+            });
+            copy_slice(socket, slice, length)
+        }
+        sent => sent.inspect_err(|error| slice.report_error(error)),
+    }
 }
 
-/// For files without a descriptor (records from remote storage, or a simulated disk under a real socket).
+/// A file system returns EINVAL or EOPNOTSUPP, and a system call filter ENOSYS or EPERM. The result is not remembered,
+/// because it can differ between log directories.
+fn is_sendfile_unsupported(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied
+    )
+}
+
+/// Replaces `sendfile`, also for files without a descriptor (records from remote storage, or a simulated disk).
 fn copy_slice(socket: &TcpStream, slice: &FileSlice, length: usize) -> io::Result<usize> {
     let mut buffer = vec![0; length.min(64 * 1024)];
     slice.read_prefix(&mut buffer)?;
+    check_slice_valid(slice)?;
     socket.try_write(&buffer)
 }
 
@@ -389,6 +409,7 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
     use milena_disk::{Disk, Generation, OpenMode, OsDisk};
+    use rustix::fs::{OFlags, fcntl_setfl};
     use rustix::net::sockopt;
 
     use super::*;
@@ -443,6 +464,16 @@ mod tests {
 
     #[test]
     fn a_response_arrives_whole_and_never_leaves_the_socket_corked() {
+        check_response_arrives(OFlags::NONBLOCK);
+    }
+
+    #[test]
+    fn a_response_arrives_whole_if_sendfile_is_unsupported() {
+        // `sendfile` fails with EINVAL if its target has this flag.
+        check_response_arrives(OFlags::NONBLOCK | OFlags::APPEND);
+    }
+
+    fn check_response_arrives(socket_flags: OFlags) {
         let lengths = [vec![20_000, 100, 300_000], vec![1; 2000], vec![50_000]].concat();
         let (mut queue, expected) = queue_with_slices(&lengths);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -462,6 +493,7 @@ mod tests {
             .build();
         runtime.unwrap().block_on(async {
             let stream = TcpStream::connect(address).await.unwrap();
+            fcntl_setfl(&stream, socket_flags).unwrap();
             sockopt::set_socket_send_buffer_size(&stream, 64 * 1024).unwrap();
             for _ in 0..expected.len() {
                 stream.writable().await.unwrap();
