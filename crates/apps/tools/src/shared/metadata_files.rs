@@ -23,6 +23,7 @@ pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(
         if header.is_control() || header.last_offset() < from {
             continue;
         }
+        batch.check_crc().map_err(|error| unreadable(&error))?;
         let mut records = Vec::new();
         for record in batch.records(Limits::default()) {
             let value = record.map_err(|error| unreadable(&error))?.value;

@@ -100,8 +100,26 @@ impl Damage {
         Ok(Some(damage_at(&base, end, &[])).filter(|it| it.flushed_end.is_some()))
     }
 
+    /// Keeps a copy of the invalid bytes, and removes them. A torn tail is left to the recovery of the log.
+    pub(super) fn set_aside(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        now: Timestamp,
+    ) -> io::Result<()> {
+        // The copy of a torn tail is not worth a failed start.
+        let kept = self.keep_copies(disk, now);
+        if self.flushed_end.is_some() {
+            kept?;
+            self.remove_lost_records(disk, dir)?;
+        } else if self.is_in_snapshot {
+            self.truncate(disk, dir)?;
+        }
+        Ok(())
+    }
+
     /// Copies the invalid bytes and everything after them, durably.
-    pub(super) fn keep_copies(&mut self, disk: &dyn Disk, now: Timestamp) -> io::Result<()> {
+    fn keep_copies(&mut self, disk: &dyn Disk, now: Timestamp) -> io::Result<()> {
         let later = self.later_segments.iter().map(|path| (path, 0));
         for (path, position) in [(&self.segment, self.position)].into_iter().chain(later) {
             if disk.stat(path)?.is_none_or(|stat| stat.len == position) {
@@ -123,14 +141,14 @@ impl Damage {
     }
 
     /// Records the loss, and then truncates the log.
-    pub(super) fn remove_lost_records(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    fn remove_lost_records(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         reached("flushed records of the metadata log are damaged");
         record_loss(disk, dir)?;
         self.truncate(disk, dir)
     }
 
     /// Recovery alone would accept a damaged offset or leader epoch, which the checksum does not cover.
-    pub(super) fn truncate(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    fn truncate(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         for path in self.later_segments.iter().rev() {
             disk.remove_file(path)?;
             disk.sync_dir(dir)?;
@@ -175,6 +193,29 @@ pub(crate) fn valid_positions(
     Ok(0..end.position)
 }
 
+/// The end of the valid records that follow `from` without a gap. `None` if the log begins after that offset.
+pub(super) fn valid_log_end(
+    disk: &dyn Disk,
+    dir: &Path,
+    from: Offset,
+    flushed: OffsetAndEpoch,
+) -> io::Result<Option<OffsetAndEpoch>> {
+    let bases = segment_bases(disk, dir)?;
+    let Some(first) = bases.iter().rposition(|base| *base <= from) else {
+        return Ok(None);
+    };
+
+    let mut end = Place::start_of(bases[first]);
+    for base in &bases[first..] {
+        if *base != end.offset {
+            break;
+        }
+        let file = disk.open(&FileKind::Log.path(dir, *base), OpenMode::Read)?;
+        end = valid_end(&*file, Place { position: 0, ..end }, flushed)?;
+    }
+    Ok(Some(OffsetAndEpoch::new(end.offset.0, end.epoch.0)))
+}
+
 /// The end of the batches from this place on that have a valid checksum and continue one another.
 fn valid_end(file: &dyn File, mut end: Place, flushed: OffsetAndEpoch) -> io::Result<Place> {
     let len = file.len()?;
@@ -206,7 +247,7 @@ fn valid_end(file: &dyn File, mut end: Place, flushed: OffsetAndEpoch) -> io::Re
 }
 
 /// Reads at least the batch at `position`, if its length is possible.
-fn read_batches(file: &dyn File, position: u64, len: u64) -> io::Result<Vec<u8>> {
+pub(super) fn read_batches(file: &dyn File, position: u64, len: u64) -> io::Result<Vec<u8>> {
     let mut prefix = [0; PREFIX_BYTES];
     file.read_at(&mut prefix, position)?;
     let [.., a, b, c, d] = prefix;

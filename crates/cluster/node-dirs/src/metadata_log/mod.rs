@@ -4,13 +4,14 @@
 //! At each start, all batches of the last two segments are checked, even after a clean stop. The reason: a node can
 //! append metadata after its log directories were marked as cleanly stopped. Earlier segments are complete, since a
 //! closed segment is synced before more than the first batches of the next one are written. `damage` decides what
-//! happens if a batch is invalid.
+//! happens if a batch is invalid, and `snapshot_damage` if the latest snapshot is.
 
 mod bootstrap;
 mod damage;
 mod flushed;
 mod recovery_stop;
 mod replay;
+mod snapshot_damage;
 mod snapshots;
 mod users;
 
@@ -38,6 +39,7 @@ pub(crate) use flushed::read_flushed_offset;
 pub(crate) use recovery_stop::clear_recovery_stop;
 pub use recovery_stop::{RECOVERY_STOP_FILE, check_recovery_stop};
 pub use replay::{replay_batch, replay_snapshot};
+pub use snapshot_damage::{SnapshotDamage, check_snapshot};
 pub(crate) use snapshots::complete_snapshot;
 pub use snapshots::remove_part;
 pub use snapshots::{SnapshotWriter, snapshot_file_name};
@@ -116,6 +118,7 @@ pub struct MetadataLog {
     flushed: FlushedOffset,
     /// What was removed when the log was opened.
     damage: Option<Damage>,
+    snapshot_damage: Option<SnapshotDamage>,
     has_lost_records: bool,
 }
 
@@ -137,14 +140,25 @@ impl MetadataLog {
         disk: Arc<dyn Disk>,
         log_dir: &Path,
         options: MetadataLogOptions,
-        has_other_copy: impl FnOnce() -> bool,
+        has_other_copy: impl Fn() -> bool,
         now: Now,
     ) -> Result<(MetadataLog, Opened), Fault> {
         let dir = metadata_partition_dir(log_dir);
         let io = |error| io_fault(&dir, error);
         make_durable_dir(&*disk, log_dir, &dir).map_err(io)?;
-        let recovery_point = recovery_point(&*disk, &dir).map_err(io)?;
         let mut flushed = FlushedOffset::open(&*disk, &dir).map_err(io)?;
+
+        let mut snapshot_damage = SnapshotDamage::find(&*disk, &dir, flushed.get()).map_err(io)?;
+        if let Some(damage) = &mut snapshot_damage {
+            if !damage.is_in_log && !has_other_copy() {
+                return Err(damage.only_copy_fault());
+            }
+            damage
+                .set_aside(&*disk, &dir, &mut flushed, now.wall)
+                .map_err(io)?;
+        }
+
+        let recovery_point = recovery_point(&*disk, &dir).map_err(io)?;
         let mut damage = Damage::find(&*disk, &dir, recovery_point, flushed.get()).map_err(io)?;
         let loss = damage.as_ref().filter(|it| it.flushed_end.is_some());
         let has_lost_records =
@@ -153,15 +167,9 @@ impl MetadataLog {
             return Err(damage::only_copy_fault(&dir, loss));
         }
         if let Some(damage) = &mut damage {
-            // The copy of a torn tail is not worth a failed start.
-            let kept = damage.keep_copies(&*disk, now.wall);
-            if damage.flushed_end.is_some() {
-                kept.and_then(|()| damage.remove_lost_records(&*disk, &dir))
-                    .map_err(io)?;
-            } else if damage.is_in_snapshot {
-                damage.truncate(&*disk, &dir).map_err(io)?;
-            }
+            damage.set_aside(&*disk, &dir, now.wall).map_err(io)?;
         }
+
         let hints = OpenHints {
             clean: false,
             recovery_point,
@@ -189,6 +197,7 @@ impl MetadataLog {
             snapshots,
             flushed,
             damage,
+            snapshot_damage,
             has_lost_records,
         };
         Ok((log, opened))
@@ -197,6 +206,11 @@ impl MetadataLog {
     /// What was removed when the log was opened.
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
+    }
+
+    /// The snapshot that was set aside when the log was opened.
+    pub fn snapshot_damage(&self) -> Option<&SnapshotDamage> {
+        self.snapshot_damage.as_ref()
     }
 
     fn limit_flushed_offset(&mut self, end: Offset) -> Result<(), Fault> {

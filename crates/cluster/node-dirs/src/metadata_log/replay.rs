@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use milena_metadata::{Delta, Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
-use milena_raft::{Fault, MetadataBatch, walk};
+use milena_raft::{ControlRecord, Fault, MetadataBatch, walk};
 
 /// Returns the deltas to publish ([`Loader::load_batch`]).
 pub fn replay_batch(loader: &mut Loader, batch: &MetadataBatch) -> Result<Vec<Delta>, Fault> {
@@ -25,12 +25,21 @@ pub fn replay_snapshot(
     last_record: Provenance,
 ) -> Result<Delta, Fault> {
     let mut image = Image::default();
+    let mut has_footer = false;
     for batch in walk(snapshot) {
-        for value in &batch?.values {
+        let batch = batch?;
+        has_footer = batch.control.contains(&ControlRecord::SnapshotFooter);
+        for value in &batch.values {
             let replayed = image.replay(&decode(value)?);
             replayed.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
     }
+    if !has_footer {
+        return Err(Fault::corrupt(
+            "the metadata snapshot is incomplete: it has no footer",
+        ));
+    }
+
     image.provenance = last_record;
     Ok(loader.replace_image(image))
 }

@@ -13,6 +13,7 @@ use milena_disk::{Disk, File, OpenMode, open_empty};
 use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, SnapshotId};
 
 use super::io_fault;
+use super::snapshot_damage::find_defect;
 
 const SUFFIX: &str = ".checkpoint";
 const PART: &str = ".checkpoint.part";
@@ -202,6 +203,13 @@ impl MetadataSnapshots {
             let missing = io::Error::from(io::ErrorKind::NotFound);
             return Err(io_fault(&path, missing));
         };
+        if let Some(defect) = find_defect(&*file).map_err(|error| io_fault(&path, error))? {
+            return Err(Fault::corrupt(format!(
+                "the snapshot {} from the active controller {defect}. Restart that controller, which then checks its \
+                 copy, and start this node again",
+                snapshot_file_name(id)
+            )));
+        }
         freeze(&*self.disk, &self.dir, id, &*file).map_err(|error| io_fault(&path, error))
     }
 }

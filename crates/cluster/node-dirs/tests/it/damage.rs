@@ -12,16 +12,16 @@ use milena_raft::{Fault, ReplicatedLog, Retention};
 
 use crate::replica::{Replica, at, request};
 
-const DIR: &str = "/data";
-const PARTITION: &str = "/data/one/__cluster_metadata-0";
+pub const DIR: &str = "/data";
+pub const PARTITION: &str = "/data/one/__cluster_metadata-0";
 const SEGMENT: &str = "00000000000000000000.log";
 
-fn port(disk: &SimDisk) -> Arc<dyn Disk> {
+pub fn port(disk: &SimDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
 /// A sole voter with so many flushed batches.
-fn replica_with(batches: usize, segment_bytes: u32) -> (SimDisk, Replica) {
+pub fn replica_with(batches: usize, segment_bytes: u32) -> (SimDisk, Replica) {
     let disk = SimDisk::new(1);
     let request = request(Path::new(DIR), InitialControllers::Unspecified);
     format(&port(&disk), &request, &mut Prng::new(1), Timestamp(1)).unwrap();
@@ -32,7 +32,7 @@ fn replica_with(batches: usize, segment_bytes: u32) -> (SimDisk, Replica) {
     (disk, replica)
 }
 
-fn open(disk: &SimDisk, has_other_copy: bool) -> Result<MetadataLog, Fault> {
+pub fn open(disk: &SimDisk, has_other_copy: bool) -> Result<MetadataLog, Fault> {
     let (dir, options) = (Path::new(DIR).join("one"), MetadataLogOptions::default());
     let opened = MetadataLog::open_replica(port(disk), &dir, options, || has_other_copy, at(1));
     opened.map(|(log, _)| log)

@@ -4,3 +4,4 @@ mod metadata_log;
 mod power;
 mod recovery;
 mod replica;
+mod snapshot_damage;

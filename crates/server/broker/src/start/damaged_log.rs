@@ -1,5 +1,6 @@
 //! Opens the metadata log, and decides whether damaged records can be fetched from another controller.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::Now;
@@ -7,7 +8,7 @@ use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_log::Opened;
 use milena_node_dirs::metadata_log::{
-    Damage, MetadataLog, metadata_partition_dir, read_quorum_state,
+    Damage, MetadataLog, SnapshotDamage, metadata_partition_dir, read_quorum_state,
 };
 use milena_node_dirs::recovery::read_log_contents;
 use milena_raft::{Fault, ReplicatedLog};
@@ -25,6 +26,9 @@ pub(super) fn open(
     let options = metadata_log_options(config);
     let has_other_copy = || has_other_voter(config, &**disk);
     let (log, opened) = MetadataLog::open_replica(disk.clone(), dir, options, has_other_copy, now)?;
+    if let Some(damage) = log.snapshot_damage() {
+        log_snapshot_damage(damage);
+    }
     if let Some(damage) = log.damage() {
         log_damage(damage);
     }
@@ -50,12 +54,25 @@ fn has_other_voter(config: &NodeConfig, disk: &dyn Disk) -> bool {
         || contents().is_ok_and(|it| it.voters.is_some_and(|set| set.ids().any(is_other)))
 }
 
+fn join_paths(paths: &[PathBuf]) -> String {
+    Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ")
+}
+
+fn log_snapshot_damage(damage: &SnapshotDamage) {
+    let copies = join_paths(&damage.copies);
+    let consequence = if damage.is_in_log {
+        "It was set aside, and its records are read from the metadata log instead"
+    } else {
+        "It was set aside with the metadata log, and both will be fetched from the leader"
+    };
+    error!(%copies, "{}. {consequence}. Check the disk", damage.description);
+}
+
 fn log_damage(damage: &Damage) {
     let segment = damage.segment.display();
     let position = damage.position;
     let offset = damage.offset;
-    let copies = Vec::from_iter(damage.copies.iter().map(|path| path.display().to_string()));
-    let copies = copies.join(", ");
+    let copies = join_paths(&damage.copies);
     match damage.flushed_end {
         Some(end) => error!(
             %copies,

@@ -14,6 +14,7 @@ use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{
     ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
+use milena_raft::{SnapshotBuilder, SnapshotId};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{create_topic_on, set_config};
@@ -80,8 +81,10 @@ fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
         ..Provenance::default()
     };
     let removal = batch(9, vec![RemoveTopicRecord { topic_id }.into()]);
+    let time = milena_base::Timestamp(1);
+    let empty = SnapshotBuilder::new(SnapshotId::new(10, 1), time, (0, None), time);
     let snapshot = MetadataEvent::Snapshot {
-        bytes: Default::default(),
+        bytes: empty.finish(time).concat().into(),
         last_record: provenance_at(9),
     };
     for (event, suffix) in [(removal, "-delete"), (snapshot, "-stray")] {

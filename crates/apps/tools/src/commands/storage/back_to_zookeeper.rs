@@ -11,7 +11,7 @@ use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};
 use milena_node_dirs::format::Ensemble;
-use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
+use milena_node_dirs::metadata_log::{bootstrap_records, check_snapshot, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 use milena_zk_migration::{
     FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished,
@@ -166,6 +166,7 @@ fn last_metadata(dir: &Path) -> Result<Image, String> {
     let mut loader = Loader::default();
     let mut end = Offset::ZERO;
     if let Some((offset, name)) = snapshots.max() {
+        check_snapshot(&OsDisk, &dir.join(name)).map_err(|fault| fault.to_string())?;
         replay(&mut loader, &dir.join(name), Offset::ZERO)?;
         end = Offset(offset);
     }
