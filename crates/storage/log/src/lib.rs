@@ -44,6 +44,7 @@ pub use damage::{Damage, DamageKind};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
+pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
     Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,
     RetentionResult, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,

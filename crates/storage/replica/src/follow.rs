@@ -5,7 +5,7 @@
 //! because two fetchers may briefly copy the same partition.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
-use milena_log::{Flush, Log, RemoteState, SourceLogStart};
+use milena_log::{Flush, Log, RemoteState, RemovedRecords, SourceLogStart};
 use milena_records::ValidBatch;
 
 use crate::append::rejection;
@@ -118,8 +118,8 @@ impl Partition {
         let mut inner = self.lock();
         let log = self.unchanged_log(&mut inner, position)?;
         let (target, complete) = truncation_point(log, divergence);
-        self.check_truncation(&mut inner, target, divergence.end_offset);
-        self.truncate_locked(&mut inner, position, target, now)?;
+        let records = self.check_truncation(&mut inner, target, divergence.end_offset);
+        self.truncate_locked(&mut inner, position, target, records, now)?;
         Ok(Truncation {
             log_end: self.reader().log_end(),
             complete,
@@ -133,7 +133,8 @@ impl Partition {
         now: Now,
     ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
-        self.truncate_locked(&mut inner, position, self.high_watermark(), now)?;
+        let offset = self.high_watermark();
+        self.truncate_locked(&mut inner, position, offset, RemovedRecords::Delete, now)?;
         Ok(Truncation {
             log_end: self.reader().log_end(),
             complete: true,
@@ -149,8 +150,8 @@ impl Partition {
     ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
         self.unchanged_log(&mut inner, position)?;
-        self.check_truncation(&mut inner, offset, offset);
-        self.truncate_locked(&mut inner, position, offset, now)
+        let records = self.check_truncation(&mut inner, offset, offset);
+        self.truncate_locked(&mut inner, position, offset, records, now)
     }
 
     /// Drops all records and begins again at the leader's log start offset, which is beyond the end of this log.
@@ -192,6 +193,7 @@ impl Partition {
         inner: &mut Inner,
         position: FetchPosition,
         offset: Offset,
+        records: RemovedRecords,
         now: Now,
     ) -> Result<(), AppendFailure> {
         let offset = self
@@ -200,7 +202,7 @@ impl Partition {
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
         let log = self.follower_log(inner, position.leader_epoch)?;
-        log.truncate_to(offset, now)?;
+        log.truncate(offset, records, now)?;
         // The producer state was reloaded and includes transactions that ended below the high watermark.
         log.on_high_watermark(high_watermark);
         Ok(())

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use milena_base::{Offset, reached};
+use milena_log::RemovedRecords;
 use milena_records::ValidBatch;
 
 use crate::Partition;
@@ -22,22 +23,30 @@ pub fn committed_truncations() -> u64 {
 }
 
 impl Partition {
-    /// Judges a truncation to `to` before it happens. The leader's log reaches at least `leader_end`.
-    pub(crate) fn check_truncation(&self, inner: &mut Inner, to: Offset, leader_end: Offset) {
+    /// Judges a truncation to `to` before it happens. The leader's log reaches at least `leader_end`. The records are
+    /// kept even if only later batches can confirm the loss.
+    pub(crate) fn check_truncation(
+        &self,
+        inner: &mut Inner,
+        to: Offset,
+        leader_end: Offset,
+    ) -> RemovedRecords {
         let removed = to..self.high_watermark();
         if removed.is_empty() {
-            return;
+            return RemovedRecords::Delete;
         }
         let first_batch = self.reader().read(to, 1, removed.end, true);
         if first_batch.is_ok_and(|slice| slice.is_empty()) {
-            return;
+            return RemovedRecords::Delete;
         }
         if leader_end < removed.end {
             inner.truncated = None;
-            return self.report_loss(removed);
+            self.report_loss(removed);
+            return RemovedRecords::Keep;
         }
         let end = inner.truncated.as_ref().map_or(removed.end, |it| it.end);
         inner.truncated = Some(to..end.max(removed.end));
+        RemovedRecords::Keep
     }
 
     /// Judges an earlier truncation by the batches that replace the removed ones. If there are none, compaction has
@@ -141,15 +150,21 @@ mod tests {
             .unwrap();
     }
 
+    fn take_tails(partition: &Partition) -> usize {
+        partition.with_log(Log::take_all_tails).unwrap().len()
+    }
+
     // This is one test because the counter belongs to the process.
     #[test]
     fn only_a_loss_of_records_is_counted() {
         let compacted = follower();
         diverge(&compacted, 20);
         assert_eq!(compacted.high_watermark(), Offset(10));
+        assert_eq!(take_tails(&compacted), 1, "a suspicion is enough");
         // The log now ends after a gap, as it does after a crash.
         diverge(&compacted, 5);
         assert_eq!(compacted.high_watermark(), Offset(5));
+        assert_eq!(take_tails(&compacted), 0);
         replicate(&compacted, 7, 1);
         replicate(&compacted, 20, 3);
         assert_eq!(committed_truncations(), 0);
@@ -163,7 +178,9 @@ mod tests {
         replicate(&replaced, 11, 3);
         assert_eq!(committed_truncations(), 1);
 
-        diverge(&follower(), 1);
+        let lost = follower();
+        diverge(&lost, 1);
+        assert_eq!(take_tails(&lost), 1);
         assert_eq!(committed_truncations(), 2);
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod gate;
 pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;
+pub(crate) mod kept_tails;
 mod log_starts;
 mod lost_records;
 pub(crate) mod permit;

@@ -163,6 +163,9 @@ impl Partitions {
         index: usize,
         now: Now,
     ) -> Result<Option<u64>, Fault> {
+        if let Some(bytes) = self.remove_kept_tails(index) {
+            return Ok(Some(bytes));
+        }
         let mut candidates = self.open_partitions_where(|hosted| hosted.dir() == index);
         candidates.retain(|(id, hosted)| {
             droppable_topics.contains(&id.topic_id)

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, Offset};
 use milena_disk::{Disk, File, Op, OpenMode, SimDisk};
+use milena_log::RemovedRecords;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
@@ -52,7 +53,7 @@ fn create_topic_with_partitions(
 }
 
 /// Writes records of 10,000 bytes, and returns whether all were accepted.
-fn try_produce(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
+pub fn try_produce(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
     try_produce_to(node, topic, 0, records)
 }
 
@@ -85,7 +86,7 @@ fn try_produce_to(node: &mut TestNode, topic: &'static str, index: i32, records:
     })
 }
 
-fn delete_topic(node: &mut TestNode, topic: &'static str) {
+pub fn delete_topic(node: &mut TestNode, topic: &'static str) {
     let request = DeleteTopicsRequest {
         topic_names: vec![topic.into()],
         timeout_ms: 1_000,
@@ -547,4 +548,38 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
     delete_topic(&mut node, "ring");
     assert_eq!(create_topic(&mut node, "ring", &[]), 0);
     assert_eq!(described_value(&mut node, "ring"), None);
+}
+
+/// Gives the topic `kept` 500 kB of truncated records.
+fn truncate_and_keep(node: &mut TestNode) {
+    assert!(try_produce(node, "kept", 50));
+    let mut open = node.parts.broker.partitions.all_open().into_iter();
+    let (_, hosted) = open
+        .find(|(_, hosted)| hosted.partition.name.topic == "kept")
+        .unwrap();
+    let truncated = hosted
+        .partition
+        .with_log(|log| log.truncate(Offset::ZERO, RemovedRecords::Keep, node.now));
+    assert!(truncated.unwrap().unwrap());
+}
+
+#[test]
+fn truncated_records_are_deleted_before_a_segment_is_dropped() {
+    let (sim, mut node) = nearly_full_node();
+    truncate_and_keep(&mut node);
+    assert!(try_produce(&mut node, "ring", 40));
+    assert_eq!(log_start(&mut node, "ring"), 0);
+    let files = sim.files(Path::new("/data/kept-0"));
+    assert!(!files.keys().any(|name| name.contains(".removed-")));
+}
+
+#[test]
+fn truncated_records_stay_until_the_disk_is_full() {
+    let (_sim, mut node) = nearly_full_node();
+    assert_eq!(create_topic(&mut node, "other", &[]), 0);
+    truncate_and_keep(&mut node);
+    node.advance_ms(6000);
+    assert!(!try_produce(&mut node, "other", 70));
+    node.advance_ms(6000);
+    assert!(try_produce(&mut node, "other", 20));
 }

@@ -8,6 +8,7 @@ mod duplicates;
 mod flush;
 mod gaps;
 mod holes;
+pub(crate) mod kept_tails;
 mod open;
 mod proven_start;
 mod recover;
@@ -159,6 +160,7 @@ pub struct Log {
     indexed_to: Offset,
     last_flush: Instant,
     pub(crate) deletions: Vec<Deletion>,
+    kept_tails: Vec<kept_tails::KeptTail>,
     /// The last segment for which timestamps in the future were reported.
     pub(crate) reported_future: Option<Offset>,
     /// The lowest offset to which the log was truncated since the last call of [`Log::cleanable`].

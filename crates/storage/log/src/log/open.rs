@@ -174,7 +174,8 @@ impl LogLoader<'_> {
         let topic_id = loader.topic_id(&listing)?;
         let opened = loader.opened;
         let log = loader.finish(partition, next, topic_id)?;
-        let log = log.into_log(options, now.mono);
+        let mut log = log.into_log(options, now.mono);
+        log.kept_tails = listing.kept_tails;
         Ok((log, opened))
     }
 
@@ -623,6 +624,7 @@ impl Parts {
             indexed_to: self.indexed_to,
             last_flush: now,
             deletions: Vec::new(),
+            kept_tails: Vec::new(),
             reported_future: None,
             truncated_to: None,
             broken: None,

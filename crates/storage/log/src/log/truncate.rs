@@ -5,6 +5,7 @@ use std::sync::Arc;
 use milena_base::{Now, Offset, Plant, planted, reached};
 
 use crate::error::Fault;
+use crate::log::kept_tails::RemovedRecords;
 use crate::log::{Log, Segments};
 use crate::producers::ProducerState;
 use crate::segment::{Appender, Segment};
@@ -16,6 +17,16 @@ impl Log {
     /// The recovery point may decrease. The caller writes the recovery point checkpoint before the next append, since
     /// after a crash, records below that offset are not checked.
     pub fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<bool, Fault> {
+        self.truncate(offset, RemovedRecords::Delete, now)
+    }
+
+    /// Like [`Log::truncate_to`], and can keep the removed records on the disk.
+    pub fn truncate(
+        &mut self,
+        offset: Offset,
+        records: RemovedRecords,
+        now: Now,
+    ) -> Result<bool, Fault> {
         self.check_writable()?;
         if offset >= self.log_end() {
             self.update_epochs(|epochs| epochs.truncate_from_end(offset));
@@ -26,6 +37,11 @@ impl Log {
             return self.truncate_remote_to(offset, now).map(|()| true);
         }
         if offset < self.first_segment_base() {
+            if records == RemovedRecords::Keep {
+                self.shared.generation.bump();
+                let segments = self.shared.segments.load_full();
+                self.delete_from_end(&segments, records, now)?;
+            }
             self.truncate_fully_and_start_at(offset, now)?;
             return Ok(true);
         }
@@ -34,7 +50,7 @@ impl Log {
         let last = segments.partition_point(|segment| segment.base() <= offset) - 1;
         let open_files = segments[last].hold_files();
         let _open_files = self.guard(open_files)?;
-        let result = self.cut(offset, now);
+        let result = self.cut(offset, records, now);
         if result.is_err() {
             // The log may be truncated halfway, so it accepts no more records.
             self.broken
@@ -55,14 +71,19 @@ impl Log {
         }
     }
 
-    fn cut(&mut self, offset: Offset, now: Now) -> Result<(), Fault> {
+    fn cut(&mut self, offset: Offset, records: RemovedRecords, now: Now) -> Result<(), Fault> {
         self.shared.generation.bump();
         let mut segments = Segments::clone(&self.shared.segments.load());
         let retained_count = segments.partition_point(|segment| segment.base() <= offset);
         let removed = segments.split_off(retained_count);
-        let active = Arc::clone(&segments[retained_count - 1]);
         self.lower_end_offsets(offset);
-        self.delete_from_end(&removed, now)?;
+        self.delete_from_end(&removed, records, now)?;
+        let last = &mut segments[retained_count - 1];
+        if records == RemovedRecords::Keep {
+            *last = self.keep_end(last, offset, now.wall)?;
+        }
+        let active = Arc::clone(last);
+
         // The truncation has to be durable. Otherwise a power cut could bring the old records back, directly before a
         // segment that begins where they end. No check would notice that they differ from the leader's log.
         let cut = active.truncate_to(offset).and_then(|()| active.sync_log());
@@ -122,17 +143,26 @@ impl Log {
     pub(super) fn delete_all(&mut self, now: Now) -> Result<(), Fault> {
         self.shared.generation.bump();
         let removed = self.shared.segments.load_full();
-        self.delete_from_end(&removed, now)?;
+        self.delete_from_end(&removed, RemovedRecords::Delete, now)?;
         let cleared = self.snapshots.clear(&self.shared.env);
         self.guard(cleared)
     }
 
     /// Removes the segments durably, the last one first. So the log on the disk never has a gap, which a recovery would
     /// not notice below the recovery point.
-    fn delete_from_end(&mut self, removed: &[Arc<Segment>], now: Now) -> Result<(), Fault> {
-        let mut last_first = removed.iter().rev();
-        last_first
-            .try_for_each(|segment| self.delete_files(std::slice::from_ref(segment), now.mono))
+    fn delete_from_end(
+        &mut self,
+        removed: &[Arc<Segment>],
+        records: RemovedRecords,
+        now: Now,
+    ) -> Result<(), Fault> {
+        for segment in removed.iter().rev() {
+            if records == RemovedRecords::Keep {
+                self.keep_segment(segment, now.wall)?;
+            }
+            self.delete_files(std::slice::from_ref(segment), now.mono)?;
+        }
+        Ok(())
     }
 
     /// Lowers the offsets that readers and recovery use, before the records are removed.

@@ -11,6 +11,7 @@ mod faults;
 mod files;
 mod gaps;
 mod harness;
+mod kept_tails;
 mod log_dir;
 mod model;
 mod old;

@@ -22,6 +22,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::dirs::Dir;
 use crate::partitions::expiry::describe_newest;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::kept_tails::take_due_tails;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
 const LAZY_LOG_OPEN_DELAY: Duration = Duration::from_millis(500);
@@ -455,7 +456,8 @@ fn due_deletions_and_flush(
     is_full: bool,
     now: Now,
 ) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
-    let due_files = log.take_due_deletions(now.mono);
+    let mut due_files = log.take_due_deletions(now.mono);
+    due_files.extend(take_due_tails(log, is_full, now.wall));
     let flush = if log.is_flush_due_by_time(now.mono) || log.has_deferred_writes() && !is_full {
         log.start_flush()
     } else {

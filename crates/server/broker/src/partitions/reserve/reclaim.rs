@@ -1,13 +1,14 @@
 //! Makes room for the metadata log of a starting node whose reserve is used up.
 //!
 //! Without it, the node can neither vote nor register, so it never reaches the point at which retention or the deletion
-//! of a topic could free space. Deleted partitions can be spared, and so can the offset and time indexes of active
-//! segments: recovery after a crash rebuilds them, and keeps them in memory while the disk is full. A log whose older
-//! segments lack theirs would not open.
+//! of a topic could free space. Truncated records and deleted partitions can be spared, and so can the offset and time
+//! indexes of active segments: recovery after a crash rebuilds them, and keeps them in memory while the disk is full. A
+//! log whose older segments lack theirs would not open.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
+use milena_log::KeptTail;
 use milena_log::names::{DirectoryKind, parse_directory};
 use tracing::warn;
 
@@ -27,6 +28,9 @@ impl DiskReserve {
         let has_metadata = |dir: &PathBuf| dir_purpose(dir) == WritePurpose::Metadata;
         if available() >= share / 2 || !dirs.iter().any(has_metadata) {
             return false;
+        }
+        for dir in dirs.iter().take_while(|_| available() < share) {
+            self.remove_kept_tails(dir);
         }
         let (deleted, partitions): (Vec<_>, Vec<_>) =
             dirs.into_iter().partition(|it| is_deleted(it));
@@ -54,6 +58,20 @@ impl DiskReserve {
             available()
         );
         count > 0
+    }
+
+    fn remove_kept_tails(&self, dir: &Path) {
+        let files = self.disk.list(dir).unwrap_or_default().into_iter();
+        for file in files.filter(|file| KeptTail::parse(&file.name).is_some()) {
+            let path = dir.join(file.name);
+            // After a failure, housekeeping tries again and reports it.
+            if self.disk.remove_file(&path).is_ok() {
+                warn!(
+                    "the disk is full: deleted the truncated records in {}",
+                    path.display()
+                );
+            }
+        }
     }
 
     /// A directory that cannot be listed is being deleted, or its failure is reported by its own log.

@@ -8,6 +8,7 @@ use milena_base::{Offset, reached};
 use milena_disk::DirEntry;
 
 use crate::log::gaps::gaps_allowed_by;
+use crate::log::kept_tails::KeptTail;
 use crate::names::{
     CLEANED, DELETED, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, SWAP, leading_offset,
 };
@@ -18,6 +19,7 @@ use crate::segment::{Env, FileLens, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TXN_EN
 pub(super) struct Listing {
     pub segments: BTreeMap<Offset, FileLens>,
     pub snapshots: BTreeSet<Offset>,
+    pub kept_tails: Vec<KeptTail>,
     pub epochs_len: Option<u64>,
     pub metadata_len: Option<u64>,
     /// The offset up to which gaps are allowed, if there is a gap marker file.
@@ -80,7 +82,7 @@ fn add_entry(
         },
         None if entry.name == LEADER_EPOCH_CHECKPOINT => listing.epochs_len = Some(entry.len),
         None if entry.name == PARTITION_METADATA => listing.metadata_len = Some(entry.len),
-        None => {}
+        None => listing.kept_tails.extend(KeptTail::parse(&entry.name)),
     }
 }
 
@@ -130,11 +132,8 @@ fn clean_up(env: &Env, entries: &[DirEntry]) -> io::Result<()> {
     remove(env, &cleaned)?;
     if let Some(covered) = covered_by(env, &complete)? {
         let is_replaced = |entry: &&DirEntry| {
-            let is_plain = ![SWAP, DELETED, CLEANED]
-                .iter()
-                .any(|suffix| entry.name.ends_with(suffix));
-            let offset = leading_offset(&entry.name);
-            !entry.is_dir && is_plain && offset.is_some_and(|offset| covered.contains(&offset))
+            let parsed = FileKind::parse(&entry.name);
+            !entry.is_dir && parsed.is_some_and(|(_, offset)| covered.contains(&offset))
         };
         let replaced: Vec<&DirEntry> = entries.iter().filter(is_replaced).collect();
         remove(env, &replaced)?;
