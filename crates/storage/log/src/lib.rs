@@ -25,6 +25,7 @@ mod damage;
 mod epochs;
 mod error;
 mod failed_sync;
+mod folded_names;
 mod log;
 mod log_dir;
 mod marker;

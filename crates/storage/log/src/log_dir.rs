@@ -14,6 +14,7 @@ use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
 use crate::clean_shutdown;
 use crate::error::{Fault, Malformed};
 use crate::failed_sync::{self, FAILED_SYNC_FILE};
+use crate::folded_names::FoldedNames;
 use crate::log::OpenHints;
 use crate::meta_properties::{self, MetaProperties};
 use crate::names::{self, DirectoryKind};
@@ -55,6 +56,8 @@ pub struct LogDir {
     starts: Mutex<RecordedStarts>,
     /// Copies of partitions that were in progress when the directory was loaded.
     futures: BTreeMap<TopicPartition, PathBuf>,
+    /// Set only if the file system ignores case.
+    folded_names: Option<FoldedNames>,
     /// The number of partitions when the directory was loaded.
     partitions_loaded: usize,
     warnings: Vec<String>,
@@ -108,6 +111,7 @@ impl LogDir {
             lines: Mutex::default(),
             starts: Mutex::default(),
             futures: BTreeMap::new(),
+            folded_names: None,
             partitions_loaded: 0,
             warnings: Vec::new(),
             recovery_points_lost: false,
@@ -135,6 +139,9 @@ impl LogDir {
                     reached("the checkpoint of the recovery points is damaged");
                 }
             }
+        }
+        if self.ignores_case()? {
+            self.folded_names = Some(FoldedNames::new(&self.disk.list(&self.path)?));
         }
         let mut existing = BTreeSet::new();
         for entry in self.disk.list(&self.path)? {
@@ -340,6 +347,31 @@ self.path.join(Checkpoint::LogStart.file()).display(), start.log_start));
     pub fn partition_removed(&self, partition: &TopicPartition) {
         self.lines().partition_removed(partition);
         self.starts().remove(partition);
+        if let Some(names) = &self.folded_names
+            && matches!(self.disk.stat(&self.partition_path(partition)), Ok(None))
+        {
+            names.release(partition);
+        }
+    }
+
+    fn ignores_case(&self) -> io::Result<bool> {
+        let other_spelling = self.path.join(LOCK.to_ascii_uppercase());
+        Ok(self.disk.stat(&other_spelling)?.is_some())
+    }
+
+    /// Reserves the name of a partition's directory until [`LogDir::partition_removed`]. The error is another partition
+    /// that has the same directory, because the file system ignores case.
+    pub fn claim_name(&self, partition: &TopicPartition) -> Result<(), TopicPartition> {
+        self.folded_names
+            .as_ref()
+            .map_or(Ok(()), |names| names.claim(partition))
+    }
+
+    /// Whether [`LogDir::claim_name`] would fail.
+    pub fn has_name_conflict(&self, partition: &TopicPartition) -> bool {
+        self.folded_names
+            .as_ref()
+            .is_some_and(|names| names.has_other_owner(partition))
     }
 
     /// Whether a checkpoint may still have a line of a deleted partition. Writing all checkpoints removes these lines.

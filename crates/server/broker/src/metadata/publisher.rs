@@ -24,6 +24,7 @@ mod empty_logs;
 mod initial;
 mod logs;
 mod losses;
+mod name_conflicts;
 mod opening;
 mod preload;
 mod retry;

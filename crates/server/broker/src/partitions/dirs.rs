@@ -231,8 +231,10 @@ impl Dirs {
     }
 
     pub(crate) fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
-        let path = self.dirs[index].log_dir.partition_path(partition);
-        matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
+        let log_dir = &self.dirs[index].log_dir;
+        let path = log_dir.partition_path(partition);
+        !log_dir.has_name_conflict(partition)
+            && matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
     }
 
     /// The one of the `searched` directories that holds a partition's log. `assigned` comes from the metadata. If only a

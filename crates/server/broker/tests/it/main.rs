@@ -14,6 +14,7 @@ mod full_disk;
 mod group_acls;
 mod group_commit;
 mod hung_directories;
+mod ignored_case;
 mod keys;
 mod lag_sampler;
 mod large_requests;

@@ -152,6 +152,10 @@ impl Moves {
         if partitions.dirs.all().iter().any(|dir| dir.is_offline()) {
             return Err(ErrorCode::KafkaStorageError); // one of them may hold a copy already
         }
+        if let Err(owner) = partitions.dirs.get(target_dir).log_dir.claim_name(&name) {
+            warn!(partition = %name, "cannot move the log to {path}, which has {owner} and ignores case");
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let created = self.create_future_log(id, &hosted, target_dir, now);
         let log = created.map_err(|error| match error {
             CopyError::Fault(fault) => {

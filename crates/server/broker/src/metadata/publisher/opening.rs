@@ -48,6 +48,9 @@ impl Publisher {
         let settings = self.cached_topic_settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
         let dir = self.choose_dir(id, name, assigned_dir, now, out)?;
+        if !self.claim_name(dir, id, name, now) {
+            return None;
+        }
         let is_reported = assigned_dir == partitions.dirs.get(dir).id;
         let Some(opened) = self.open_in_dir(dir, id, name, options, now, out) else {
             // If the directory fails, the controller can then elect another leader.

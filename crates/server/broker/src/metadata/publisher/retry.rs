@@ -24,6 +24,8 @@ pub(super) struct PendingRetries {
     /// The directories in which a log has failed to open, or is still being opened. It must not be created elsewhere.
     open_dirs: BTreeMap<TopicIdPartition, usize>,
     pub late_opens: BTreeMap<TopicIdPartition, LateResult<OpenedLog>>,
+    /// The replicas whose conflict with the name of another topic has been logged.
+    pub name_conflicts: BTreeSet<TopicIdPartition>,
     /// The replicas that are still to be removed, with their log directories.
     removals: BTreeMap<TopicIdPartition, (TopicPartition, usize)>,
     dirs_with_removals: BTreeSet<usize>,
@@ -45,6 +47,7 @@ impl PendingRetries {
     pub(super) fn end_open(&mut self, id: TopicIdPartition) {
         self.open_dirs.remove(&id);
         self.late_opens.remove(&id);
+        self.name_conflicts.remove(&id);
     }
 
     pub(super) fn defer_role_change(&mut self, id: TopicIdPartition, now: Now) {
