@@ -20,7 +20,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 use crate::configs::Configs;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
-    BackupHealth, Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
+    BackupHealth, Broker, Fetched, LoadFailure, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
     StoredReplica, TOPIC_KEYS, Topic,
 };
 
@@ -285,6 +285,10 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
             pending_upload_bytes: partition.pending_upload_size.try_into().ok(),
             held_tombstones: partition.held_tombstones.max(0) as u64,
             is_future: partition.is_future_key,
+            load_failure: partition.load_error.as_ref().map(|cause| LoadFailure {
+                cause: cause.to_string(),
+                remedy: partition.load_remedy.as_deref().unwrap_or_default().into(),
+            }),
         })
     });
     LogDir {

@@ -136,6 +136,14 @@ pub struct StoredReplica {
     pub held_tombstones: u64,
     /// Whether this is the copy that a move between log directories is writing.
     pub is_future: bool,
+    pub load_failure: Option<LoadFailure>,
+}
+
+/// Why a coordinator cannot load a replica of its internal topic. Apache Kafka does not report this.
+#[derive(Clone, Debug)]
+pub struct LoadFailure {
+    pub cause: String,
+    pub remedy: String,
 }
 
 #[derive(Clone, Debug)]

@@ -112,6 +112,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.runtime.epoch(shard)
     }
 
+    /// Returns once why a shard has failed to load: its log could not be read, or a record could not be decoded.
+    pub fn take_load_error(&mut self, shard: i32) -> Option<String> {
+        self.runtime.take_load_error(shard)
+    }
+
     /// When the next [`Event::Tick`] is due. An earlier tick is harmless.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.runtime.next_deadline()

@@ -18,7 +18,7 @@ const PART_BYTES: usize = 8 << 20;
 /// The length of the prefix of a compressed key or value that is read first.
 pub const PREFIX_BYTES: usize = 1 << 20;
 
-/// Reads the records of complete batches, and passes them to `on_part` in one or more parts, each for an
+/// Verifies the checksums of complete batches, and passes their records to `on_part` in one or more parts, each for an
 /// [`crate::Event::Records`]. The error describes the corruption, or is the error of `on_part`.
 ///
 /// `is_truncated` receives the prefix of a large record, and returns whether parsing reaches the end of its key or
@@ -32,6 +32,7 @@ pub fn read_batches(
     let mut part_bytes = 0;
     for batch in batches(bytes) {
         let batch = batch.map_err(|error| error.to_string())?;
+        batch.check_crc().map_err(|error| error.to_string())?;
         for record in records(&batch, &is_truncated) {
             let (offset, record) = record.map_err(|error| error.to_string())?;
             part_bytes += size_of::<LoadedRecord>() + payload_bytes(&record);

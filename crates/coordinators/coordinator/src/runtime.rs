@@ -37,6 +37,8 @@ enum LoadState<S: Shard> {
 struct LeaderPartition<S: Shard> {
     epoch: Epoch,
     load_state: LoadState<S>,
+    /// Why the load has failed, until the owner takes it.
+    load_error: Option<String>,
     /// Its deadline in [`Runtime::deadlines`]; [`Instant::NEVER`] if it has none there.
     deadline: Instant,
 }
@@ -120,6 +122,10 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    pub(crate) fn take_load_error(&mut self, shard: i32) -> Option<String> {
+        self.shards.get_mut(&shard)?.load_error.take()
+    }
+
     /// The leader epoch of a partition that this node leads.
     pub fn epoch(&self, shard: i32) -> Option<Epoch> {
         self.shards.get(&shard).map(|partition| partition.epoch)
@@ -191,6 +197,7 @@ impl<S: Shard> Runtime<S> {
         let partition = LeaderPartition {
             epoch,
             load_state,
+            load_error: None,
             deadline,
         };
         self.shards.insert(shard, partition);
@@ -240,6 +247,7 @@ impl<S: Shard> Runtime<S> {
         if let Err(reason) = slot.load(records, high_watermark) {
             tracing::error!(shard, "failed to load a coordinator partition: {reason}");
             partition.load_state = LoadState::Failed;
+            partition.load_error = Some(reason);
         }
     }
 
@@ -268,6 +276,7 @@ impl<S: Shard> Runtime<S> {
             }
             Err(reason) => {
                 tracing::error!(shard, "failed to read a coordinator partition: {reason}");
+                partition.load_error = Some(reason);
             }
         }
     }

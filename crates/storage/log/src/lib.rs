@@ -26,6 +26,7 @@ mod epochs;
 mod error;
 mod failed_sync;
 mod folded_names;
+mod invalid_bytes;
 mod log;
 mod log_dir;
 mod marker;
@@ -45,6 +46,7 @@ pub use damage::{Damage, DamageKind};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
+pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
     Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,

@@ -8,6 +8,7 @@ mod backups;
 mod brokers;
 mod compaction;
 mod connections;
+mod coordinators;
 mod demotions;
 mod disks;
 mod jmx_exporter;
@@ -65,6 +66,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     connections::check(snapshot, report);
     memory::check(snapshot, report);
     jmx_exporter::check(snapshot, report);
+    coordinators::check(snapshot, report);
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);
     topic_policy::check(snapshot, command, report);

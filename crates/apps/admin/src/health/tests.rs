@@ -7,7 +7,7 @@ use milena_protocol::describe_log_dirs_response::ExporterProblem;
 use super::*;
 use crate::fixtures::{self, config};
 use crate::reassignments::Reassignment;
-use crate::snapshot::{Broker, LogDir, RemoteFailure, ReplicaState, StoredReplica};
+use crate::snapshot::{Broker, LoadFailure, LogDir, RemoteFailure, ReplicaState, StoredReplica};
 
 const ALL: &[i32] = &[1, 2, 3];
 
@@ -92,6 +92,25 @@ fn a_backup_is_healthy_only_if_it_is_recent_and_every_broker_writes_its_part() {
         &run_checks(&snapshot),
         &["Remote storage has a second writer"],
     );
+}
+
+#[test]
+fn a_failed_load_is_a_problem_with_the_remedy_of_its_broker() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "__consumer_offsets", ALL, ALL, "2");
+    dir(&mut snapshot, 1).replicas.push(StoredReplica {
+        partition: TopicPartition::new("__consumer_offsets", 0),
+        load_failure: Some(LoadFailure {
+            cause: "a file is damaged".into(),
+            remedy: "Stop broker 1.".into(),
+        }),
+        ..StoredReplica::default()
+    });
+
+    let report = run_checks(&snapshot);
+    assert_findings(&report, &["Broker 1 cannot load __consumer_offsets-0"]);
+    assert_eq!(report.findings[0].remedy, "Stop broker 1.");
+    assert!(!report.is_healthy());
 }
 
 #[test]

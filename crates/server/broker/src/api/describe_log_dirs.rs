@@ -188,9 +188,12 @@ fn topics_in_dir(
 
 fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
     let tier_stats = broker.view.counts.tiering.partition(hosted.partition.id);
+    let (load_error, load_remedy) = broker.partitions.explain_load_failure(hosted).unzip();
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
         partition_size: hosted.partition.reader().size_bytes() as i64,
+        load_error: load_error.map(Str::from),
+        load_remedy: load_remedy.map(Str::from),
         remote_size: tier_stats.map_or(-1, |tier_stats| tier_stats.remote.bytes as i64),
         pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
         held_tombstones: hosted.held_tombstones().count() as i64,

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{Epoch, Now, Offset, TopicIdPartition};
 use milena_coordinator::{Event, LoadedRecord, LogEnd, read_batches};
-use milena_records::batches;
+use milena_log::ReadError;
+use milena_records::{BatchHeader, batches};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
+use crate::coordinators::diagnosis::Diagnosis;
 use crate::coordinators::prefixes::is_truncated;
 use crate::events::coordinators::{Deferred, LogEvent};
 use crate::events::mailbox::Action;
@@ -43,6 +45,8 @@ struct Load {
     epoch: Epoch,
     hosted: Arc<Hosted>,
     next_offset: Offset,
+    /// The log end offset when the read of its last buffer began.
+    read_end: Offset,
     records: usize,
     /// Whether its next buffer is being read or replayed.
     has_buffer: bool,
@@ -74,9 +78,7 @@ impl Loader {
         out: &mut Outbox,
     ) {
         self.loads.retain(|load| load.shard != shard);
-        let topic_id = self.broker.view.topic_id(self.topic);
-        let id = topic_id.map(|id| TopicIdPartition::new(id, shard));
-        match id.and_then(|id| self.broker.partitions.hosted(id)) {
+        match self.hosted(shard) {
             Some(hosted) => {
                 self.last_load_id += 1;
                 let load = Load {
@@ -84,6 +86,7 @@ impl Loader {
                     shard,
                     epoch,
                     next_offset: hosted.partition.reader().log_start(),
+                    read_end: Offset::ZERO,
                     hosted,
                     records: 0,
                     has_buffer: false,
@@ -96,6 +99,24 @@ impl Loader {
             }
         }
         self.start_reads(out);
+    }
+
+    fn hosted(&self, shard: i32) -> Option<Arc<Hosted>> {
+        let topic_id = self.broker.view.topic_id(self.topic)?;
+        self.broker
+            .partitions
+            .hosted(TopicIdPartition::new(topic_id, shard))
+    }
+
+    /// Ends a load that has failed, and looks for its remedy.
+    pub(super) fn diagnose(&mut self, shard: i32, reason: String, out: &mut Outbox) {
+        self.cancel(shard, out);
+        if let Some(hosted) = self.hosted(shard)
+            && hosted.partition.role().is_leader
+        {
+            let diagnosis = Diagnosis::begin(self.broker.clone(), hosted, reason);
+            out.post(Action::Deferred(Box::new(diagnosis)));
+        }
     }
 
     /// Ends the load of a partition that this broker no longer leads.
@@ -148,6 +169,7 @@ impl Loader {
             Err(_) if load.hosted.partition.role().leader_epoch > epoch => {}
             Err(reason) => deliver(self.failure(shard, epoch, reason)),
             Ok(_) => {
+                load.hosted.load_failure.store(None);
                 if records > 0 {
                     info!(partition = shard, records, "loaded {}", self.contents);
                 }
@@ -183,11 +205,13 @@ impl Loader {
             }
             busy_dirs.push(load.hosted.dir());
             load.has_buffer = true;
+            load.read_end = load.hosted.partition.reader().log_end();
             out.post(Action::Deferred(Box::new(BufferRead {
                 topic: self.topic,
                 load_id: load.id,
                 hosted: load.hosted.clone(),
                 offset: load.next_offset,
+                end: load.read_end,
                 bytes_max: self.buffer_bytes,
             })));
         }
@@ -200,6 +224,19 @@ impl Load {
         offset.ok_or_else(|| "this broker is not the leader of the partition".into())
     }
 
+    /// The checksum does not cover the base offset. With a wrong one, the load would skip records.
+    fn advance_past(&mut self, header: &BatchHeader) -> Result<(), String> {
+        if !(self.next_offset..self.read_end).contains(&header.last_offset()) {
+            return Err(format!(
+                "the batch at offset {} has the base offset {}",
+                self.next_offset,
+                header.base_offset()
+            ));
+        }
+        self.next_offset = header.next_offset();
+        Ok(())
+    }
+
     /// Replays the first batches. Returns the rest, if it contains a whole batch.
     fn replay_part(
         &mut self,
@@ -207,6 +244,11 @@ impl Load {
         mut bytes: Bytes,
         deliver: &mut impl FnMut(Event),
     ) -> Result<Option<Bytes>, String> {
+        if bytes.is_empty() {
+            self.next_offset = self.read_end;
+            return Ok(None);
+        }
+
         let start_offset = self.next_offset;
         let mut length = 0;
         let mut count = 0;
@@ -217,7 +259,7 @@ impl Load {
         {
             length += batch.bytes().len();
             count += i64::from(batch.header().count());
-            self.next_offset = batch.header().next_offset();
+            self.advance_past(batch.header())?;
         }
         if self.next_offset == start_offset {
             return Err("a batch is truncated".into());
@@ -261,16 +303,32 @@ struct BufferRead {
     load_id: u64,
     hosted: Arc<Hosted>,
     offset: Offset,
+    end: Offset,
     bytes_max: u32,
 }
 
 impl BufferRead {
+    /// The result is empty if the remaining offsets are a gap.
     fn read(&self) -> Result<Bytes, String> {
         let reader = self.hosted.partition.reader();
-        let read = reader.read(self.offset, self.bytes_max, reader.log_end(), true);
-        let slice = read.map_err(|error| format!("{error:?}"))?;
-        let file = slice.file.ok_or("a batch can't be found")?;
-        Ok(file.read().map_err(|error| error.to_string())?.into())
+        let read = reader.read(self.offset, self.bytes_max, self.end, true);
+        let slice = read.map_err(|error| match error {
+            ReadError::Damaged(damage) => damage.to_string(),
+            other => format!("{other:?}"),
+        })?;
+
+        let skipped_to = if slice.is_empty() {
+            self.end
+        } else {
+            slice.segment_base
+        };
+        let is_incomplete = reader.has_incomplete_batch(self.offset..skipped_to);
+        if is_incomplete.map_err(|error| error.to_string())? {
+            return Err(format!("the batch at offset {} is incomplete", self.offset));
+        }
+
+        let bytes = slice.file.map_or(Ok(Vec::new()), |file| file.read());
+        Ok(bytes.map_err(|error| error.to_string())?.into())
     }
 }
 

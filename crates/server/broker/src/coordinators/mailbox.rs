@@ -258,10 +258,15 @@ impl<D: CoordinatorHooks> Coordinator<D> {
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Load {
-                load_id, batches, ..
+                shard,
+                load_id,
+                batches,
             } => {
                 let deliver = |event| self.dispatcher.step(event, now);
                 self.loader.replay(load_id, batches, deliver, out);
+                if let Some(reason) = self.dispatcher.take_load_error(shard) {
+                    self.loader.diagnose(shard, reason, out);
+                }
             }
             LogEvent::Appended {
                 shard,

@@ -3,6 +3,7 @@
 pub(crate) mod appends;
 pub(crate) mod client_requests;
 pub(crate) mod coordinator_log;
+mod diagnosis;
 pub(crate) mod group_states;
 pub(crate) mod groups;
 mod lanes;

@@ -10,6 +10,7 @@ use milena_replica::Partition;
 
 use super::delayed_removal::DelayedOffset;
 use super::held_tombstones::HeldTombstones;
+use super::load_failure::LoadFailure;
 use crate::counters::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
 
@@ -24,6 +25,7 @@ pub struct Hosted {
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
     held_tombstones: Mutex<HeldTombstones>,
+    pub(crate) load_failure: ArcSwapOption<LoadFailure>,
     pub(super) removable_end: Mutex<DelayedOffset>,
     /// How often `delete.retention.ms` has changed.
     retention_changes: AtomicU64,
@@ -55,6 +57,7 @@ impl Hosted {
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
             held_tombstones: Mutex::default(),
+            load_failure: ArcSwapOption::empty(),
             removable_end: Mutex::default(),
             retention_changes: AtomicU64::new(0),
             lag: AtomicI64::new(0),

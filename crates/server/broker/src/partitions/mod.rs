@@ -12,6 +12,7 @@ pub(crate) mod held_tombstones;
 pub(crate) mod hosted;
 pub(crate) mod io_health;
 pub(crate) mod kept_tails;
+pub(crate) mod load_failure;
 mod log_starts;
 mod lost_records;
 pub(crate) mod permit;

@@ -8,6 +8,7 @@ mod cleaner_panic;
 mod cold_reads;
 mod demotion;
 mod disks;
+mod failed_loads;
 mod first_batches;
 mod follower_reads;
 mod full_disk;
