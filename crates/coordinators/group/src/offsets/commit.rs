@@ -19,19 +19,23 @@ pub(crate) fn commit(
         -1 => -1,
         retention => now.wall.0.saturating_add(retention),
     };
+    // The keys share one copy of each name, which can be much longer than an offset.
+    let group = attempt.request.group_id.detached();
     let mut records = Vec::new();
     let mut topics = Vec::with_capacity(attempt.request.topics.len());
     for topic in &attempt.request.topics {
+        // The response waits for the commit, and a slice would keep the whole request in memory.
+        let name = topic.name.detached();
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let too_large = attempt.metadata_too_large(partition);
             if !too_large {
                 records.push(GroupRecord::Offset {
-                    key: OffsetKey::new(
-                        &attempt.request.group_id,
-                        &topic.name,
-                        partition.partition_index,
-                    ),
+                    key: OffsetKey {
+                        group: group.clone(),
+                        topic: name.clone(),
+                        partition: partition.partition_index,
+                    },
                     value: Some(OffsetCommitValue {
                         topic_id: topic.topic_id,
                         expire_timestamp,
@@ -49,8 +53,7 @@ pub(crate) fn commit(
             });
         }
         topics.push(OffsetCommitResponseTopic {
-            // The response waits for the commit, and a slice would keep the whole request in memory.
-            name: topic.name.detached(),
+            name,
             topic_id: topic.topic_id,
             partitions,
         });

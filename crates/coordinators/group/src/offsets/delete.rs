@@ -18,8 +18,10 @@ impl Offsets {
         group: &dyn GroupKind,
         records: &mut Vec<GroupRecord>,
     ) -> Vec<OffsetDeleteResponseTopic> {
+        let group_id = request.group_id.detached();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
+            let name = topic.name.detached();
             let error = if group.is_subscribed_to(&topic.name) {
                 ErrorCode::GroupSubscribedToTopic
             } else {
@@ -27,7 +29,11 @@ impl Offsets {
             };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let key = OffsetKey::new(&request.group_id, &topic.name, partition.partition_index);
+                let key = OffsetKey {
+                    group: group_id.clone(),
+                    topic: name.clone(),
+                    partition: partition.partition_index,
+                };
                 if error.is_none() && self.contains(&key) {
                     records.push(GroupRecord::offset_tombstone(key));
                 }
