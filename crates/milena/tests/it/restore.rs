@@ -607,3 +607,43 @@ fn restore_three_nodes(bucket: &Path) -> ([NodeDir; 3], String) {
     }
     (node_dirs, printed)
 }
+
+#[test]
+fn a_cluster_before_3_9_gets_a_dynamic_quorum_while_only_the_restored_node_runs() {
+    let bucket = tempfile::tempdir().unwrap();
+    let static_node = || {
+        let ports = free_ports::<1>();
+        let node_dir = with_backups(node_dir(1, "broker,controller", &ports), bucket.path());
+        node_dir.with(
+            "controller.quorum.voters",
+            &format!("1@127.0.0.1:{}", ports[0]),
+        )
+    };
+    let original = static_node();
+    let cluster_id = Uuid([7; 16]).to_string();
+    let file = properties_file(&original);
+    let (succeeded, printed) = milena(&[
+        "kafka-storage",
+        "format",
+        "-t",
+        &cluster_id,
+        "-c",
+        &file,
+        "--release-version",
+        "3.7",
+    ]);
+    assert!(succeeded, "{printed}");
+    let node = original.start();
+    wait_for_backup(bucket.path());
+    node.stop();
+
+    let restored = static_node();
+    let printed = restore_ok(&restored, &["--brokers", "1,2"]);
+    assert!(printed.contains("The quorum is static"), "{printed}");
+    let node = restored.start();
+    for feature in ["metadata.version=21", "kraft.version=1"] {
+        let (status, output, errors) =
+            tool(&node, "kafka-features", &["upgrade", "--feature", feature]);
+        assert_eq!(status, 0, "{output}{errors}");
+    }
+}

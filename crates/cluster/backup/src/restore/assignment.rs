@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::{Image, Partition};
+use milena_protocol::register_broker_record::BrokerFeature;
 use milena_protocol::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
 
 use super::Plan;
@@ -12,6 +13,18 @@ use crate::Error;
 /// The first broker is registered with this epoch and has it in its clean-shutdown marker. The controller would
 /// otherwise remove it from the ISR and wait for the empty replicas.
 pub(super) const BROKER_EPOCH: i64 = 1;
+
+/// Without features, a broker that has not started yet would block every upgrade. But a node that is also a controller
+/// cannot start before an upgrade has made a static quorum dynamic.
+fn supported_features() -> Vec<BrokerFeature> {
+    let all = milena_metadata::supported_features().into_iter();
+    all.map(|(name, levels)| BrokerFeature {
+        name: name.into(),
+        min_supported_version: levels.min,
+        max_supported_version: levels.max,
+    })
+    .collect()
+}
 
 /// The metadata in which the first broker is a replica of every partition.
 pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> {
@@ -24,6 +37,7 @@ pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> 
             broker_epoch: BROKER_EPOCH,
             rack: racks.get(&broker_id).and_then(|broker| broker.rack.clone()),
             fenced: true,
+            features: supported_features(),
             ..RegisterBrokerRecord::default()
         }))?;
     }
