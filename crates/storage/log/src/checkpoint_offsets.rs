@@ -82,6 +82,14 @@ impl CheckpointOffsets {
         }
     }
 
+    /// Notes a partition that existed at the clean shutdown, and has no directory now. Unless a line shows that it was
+    /// empty, it may have had records.
+    pub fn mark_missing_since_shutdown(&mut self, partition: &TopicPartition) {
+        if !self.is_stale(partition) {
+            self.lost.insert(partition.clone());
+        }
+    }
+
     /// Whether a partition of this name had records according to the files, but no directory when they were read.
     pub fn was_lost(&self, partition: &TopicPartition) -> bool {
         self.lost.contains(partition)

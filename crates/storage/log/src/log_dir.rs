@@ -180,14 +180,20 @@ impl LogDir {
             ));
             RecordedStarts::new()
         });
+
+        for partition in starts.keys().filter(|name| !existing.contains(*name)) {
+            self.lines().mark_missing_since_shutdown(partition);
+        }
         starts.retain(|partition, _| existing.contains(partition));
 
         for (partition, start) in &starts {
             let replaced = self.lines().limit_log_start(partition, start.log_start);
             if let Some(wrong) = replaced {
                 self.warnings.push(format!(
-"ignoring the offset {wrong} of {partition} in {}: the log started at {} at the last shutdown",
-self.path.join(Checkpoint::LogStart.file()).display(), start.log_start));
+                    "ignoring the offset {wrong} of {partition} in {}: the log started at {} at the last shutdown",
+                    self.path.join(Checkpoint::LogStart.file()).display(),
+                    start.log_start
+                ));
             }
         }
         self.starts = Mutex::new(starts);

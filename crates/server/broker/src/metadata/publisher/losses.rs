@@ -5,6 +5,7 @@
 //! because a new or reassigned replica has none either. One of these facts is required:
 //!
 //! - The directory is missing, and a checkpoint shows that it had records.
+//! - The directory and its checkpoint lines are missing, and the clean shutdown file names it.
 //! - The directory is missing, and the metadata places it in a log directory that this broker no longer has.
 //! - The directory has records, but is set aside because `partition.metadata` names another topic id.
 //! - The log ends below the high watermark of a clean shutdown.

@@ -85,6 +85,20 @@ fn a_checkpoint_that_is_too_high_deletes_nothing() {
 }
 
 #[test]
+fn a_directory_that_was_removed_with_the_checkpoints_is_known_to_be_lost() {
+    let stopped = Stopped::new();
+    restart(&stopped);
+    let disk = &stopped.0.disk;
+    disk.remove_dir_all(&stopped.0.dir()).unwrap();
+    disk.remove_file(&Path::new(ROOT).join(LOG_START_CHECKPOINT))
+        .unwrap();
+
+    let mut dir = LogDir::lock(disk.clone(), Path::new(ROOT)).unwrap();
+    dir.load().unwrap();
+    assert!(dir.was_partition_lost(&partition()));
+}
+
+#[test]
 fn nothing_is_recorded_after_a_crash_another_release_or_a_flipped_bit() {
     let marker = Path::new(ROOT).join(clean_shutdown::FILE);
     let crashed = without_first_segment();
