@@ -305,10 +305,10 @@ impl Log {
         }
         match removal {
             Removal::Records => {
-                self.raise_log_start(start);
-                // The missing records are newer than the expired ones, so other replicas must keep them.
-                if let Some(hole) = hole {
-                    self.mark_missing_from(hole.offsets.start);
+                match hole {
+                    // The missing records are newer than the expired ones, so other replicas must keep them.
+                    Some(hole) => self.start_after_hole(hole.offsets),
+                    None => self.raise_log_start(start),
                 }
                 if self.options.may_be_tiered || self.options.tiering.is_some() {
                     // After a crash, a tiered log starts at its first leader epoch, and would expect these records in
@@ -335,9 +335,13 @@ impl Log {
     }
 
     pub(super) fn raise_log_start(&mut self, offset: Offset) {
-        if offset <= self.log_start() {
-            return;
+        if offset > self.log_start() {
+            self.apply_log_start(offset);
         }
+    }
+
+    /// Sets the log start offset, and forgets the epochs and the producer state below it.
+    pub(super) fn apply_log_start(&mut self, offset: Offset) {
         self.set_log_start(offset);
         self.update_epochs(|epochs| epochs.truncate_from_start(offset));
         self.producers.remove_replicated(offset);

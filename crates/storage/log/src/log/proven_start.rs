@@ -8,6 +8,7 @@
 //! Everything else uses the real one, so that consumers and new replicas can proceed if an operator has removed the
 //! segments everywhere. Retention and DeleteRecords raise both.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use milena_base::Offset;
@@ -22,8 +23,9 @@ impl LogReader {
     /// The offset below which other copies of this log may delete their records. It is lower than the log start offset
     /// only if this replica has lost its first segments.
     pub fn proven_start(&self) -> Offset {
-        let missing_from = Offset(self.shared.missing_from.load(Ordering::Acquire));
-        missing_from.min(self.log_start())
+        // The writer stores them in the opposite order.
+        let start = self.log_start();
+        start.min(Offset(self.shared.missing_from.load(Ordering::Acquire)))
     }
 
     /// The records between the proven start and the log start offset, if there are any.
@@ -81,6 +83,18 @@ impl Log {
             self.dir().display(),
             self.log_start() - 1
         );
+    }
+
+    /// Raises the log start offset to the end of a hole, and the proven start to its beginning. Fetches take no lock,
+    /// so the proven start must not be higher even for a moment.
+    pub(super) fn start_after_hole(&mut self, hole: Range<Offset>) {
+        self.shared
+            .missing_from
+            .store(hole.start.0, Ordering::Release);
+        self.shared.log_start.store(hole.end.0, Ordering::Release);
+
+        self.apply_log_start(hole.end);
+        self.mark_missing_from(hole.start);
     }
 
     /// Applies a deletion up to `offset` to the records that this log lacks.
