@@ -526,7 +526,7 @@ impl RemoteLogManager {
         let pending_upload_bytes = not_uploaded.map(|segment| u64::from(segment.size)).sum();
         let remote = self.remote_log(id);
         let started_at = self.storage.runtime().now().mono;
-        let expiry = plan::expire(
+        let mut expiry = plan::expire(
             &remote,
             &view.local,
             pending_upload_bytes,
@@ -540,6 +540,9 @@ impl RemoteLogManager {
         if expiry.log_start.log_start() == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, newest, out)
         {
+            if let Some(missing) = view.hosted.partition.reader().missing_start() {
+                expiry.keep(missing.offsets);
+            }
             self.set_expired_segments(id, expiry.segments, now);
             self.publish_tier_stats(
                 id,

@@ -1,5 +1,7 @@
 //! Chooses the remote segments to delete.
 
+use std::ops::Range;
+
 use milena_base::{Offset, Timestamp};
 use milena_config::TopicSettings;
 
@@ -32,6 +34,14 @@ pub struct Expiry<'a> {
     pub log_start: ExpiredBelow,
     /// In ascending order, so that an interrupted deletion leaves no gap.
     pub segments: Vec<&'a Entry>,
+}
+
+impl Expiry<'_> {
+    /// Keeps the segments with any of these offsets, which are below the log start only because the leader has lost them.
+    pub fn keep(&mut self, lost: Range<Offset>) {
+        self.segments
+            .retain(|entry| entry.end < lost.start || entry.start >= lost.end);
+    }
 }
 
 /// Applies retention, and collects the segments that the log does not need. `unsent_bytes` is the size of the local

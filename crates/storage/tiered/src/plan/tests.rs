@@ -82,6 +82,17 @@ fn retention_counts_both_tiers_and_overlaps_once() {
 }
 
 #[test]
+fn a_leader_keeps_the_segments_with_records_that_it_has_lost() {
+    let remote = log_of(&hundreds(4));
+    let log = local(300, 300, 450, &[(0, 0)]);
+    let mut expiry = expire(&remote, &log, 0, Retention::default(), Timestamp(0));
+    assert_eq!(starts(&expiry), (300, vec![0, 100, 200]));
+
+    expiry.keep(Offset(199)..Offset(300));
+    assert_eq!(starts(&expiry), (300, vec![0]));
+}
+
+#[test]
 fn the_log_start_passes_deleted_segments_but_not_unknown_ones() {
     let segments = hundreds(4);
     let mut shard = shard_of(&segments);
