@@ -24,6 +24,8 @@ pub struct InvalidBytes {
     pub file: PathBuf,
     /// In ascending order, and never empty.
     pub ranges: Vec<Range<u32>>,
+    /// Whether they include the last batch, whose removal leaves a gap before the next segment.
+    pub is_at_end: bool,
 }
 
 impl LogReader {
@@ -31,9 +33,14 @@ impl LogReader {
     pub fn find_invalid_bytes(&self) -> io::Result<Option<InvalidBytes>> {
         for segment in self.shared.segments.load_full().iter() {
             let ranges = invalid_ranges(segment)?;
-            if !ranges.is_empty() {
+            if let Some(last) = ranges.last() {
+                let is_at_end = last.end == segment.size();
                 let file = segment.path(FileKind::Log);
-                return Ok(Some(InvalidBytes { file, ranges }));
+                return Ok(Some(InvalidBytes {
+                    file,
+                    ranges,
+                    is_at_end,
+                }));
             }
         }
         Ok(None)

@@ -106,7 +106,12 @@ fn cut_command(dir: &str, invalid: &InvalidBytes) -> String {
     }
     parts += &format!("tail -c +{} $f", position + 1);
 
-    format!(
+    let mut command = format!(
         "cd '{dir}' && f={saved} && test ! -e $f && cp {base}.log $f && ({parts}) > {base}.log && rm {base}.index"
-    )
+    );
+    if invalid.is_at_end {
+        // The gap marker would make the new gap a hole, at which compaction and backups stop.
+        command += " && find . -name '09*.txnindex' -delete";
+    }
+    command
 }

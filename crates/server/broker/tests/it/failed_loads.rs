@@ -96,6 +96,16 @@ fn start_damaged(dir: &Path, damage: fn(&mut [Vec<u8>])) -> TestNode {
     node
 }
 
+fn has_gap_marker(dir: &Path) -> bool {
+    let mut files = fs::read_dir(dir.join(format!("{TOPIC}-0"))).unwrap();
+    files.any(|file| {
+        file.unwrap()
+            .file_name()
+            .to_string_lossy()
+            .starts_with("09")
+    })
+}
+
 fn check_repair(damage: fn(&mut [Vec<u8>]), lost_groups: &[usize]) {
     let root = temp_dir();
     let dir = root.path().join("Ann's data");
@@ -104,6 +114,11 @@ fn check_repair(damage: fn(&mut [Vec<u8>]), lost_groups: &[usize]) {
     let run = || Command::new("bash").args(["-c", command]).status().unwrap();
     assert!(run().success(), "{command}");
     assert!(!run().success(), "a second run must not cut valid batches");
+    assert_eq!(
+        has_gap_marker(&dir),
+        !lost_groups.contains(&(GROUPS - 2)),
+        "a gap between the segments must not be a hole"
+    );
 
     let mut node = start(&dir);
     assert_eq!(remedy(&mut node), None);
