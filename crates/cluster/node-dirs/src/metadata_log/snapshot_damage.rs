@@ -93,12 +93,13 @@ impl SnapshotDamage {
         Ok(())
     }
 
-    /// The error of a node that has the only copy.
+    /// The error of a node that may have the only copy. The voters of a dynamic quorum were in the snapshot.
     pub(super) fn only_copy_fault(&self) -> Fault {
         Fault::corrupt(format!(
-            "{}, and there is no other controller to fetch it from. The log was not changed. Replace the directory by \
-             a stopped broker's copy or a backup; then run milena recover-quorum. See \"A damaged metadata log\" in \
-             docs/durability.md",
+            "{}, and no other controller is known to fetch it from. The log was not changed. If there are others, list \
+             all controllers in controller.quorum.bootstrap.servers, and start again. Otherwise replace the directory \
+             by a stopped broker's copy or a backup; then run milena recover-quorum. See \"A damaged metadata log\" \
+             in docs/durability.md",
             self.description
         ))
     }
