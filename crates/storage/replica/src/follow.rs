@@ -199,6 +199,8 @@ impl Partition {
         let offset = self
             .unchanged_log(inner, position)?
             .truncation_target(offset);
+        let records = inner.keep_once(records, position.leader_epoch, offset);
+
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
         let log = self.follower_log(inner, position.leader_epoch)?;

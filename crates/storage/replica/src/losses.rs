@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use milena_base::{Offset, reached};
+use milena_base::{Epoch, Offset, reached};
 use milena_log::RemovedRecords;
 use milena_records::ValidBatch;
 
@@ -20,6 +20,28 @@ static COMMITTED_TRUNCATIONS: AtomicU64 = AtomicU64::new(0);
 /// The number of truncations in this process that have lost committed records.
 pub fn committed_truncations() -> u64 {
     COMMITTED_TRUNCATIONS.load(Ordering::Relaxed)
+}
+
+impl Inner {
+    /// Does not keep records that were fetched since a truncation for the same leader, which still has them. If its
+    /// leader epoch checkpoint is wrong, every fetch ends in a truncation, and the copies would fill the disk.
+    pub(crate) fn keep_once(
+        &mut self,
+        records: RemovedRecords,
+        leader_epoch: Epoch,
+        to: Offset,
+    ) -> RemovedRecords {
+        if self
+            .kept_from
+            .is_some_and(|(epoch, offset)| epoch == leader_epoch && offset <= to)
+        {
+            return RemovedRecords::Delete;
+        }
+        if records == RemovedRecords::Keep {
+            self.kept_from = Some((leader_epoch, to));
+        }
+        records
+    }
 }
 
 impl Partition {
@@ -82,7 +104,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use milena_base::{BrokerId, Epoch, Now, TopicIdPartition, TopicPartition, Uuid};
+    use milena_base::{BrokerId, Now, TopicIdPartition, TopicPartition, Uuid};
     use milena_disk::SimDisk;
     use milena_log::{Log, LogOptions, OpenHints};
     use milena_records::{BatchBuilder, Codec, NewRecord, check_replicated};
@@ -182,5 +204,11 @@ mod tests {
         diverge(&lost, 1);
         assert_eq!(take_tails(&lost), 1);
         assert_eq!(committed_truncations(), 2);
+
+        replicate(&lost, 1, 1);
+        diverge(&lost, 1);
+        assert_eq!(take_tails(&lost), 0, "this leader has sent the record");
+        diverge(&lost, 0);
+        assert_eq!(take_tails(&lost), 1);
     }
 }

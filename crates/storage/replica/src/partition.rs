@@ -93,6 +93,8 @@ pub(crate) struct Inner {
     pub rejected: RejectedBatches,
     /// Committed offsets that were truncated, until the leader's batches show whether records were lost.
     pub truncated: Option<Range<Offset>>,
+    /// The leader epoch and the offset of the last truncation that kept its records.
+    pub kept_from: Option<(Epoch, Offset)>,
 }
 
 impl Inner {
@@ -165,6 +167,7 @@ impl Partition {
                 verifications: PendingVerifications::default(),
                 rejected: RejectedBatches::default(),
                 truncated: None,
+                kept_from: None,
             }),
         }
     }
