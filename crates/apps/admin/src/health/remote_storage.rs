@@ -76,7 +76,8 @@ fn remedy(error: &str) -> &'static str {
          lists the pairs that are still needed."
     } else if error.contains("no recorded segment holds") {
         "The leader looks for these segments in the store, and records them again if they are intact. If the problem \
-         remains, `milena adopt-store --dry-run` shows what the store lacks."
+         remains, `milena adopt-store --dry-run` shows what the store lacks. If the leader has lost a segment before \
+         its upload, move the leadership to another replica, which uploads its own copy."
     } else if error.contains("cannot find remote records") {
         "Put the objects back, for example from older versions in the bucket. If they are lost, `milena adopt-store \
          --accept-lost-segments` removes them from their logs. Until then, consumers cannot read past these offsets."
