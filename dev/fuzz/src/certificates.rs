@@ -15,7 +15,7 @@ const NOW: Duration = Duration::from_secs(1_700_000_000);
 
 struct Fixture {
     tls: ServerTls,
-    examples: Vec<Vec<u8>>,
+    seeds: Vec<Vec<u8>>,
 }
 
 fn fixture() -> &'static Fixture {
@@ -31,13 +31,13 @@ fn fixture() -> &'static Fixture {
             .signed_by(intermediate_key, &root)
             .expect("signed");
         let intermediate = Issuer::from_params(&intermediate, intermediate_key);
-        let mut examples = Vec::new();
+        let mut seeds = Vec::new();
         for is_authority in [false, true] {
             let leaf = params(is_authority);
             let direct = leaf.signed_by(&leaf_key, &root).expect("signed");
-            examples.push(input(direct.der(), &[]));
+            seeds.push(input(direct.der(), &[]));
             let indirect = leaf.signed_by(&leaf_key, &intermediate).expect("signed");
-            examples.push(input(indirect.der(), intermediate_cert.der()));
+            seeds.push(input(indirect.der(), intermediate_cert.der()));
         }
         let root_key = root_key.serialize_pem();
         let keys = |key: &str| {
@@ -52,7 +52,7 @@ fn fixture() -> &'static Fixture {
         };
         let no_file = |_: &std::path::Path| Err(std::io::ErrorKind::NotFound.into());
         let tls = ServerTls::new(&keys, &no_file).expect("it has what it needs");
-        Fixture { tls, examples }
+        Fixture { tls, seeds }
     })
 }
 
@@ -75,13 +75,13 @@ fn params(is_authority: bool) -> CertificateParams {
     params
 }
 
-pub fn examples() -> Vec<Vec<u8>> {
-    fixture().examples.clone()
+pub fn seeds() -> Vec<Vec<u8>> {
+    fixture().seeds.clone()
 }
 
-pub fn verify_chain(input: &[u8]) {
+pub fn verify_chain(input: &[u8]) -> bool {
     let Some((length, rest)) = input.split_first_chunk() else {
-        return;
+        return false;
     };
     let length = usize::from(u16::from_be_bytes(*length));
     let (leaf, intermediate) = rest.split_at(length.min(rest.len()));
@@ -90,5 +90,6 @@ pub fn verify_chain(input: &[u8]) {
     let chain = [leaf, CertificateDer::from(intermediate)];
     let tls = &fixture().tls;
     drop(tls.principal(&chain[..1]));
-    let _ = tls.check_client(&chain, UnixTime::since_unix_epoch(NOW));
+    tls.check_client(&chain, UnixTime::since_unix_epoch(NOW))
+        .is_ok()
 }

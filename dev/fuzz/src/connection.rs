@@ -13,7 +13,7 @@ use milena_protocol::{
 use crate::listener::{connect, now, users};
 
 /// Every version of each request that is accepted before authentication, and complete logins.
-pub fn examples() -> Vec<Vec<u8>> {
+pub fn seeds() -> Vec<Vec<u8>> {
     let versions = ApiVersionsRequest {
         client_software_name: "client".into(),
         client_software_version: "1.0".into(),
@@ -47,7 +47,7 @@ fn frames<R: Request>(request: &R) -> Vec<Vec<u8>> {
 }
 
 /// Processes these bytes as a node does.
-pub fn serve(input: &[u8]) {
+pub fn serve(input: &[u8]) -> bool {
     let mut connection = Connection::new(Limits::default());
     connection.read_buffer().extend_from_slice(input);
     let (session, now) = (connect(), now());
@@ -56,7 +56,7 @@ pub fn serve(input: &[u8]) {
         let serves =
             |api: ApiKey, version| api.has_version(version) && session.accepts(api, || now.mono);
         let Some(incoming) = connection.next_request(serves) else {
-            return;
+            return session.accepts(ApiKey::Metadata, || now.mono);
         };
         let sequence = incoming.sequence;
         let reply = match handle(&session, incoming, now) {

@@ -11,7 +11,7 @@ const NONCE: u8 = 0xfd;
 /// A ticket (AP-REQ) in the frame of GSS-API; of what is encrypted only the owner's name is there.
 const TICKET: &[u8] = b"\x60\x29\x06\x01\x2a\x01\x00\x6e\x22\x30\x20\xa4\x1e\x30\x1c\xa2\x1a\x04\x18 kafka/host@EXAMPLE.COM";
 
-pub fn examples() -> Vec<Vec<u8>> {
+pub fn seeds() -> Vec<Vec<u8>> {
     let scram = b"n,,n=alice,r=fyko+d2lbbFgONRv9qkxdawL\xfec=biws,r=\xfd,p=AAAA";
     let token = b"n,a=x,n=x,r=fyko+d2lbbFgONRv9qkxdawL,tokenauth=true\xfec=biws,r=fyko,p=AAAA";
     let bearer = b"n,a=alice,\x01auth=Bearer eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6OX0.\x01k=v\x01\x01\xfe\x01";
@@ -24,13 +24,13 @@ pub fn examples() -> Vec<Vec<u8>> {
         (3, bearer),
         (4, &ticket),
     ];
-    let examples = messages.map(|(mechanism, message)| [&[mechanism], message].concat());
-    examples.to_vec()
+    let seeds = messages.map(|(mechanism, message)| [&[mechanism], message].concat());
+    seeds.to_vec()
 }
 
-pub fn log_in(input: &[u8]) {
+pub fn log_in(input: &[u8]) -> bool {
     let Some((mechanism, messages)) = input.split_first() else {
-        return;
+        return false;
     };
     let (session, now) = (connect(), now());
     let mechanism = MECHANISMS[usize::from(*mechanism) % MECHANISMS.len()];
@@ -40,9 +40,10 @@ pub fn log_in(input: &[u8]) {
         let message = with_nonce(message, &nonce);
         match session.authenticate(&message, users(), now) {
             AuthResult::Next(challenge, _) => nonce = nonce_in(&challenge),
-            _ => return,
+            _ => return false,
         }
     }
+    true
 }
 
 /// The nonce in the first message of SCRAM.

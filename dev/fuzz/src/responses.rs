@@ -49,7 +49,7 @@ fn logins() -> &'static [Logins] {
 }
 
 /// The input is a mechanism byte, then the responses separated by [`NEXT`].
-pub fn examples() -> Vec<Vec<u8>> {
+pub fn seeds() -> Vec<Vec<u8>> {
     let api = |key: ApiKey| ApiVersion {
         api_key: key.code(),
         min_version: 0,
@@ -108,9 +108,9 @@ fn body<M: Message>(message: &M, version: i16) -> Vec<u8> {
     bytes.expect("it has a form in this version").to_vec()
 }
 
-pub fn receive_responses(input: &[u8]) {
+pub fn receive_responses(input: &[u8]) -> bool {
     let Some((mechanism, mut responses)) = input.split_first() else {
-        return;
+        return false;
     };
     let logins = logins();
     let login = logins[usize::from(*mechanism) % logins.len()].begin("n1", Now::from_millis(0, 0));
@@ -140,18 +140,19 @@ pub fn receive_responses(input: &[u8]) {
         while let Some(next) = link.poll(now) {
             match next {
                 Action::RunLoginStep(work) => link.resume_login(work.run(), now),
-                Action::Close(_) | Action::Opened(_) if end.is_none() => return,
-                Action::Close(_) => return,
+                Action::Opened(_) if end.is_none() => return true,
+                Action::Close(_) => return false,
                 _ => {}
             }
         }
-        let Some(end) = end else { return };
+        let Some(end) = end else { return false };
         responses = &responses[end + NEXT.len()..];
     }
+    false
 }
 
 /// ZooKeeper's connect response, its challenge, and the messages that follow.
-pub fn zookeeper_examples() -> Vec<Vec<u8>> {
+pub fn zookeeper_seeds() -> Vec<Vec<u8>> {
     let frame = |parts: &[&[u8]]| {
         let parts = parts.concat();
         [&(parts.len() as u32).to_be_bytes(), &parts[..]].concat()
@@ -173,7 +174,7 @@ pub fn zookeeper_examples() -> Vec<Vec<u8>> {
     ]
 }
 
-pub fn receive_zookeeper(input: &[u8]) {
+pub fn receive_zookeeper(input: &[u8]) -> bool {
     use milena_zookeeper::Action;
     let address = Address::parse("zk:2181/a").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
@@ -182,14 +183,17 @@ pub fn receive_zookeeper(input: &[u8]) {
     session.poll(now);
     session.connected(now);
     session.received(input, now);
+    let mut has_proof = false;
     for _ in 0..8 {
         let Some(next) = session.poll(now) else {
-            return;
+            break;
         };
         if let Action::Authenticate(_, Some(challenge)) = next {
             let proof = digest::prove(&challenge, "alice", "secret", "nonce");
+            has_proof |= proof.is_some();
             // Authentication is assumed to succeed here, so that the remaining input is parsed too.
             session.authenticate(proof.as_ref().map(|proof| proof.message.as_bytes()), now);
         }
     }
+    has_proof
 }

@@ -13,6 +13,7 @@ use milena_auth::oauth::{HttpResponse, Refresher};
 use milena_auth::{ServerLogins, Session};
 use milena_base::Now;
 use milena_config::SystemProperties;
+use milena_protocol::ApiKey;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
 
 use crate::listener::{logins, users};
@@ -83,12 +84,13 @@ impl Fixture {
             .end(Ok(HttpResponse { status: 200, body }), now);
     }
 
-    fn log_in(&self, token: &[u8]) {
+    fn log_in(&self, token: &[u8]) -> bool {
         let now = Now::from_millis(0, 1_000_000);
         let session = Session::with_login(self.logins.clone(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         session.handshake("OAUTHBEARER", 1, now.mono);
         let message = [b"n,,\x01auth=Bearer ", token, b"\x01\x01"].concat();
         session.authenticate(&message, users(), now);
+        session.accepts(ApiKey::Metadata, || now.mono)
     }
 
     fn sign(&self, header: &[u8], claims: &[u8]) -> String {
@@ -110,19 +112,19 @@ fn fixture() -> &'static Fixture {
 
 pub fn tokens() -> Vec<Vec<u8>> {
     let signed = fixture().sign(HEADERS[0].as_bytes(), CLAIMS.as_bytes());
-    let mut examples = vec![[b"\0", signed.as_bytes()].concat()];
+    let mut seeds = vec![[b"\0", signed.as_bytes()].concat()];
     for header in HEADERS {
         let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]];
         for form in [1, 2] {
-            examples.push([&[form], &parts.join(&NEXT)[..]].concat());
+            seeds.push([&[form], &parts.join(&NEXT)[..]].concat());
         }
     }
-    examples
+    seeds
 }
 
-pub fn parse_token(input: &[u8]) {
+pub fn parse_token(input: &[u8]) -> bool {
     let Some((form, rest)) = input.split_first() else {
-        return;
+        return false;
     };
     let mut parts = rest.split(|byte| *byte == NEXT);
     let mut next = || parts.next().unwrap_or_default();
@@ -132,7 +134,7 @@ pub fn parse_token(input: &[u8]) {
         1 => [next(), next(), next()].map(encode).join("."),
         _ => fixture.sign(next(), next()),
     };
-    fixture.log_in(token.as_bytes());
+    fixture.log_in(token.as_bytes())
 }
 
 /// Key sets, each after a byte that selects the header of the token that is checked against it.
@@ -143,14 +145,16 @@ pub fn keys() -> Vec<Vec<u8>> {
         .collect()
 }
 
-pub fn parse_keys(input: &[u8]) {
+pub fn parse_keys(input: &[u8]) -> bool {
+    static TOKENS: OnceLock<[String; 3]> = OnceLock::new();
     static FIXTURE: OnceLock<Fixture> = OnceLock::new();
+    let sign = |header: &str| fixture().sign(header.as_bytes(), CLAIMS.as_bytes());
+    let tokens = TOKENS.get_or_init(|| HEADERS.map(sign));
     let fixture = FIXTURE.get_or_init(Fixture::new);
+
     let Some((form, rest)) = input.split_first() else {
-        return;
+        return false;
     };
     fixture.refresh_keys(rest.to_vec());
-    let header = HEADERS[usize::from(*form) % HEADERS.len()];
-    let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]].map(encode);
-    fixture.log_in(parts.join(".").as_bytes());
+    fixture.log_in(tokens[usize::from(*form) % tokens.len()].as_bytes())
 }

@@ -84,7 +84,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "fuzz",
-        "[--cases N] [--seed N] [TARGET…]  fuzzes every parser that is reachable before authentication",
+        "[--seconds N] [TARGET…]  runs each fuzz target with cargo-fuzz, by default for 300 seconds",
         fuzz::run,
     ),
     (

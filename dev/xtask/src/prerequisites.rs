@@ -16,6 +16,7 @@ const TASKS: &[(&str, &[Program])] = &[
     ("book", &[("mdbook", "")]),
     ("check", &[GIT]),
     ("fmt", &[GIT]),
+    ("fuzz", &[("cargo-fuzz", ""), ("c++", "g++")]),
     ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
     ("interop", &[JAVAC, MAVEN, PYTHON]),
     (

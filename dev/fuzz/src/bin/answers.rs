@@ -1,0 +1,4 @@
+//! The entry point of `cargo fuzz run answers`.
+#![no_main]
+
+milena_fuzz::entry_point!(ANSWERS);

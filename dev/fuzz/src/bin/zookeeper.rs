@@ -1,0 +1,4 @@
+//! The entry point of `cargo fuzz run zookeeper`.
+#![no_main]
+
+milena_fuzz::entry_point!(ZOOKEEPER);
