@@ -39,7 +39,8 @@ pub struct TopicDescription {
 
 /// A reassignment in progress lists the old replicas and the new ones.
 pub(crate) fn replica_count(partition: &Partition) -> i16 {
-    (partition.replicas.len() - partition.removing_replicas.len()) as i16
+    let removing = partition.removing_replicas.len();
+    partition.replicas.len().saturating_sub(removing) as i16
 }
 
 impl TopicDescription {

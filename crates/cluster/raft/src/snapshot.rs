@@ -208,7 +208,8 @@ impl Retention {
     fn clean_by_age(self, log: &mut dyn ReplicatedLog, now: Now) -> Result<bool, Fault> {
         let mut cleaned = false;
         for pair in log.snapshots().windows(2) {
-            let age = now.wall.0 - last_contained_log_timestamp(log, pair[0])?.0;
+            let timestamp = last_contained_log_timestamp(log, pair[0])?;
+            let age = now.wall.0.saturating_sub(timestamp.0);
             if age <= self.age_ms_max || !delete_before(log, pair[1], now)? {
                 break;
             }

@@ -9,7 +9,7 @@ use milena_base::{Epoch, Offset, Timestamp};
 
 use crate::codec::Framing;
 use crate::copy::RecordCopier;
-use crate::retain::from_copy_error;
+use crate::retain::{from_copy_error, offset_delta};
 use crate::walk::{RecordSource, SliceSource, StreamSource};
 use crate::{
     Batch, BatchBuilder, BatchError, BatchHeader, Codec, Compression, ControlType, Decoder,
@@ -201,14 +201,14 @@ fn rebuild(
     if header.timestamp_type() == TimestampType::LogAppendTime {
         builder = builder.log_append_time(header.max_timestamp());
     }
-    let last_delta = base.map(|base| i32::try_from(header.last_offset() - base));
+    let last_delta = base.map(|base| i32::try_from(offset_delta(header.last_offset(), base)));
     let Ok(last_delta) = last_delta.transpose() else {
         return Ok(None);
     };
     let mut copier = RecordCopier::new(batch, Limits::default(), bytes_max);
     while let Some(record) = copier.advance()? {
         if record.offset >= from {
-            let delta = record.offset - *base.get_or_insert(record.offset);
+            let delta = offset_delta(record.offset, *base.get_or_insert(record.offset));
             copier.copy(&mut builder, delta).map_err(from_copy_error)?;
         }
     }

@@ -2,7 +2,7 @@
 //! same, so consumers and idempotent producers see no difference.
 
 use bytes::Bytes;
-use milena_base::{Epoch, Timestamp};
+use milena_base::{Epoch, Offset, Timestamp};
 
 use crate::copy::{CopyError, RecordCopier};
 use crate::{
@@ -61,14 +61,19 @@ pub fn retain_records(
             if base.is_none() {
                 builder = builder.base_offset(record.offset);
             }
-            let delta = record.offset - *base.get_or_insert(record.offset);
+            let delta = offset_delta(record.offset, *base.get_or_insert(record.offset));
             copier.copy(&mut builder, delta).map_err(from_copy_error)?;
         }
     }
-    let span = header.last_offset() - base.unwrap_or(header.last_offset());
+    let span = offset_delta(header.last_offset(), base.unwrap_or(header.last_offset()));
     let span = i32::try_from(span).map_err(|_| from_build_error(BuildError::OffsetDelta(span)))?;
     builder = builder.last_offset_delta(span);
     Ok(builder.build().to_bytes())
+}
+
+/// Saturates, because a damaged batch can have any offsets. Such a delta is then rejected as out of range.
+pub(crate) fn offset_delta(offset: Offset, base: Offset) -> i64 {
+    offset.0.saturating_sub(base.0)
 }
 
 /// Old messages have no leader epoch, and a batch of format 2 needs one: Apache Kafka's followers fail on −1.

@@ -80,7 +80,7 @@ struct Replay<'a> {
 
 /// A coordinator's clock may differ from the leader's by half of the backup's delay, in either direction.
 fn is_after_deletion(backup_time: Timestamp, deleted_at: Timestamp) -> bool {
-    backup_time.0 >= deleted_at.0 + BACKUP_DELAY.as_millis() as i64 / 2
+    backup_time.0.saturating_sub(deleted_at.0) >= BACKUP_DELAY.as_millis() as i64 / 2
 }
 
 impl DeletedTopic {
@@ -118,7 +118,7 @@ impl DeletedTopic {
         let Some(deleted_at) = self.deleted_at() else {
             return Ok(BTreeMap::new());
         };
-        let until = Timestamp(deleted_at.0 + BACKUP_GRACE_MS);
+        let until = Timestamp(deleted_at.0.saturating_add(BACKUP_GRACE_MS));
         let layout = self.backup.layout.as_of(Some(until));
         let mut positions = StoredPositions::read(storage, &layout, RECENT_PARTS)
             .await?
@@ -208,7 +208,7 @@ impl DeletedTopic {
     /// No tombstone of the deletion is older than this.
     fn first_tombstone_time(&self) -> Timestamp {
         let noted = self.deleted_at().filter(|_| !self.deletions.is_empty());
-        let earliest = noted.map_or(0, |time| time.0 - NOTE_MARGIN_MS);
+        let earliest = noted.map_or(0, |time| time.0.saturating_sub(NOTE_MARGIN_MS));
         self.seen_at().max(Timestamp(earliest))
     }
 }
@@ -259,7 +259,7 @@ impl Replay<'_> {
                 .description
                 .as_ref()
                 .map_or(0, |_| BACKUP_GRACE_MS);
-            let is_late = deleted_at.is_some_and(|it| piece.time.0 - it.0 > grace_ms);
+            let is_late = deleted_at.is_some_and(|it| piece.time.0.saturating_sub(it.0) > grace_ms);
             let mut input = input?;
             while let Some(batch) = input.batch().await? {
                 // A later chain repeats the records of the earlier one.
@@ -313,8 +313,8 @@ impl Replay<'_> {
 
     fn set(&mut self, key: Key, commit: Commit, time: Timestamp) {
         let deleted = self.deleted;
-        let is_before_deletion =
-            deleted.as_of.is_some() || time.0 < deleted.seen_at().0 - TOMBSTONE_MARGIN_MS;
+        let is_before_deletion = deleted.as_of.is_some()
+            || time.0 < deleted.seen_at().0.saturating_sub(TOMBSTONE_MARGIN_MS);
         match commit {
             Some(commit) => drop(self.offsets.insert(key, commit)),
             None if is_before_deletion => drop(self.offsets.remove(&key)),

@@ -574,8 +574,9 @@ impl PartitionPlan {
             high_watermark,
         } = position;
         self.start = self.start.max(log_start);
-        let restored = (self.end.min(high_watermark).0 - self.start.0).max(0);
-        self.lost = (high_watermark.0 - log_start.0 - restored).max(0);
+        let restored = self.end.min(high_watermark).max(self.start) - self.start;
+        let committed = high_watermark.0.saturating_sub(log_start.0);
+        self.lost = (committed - restored).max(0);
         self.known_end = self.known_end.max(high_watermark);
         if self.end >= high_watermark {
             self.time = self.time.max(Some(time));

@@ -118,7 +118,7 @@ impl<'a> Takeover<'a> {
     async fn lowest_competitor(&self) -> Result<Option<BrokerId>, Error> {
         let now = self.storage.runtime().now().wall;
         let is_competitor =
-            |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
+            |it: &Marker| it.node != self.node && now.0.saturating_sub(it.time.0) < ATTEMPT_MS_MAX;
         let competitors = self.markers().await?.into_iter().filter(is_competitor);
         Ok(competitors.map(|marker| marker.node).min())
     }

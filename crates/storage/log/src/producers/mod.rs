@@ -212,7 +212,8 @@ impl ProducerState {
 }
 
 fn is_expired(entry: &ProducerEntry, now: Timestamp, expiration_ms: i64) -> bool {
-    entry.txn_first_offset.is_none() && now.0 - entry.last_timestamp.0 >= expiration_ms
+    entry.txn_first_offset.is_none()
+        && now.0.saturating_sub(entry.last_timestamp.0) >= expiration_ms
 }
 
 #[cfg(test)]

@@ -76,11 +76,13 @@ impl BatchView {
 
     /// Parses the header of a batch with `size` bytes. `head` reaches at least to the magic byte.
     pub(crate) fn parse(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
-        match (head[16], head.first_chunk()) {
+        let view = match (head[16], head.first_chunk()) {
             (2, Some(head)) => BatchView::from_current_format(position, size, head),
             (0 | 1, _) => BatchView::from_legacy_format(position, size, head),
             _ => None,
-        }
+        };
+        // Callers compute the offset after the batch.
+        view.filter(|view| view.last_offset < Offset::MAX)
     }
 
     fn from_current_format(

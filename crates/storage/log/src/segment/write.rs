@@ -130,7 +130,7 @@ impl Appender {
             self.first_timestamp = segment.first_timestamp()?;
         }
         match self.first_timestamp {
-            Some(first) if first >= Timestamp(0) => Ok(newest.0 - first.0),
+            Some(first) if first >= Timestamp(0) => Ok(newest.0.saturating_sub(first.0)),
             _ => Ok(now.0 - self.created.0),
         }
     }

@@ -209,6 +209,10 @@ fn get_entry(input: &mut &[u8]) -> Result<Entry, SnapshotError> {
         last_epoch: Epoch(input.try_get_i32()?),
         extra: None,
     };
+    if !(Offset::ZERO..=entry.end).contains(&entry.start) || entry.end == Offset::MAX {
+        return Err(SnapshotError::Damaged);
+    }
+
     if input.try_get_u8()? != 0 {
         let mut epochs = Vec::new();
         for _ in 0..input.try_get_u32()? {
