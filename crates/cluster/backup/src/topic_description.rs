@@ -17,6 +17,9 @@ use crate::Error;
 use crate::topic_configs::own_configs;
 
 const VERSION: u8 = 1;
+/// Limits the memory that a wrong count or index in the bucket can take. The fuzzer has a lower memory limit.
+#[allow(unexpected_cfgs, reason = "cargo-fuzz sets it")]
+const PARTITIONS_MAX: i32 = if cfg!(fuzzing) { 100 } else { 1_000_000 };
 
 /// How the records of a log reach the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +111,12 @@ pub(crate) fn define_topic(
     topic_id: Uuid,
     partitions: i32,
 ) -> Result<(), Error> {
+    if partitions > PARTITIONS_MAX {
+        return Err(Error::Refused(format!(
+            "the backup of {name} states {partitions} partitions, but at most {PARTITIONS_MAX} can be restored"
+        )));
+    }
+
     let mut records = Vec::new();
     let existing = image.topics.id(name);
     if existing != Some(topic_id) {
