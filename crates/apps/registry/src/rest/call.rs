@@ -185,7 +185,10 @@ impl Call<'_> {
     /// A proposed schema is compared with one stored version at a time.
     fn require_memory(&self, subject: &str, proposed: &Definition) -> Result<()> {
         let state = self.state;
-        let own = memory_to_parse(proposed.format, self.body);
+        // The body also has metadata and rules, but it can hide the schema's punctuation in escapes.
+        let for_text = memory_to_parse(proposed.format, proposed.text.as_bytes());
+        let own = memory_to_parse(proposed.format, self.body).max(for_text);
+
         let referenced =
             state.memory_for_references(subject::context(subject), &proposed.references);
         let stored = state.versions(subject, self.filter());

@@ -8,6 +8,9 @@ use milena_schemas::Format;
 
 /// A request holds a text as JSON, as a definition, in the parsed schema, and in its printed forms.
 const TEXT_COPIES: usize = 12;
+/// Python's serializer sends a Protobuf schema as a base64 descriptor, which has no punctuation. This is the length of a
+/// short declaration in it.
+const DESCRIPTOR_BYTES_PER_VALUE: usize = 10;
 
 /// The bytes of memory that a request needs for a schema, or for a body that contains it.
 pub fn memory_to_parse(format: Format, text: &[u8]) -> usize {
@@ -17,6 +20,9 @@ pub fn memory_to_parse(format: Format, text: &[u8]) -> usize {
         Format::Protobuf => 2400,
     };
     let is_punctuation = |byte: &&u8| matches!(byte, b',' | b';' | b'{' | b'[' | b'<');
-    let values = text.iter().filter(is_punctuation).count();
+    let values = match text.iter().filter(is_punctuation).count() {
+        0 if format == Format::Protobuf => text.len() / DESCRIPTOR_BYTES_PER_VALUE,
+        count => count,
+    };
     text.len() * TEXT_COPIES + values * bytes_per_value
 }

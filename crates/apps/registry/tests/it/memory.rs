@@ -93,6 +93,39 @@ fn the_estimate_covers_dense_schemas() {
 }
 
 #[test]
+fn descriptors_and_escapes_are_not_underestimated() {
+    let plain = body(
+        Format::Protobuf,
+        "message M { ITEMS }",
+        "optional M f# = #;",
+    );
+    let mut registry = Registry::default();
+    registry.call(&format!("POST /subjects/s/versions {plain}"));
+    let descriptor = registry.call("GET /schemas/ids/1?format=serialized");
+
+    for body in [descriptor, plain.replace(';', "\\u003b")] {
+        let request = Request {
+            method: "POST",
+            path: "/subjects/new/versions",
+            query: "",
+            body: body.as_bytes(),
+        };
+        let status_within = |bytes: usize| {
+            let limit = MemoryLimit::new(bytes);
+            let outcome = handle_within(&registry.state, &request, &|_, _| true, &limit);
+            outcome.response.status
+        };
+
+        let allocated = allocation_counter::measure(|| assert_eq!(status_within(usize::MAX), 200));
+        assert_eq!(
+            status_within(allocated.bytes_max as usize),
+            422,
+            "{body:.200}"
+        );
+    }
+}
+
+#[test]
 fn stored_and_referenced_schemas_count_for_a_small_request() {
     let large = body(Format::Avro, RECORD, FIELD);
     let mut registry = Registry::default();
