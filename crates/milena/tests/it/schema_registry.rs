@@ -189,12 +189,11 @@ fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
     assert_eq!(register(port, "s", "", "a")["id"], 1);
 }
 
-#[test]
-fn users_need_the_acls_of_the_subjects_topic() {
-    let [port] = free_ports();
+/// A node with ACLs, the user `bob` and the super user `admin`.
+fn with_users(port: u16) -> NodeDir {
     let logins = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=bob-pw user_admin=admin-pw;";
     let protocols = "PLAINTEXT:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
-    let node_dir = with_registry(NodeDir::new(), port)
+    with_registry(NodeDir::new(), port)
         .with(
             "listeners",
             "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -206,7 +205,57 @@ fn users_need_the_acls_of_the_subjects_topic() {
             "authorizer.class.name",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         )
-        .with("super.users", "User:ANONYMOUS;User:admin");
+        .with("super.users", "User:ANONYMOUS;User:admin")
+}
+
+#[test]
+fn reading_an_import_with_an_acl_on_the_cluster_logs_no_denials() {
+    let [port] = free_ports();
+    let node_dir = with_users(port);
+    let node = node_dir.start();
+    assert_eq!(register(port, "common", ADMIN, "a")["id"], 1);
+    let referring =
+        r#"{"schema":"\"int\"","references":[{"name":"Order","subject":"common","version":1}]}"#;
+    assert_eq!(
+        call(
+            port,
+            "POST /subjects/secret-value/versions",
+            ADMIN,
+            referring
+        )["id"],
+        2
+    );
+    run(
+        &node,
+        "kafka-acls",
+        "--add --allow-principal User:bob --operation Describe --cluster",
+    );
+    until("the ACL applies", || {
+        run(&node, "kafka-acls", "--list")
+            .contains("User:bob")
+            .then_some(())
+    });
+
+    assert_eq!(
+        call(port, "GET /subjects/common/versions/1", BOB, "")["id"],
+        1
+    );
+
+    // A real denial shows that the log is complete.
+    assert_eq!(
+        register(port, "payroll-value", BOB, "a")["error_code"],
+        40301
+    );
+    node_dir.wait_for_log("payroll");
+    let log = node_dir.log();
+    let is_denial = |line: &str| line.contains("User:bob") && line.contains("secret");
+    assert!(!log.lines().any(is_denial), "{log}");
+}
+
+#[test]
+fn users_need_the_acls_of_the_subjects_topic() {
+    let [port] = free_ports();
+    let node_dir = with_users(port);
     let node = node_dir.start();
     for login in ["", WRONG_PASSWORD] {
         assert_eq!(call(port, "GET /subjects", login, "")["error_code"], 401);

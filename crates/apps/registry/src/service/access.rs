@@ -26,7 +26,7 @@ const LOGINS_MAX: usize = 500;
 const TOPICS_PER_REQUEST: usize = 1000;
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The name under which the cluster's permissions are kept. No topic has it.
-const CLUSTER: &str = "";
+pub const CLUSTER: &str = "";
 
 pub type LoginFuture<'a> =
     Pin<Box<dyn Future<Output = std::result::Result<Login, KafkaError>> + 'a>>;

@@ -10,7 +10,7 @@ use milena_http_client::run_on_thread;
 use tokio::time::timeout;
 
 use super::Service;
-use super::access::{Access, Permissions};
+use super::access::{Access, CLUSTER, Permissions};
 use super::snapshot::Snapshot;
 use crate::rest::{MemoryLimit, Outcome, Request, Resource, Response, handle_within};
 use crate::rules::{Error, Result, State};
@@ -149,6 +149,14 @@ impl Service {
             };
             if missing.is_empty() {
                 return Ok(outcome);
+            }
+
+            // An ACL on the cluster covers an import. The brokers would otherwise be asked about every topic that uses
+            // the import, and would log a denial for each one that belongs to another user.
+            if missing.len() > 1 && missing.contains(CLUSTER) {
+                let cluster = BTreeSet::from([CLUSTER.to_owned()]);
+                access.load(cluster, &mut permissions).await?;
+                continue;
             }
             access.load(missing, &mut permissions).await?;
             assumed = true;
