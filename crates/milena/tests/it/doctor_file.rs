@@ -1,7 +1,8 @@
 //! `milena doctor FILE` before a move from Apache Kafka: the server's own checks, and the stored metadata.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use milena_base::Uuid;
 use milena_node_dirs::metadata_log::metadata_partition_dir;
@@ -37,14 +38,19 @@ fn with_lines(mut node_dir: NodeDir, lines: &str) -> NodeDir {
     node_dir
 }
 
-/// The levels and messages of the findings for a node's current properties.
-fn findings(node_dir: &NodeDir) -> Vec<String> {
+fn write_properties(node_dir: &NodeDir) -> PathBuf {
     let file = node_dir.path().join("checked.properties");
     let lines = node_dir
         .properties
         .iter()
         .map(|(key, value)| format!("{key}={value}"));
     fs::write(&file, Vec::from_iter(lines).join("\n")).unwrap();
+    file
+}
+
+/// The levels and messages of the findings for a node's current properties.
+fn findings(node_dir: &NodeDir) -> Vec<String> {
+    let file = write_properties(node_dir);
     let (findings, _) = doctor(&[file.to_str().unwrap()]);
     let texts = findings.into_iter().map(|finding| finding.text);
     // The stored certificates can be newer than this machine's clock.
@@ -217,6 +223,34 @@ fn a_low_level_and_an_unfinished_migration_are_reported() {
     assert_findings(&with_metadata(&[state(2)]), &unfinished);
     assert_findings(&with_metadata(&[state(2), state(1)]), &unfinished);
     assert_findings(&with_metadata(&[state(1), state(3)]), &[]);
+}
+
+#[test]
+fn the_key_of_a_migration_counts_only_without_metadata() {
+    for (node_dir, is_reported) in [(single_node(), true), (with_metadata(&[level(25)]), false)] {
+        let found = findings(&node_dir.with("zookeeper.metadata.migration.enable", "true"));
+        let has_problem = found.iter().any(|finding| finding.starts_with("problem"));
+        assert_eq!(has_problem, is_reported, "{found:?}");
+    }
+}
+
+#[test]
+fn metadata_after_a_gap_is_listed_as_not_checked() {
+    let node_dir = with_metadata(&[level(25)]);
+    let segment = metadata_partition_dir(&node_dir.data()).join("00000000000000000009.log");
+    fs::write(segment, b"").unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+    let output = command
+        .arg("doctor")
+        .arg(write_properties(&node_dir))
+        .output()
+        .unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
+    assert!(
+        printed.contains("NOT CHECKED metadata: the records from offset 1 on"),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -35,6 +35,15 @@ pub fn check(config: &NodeConfig, report: &mut Report) {
     let Some(contents) = read(config, report) else {
         return;
     };
+    // This is not a problem by itself, because a running server may be writing the last batch.
+    if let Some(damage) = &contents.damage {
+        let offset = contents.end.offset;
+        report.not_checked(
+            SUBJECT,
+            format!("the records from offset {offset} on: {damage}"),
+        );
+    }
+
     check_migration(config, &contents, report);
     if let Some(version) = contents.image.features.metadata_version() {
         check_version(version, report);
@@ -44,7 +53,6 @@ pub fn check(config: &NodeConfig, report: &mut Report) {
     changed_defaults::check(&effective, &contents.image, report);
 }
 
-/// An incomplete batch at the end is ignored, because a running server may be writing it.
 fn read(config: &NodeConfig, report: &mut Report) -> Option<LogContents> {
     let dir = metadata_partition_dir(config.metadata_log_dir());
     let fault = match read_log_contents(&OsDisk, &dir) {
@@ -73,6 +81,8 @@ fn check_migration(config: &NodeConfig, contents: &LogContents, report: &mut Rep
     let is_kafka_migrating = match contents.zookeeper_migration_state {
         Some(PRE_MIGRATION | MIGRATION) => true,
         Some(POST_MIGRATION) => false,
+        // The key can remain after a migration, whose final state is not in the snapshots of Milena or of Kafka 4.
+        _ if contents.image.features.metadata_version().is_some() => false,
         _ => enabled.and_then(|value| switch(value)) == Some(true),
     };
     if is_kafka_migrating {
