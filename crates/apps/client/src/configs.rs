@@ -16,6 +16,8 @@ use crate::{Client, Error, Target};
 pub const TOPIC: i8 = 2;
 /// The resource type of brokers. The empty name stands for the cluster-wide defaults.
 pub const BROKER: i8 = 4;
+/// A broker limits the size of a DescribeConfigs request and of its response. So many topics fit with any memory budget.
+pub const DESCRIBED_TOPICS_MAX: usize = 5_000;
 
 /// What a description has for each key. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,16 +46,20 @@ pub fn describe_request(
     }
 }
 
-/// Describes topics with one request. Their errors are left in the results.
+/// Describes any number of topics. Their errors are left in the results.
 pub async fn describe_topics(
     client: &mut Client,
     names: &[Str],
     keys: Option<&[&'static str]>,
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResult>, Error> {
-    let request = describe_request(TOPIC, names, keys, detail);
-    let response = client.call("describeConfigs", Target::Any, &request).await;
-    Ok(response?.results)
+    let mut results = Vec::new();
+    for names in names.chunks(DESCRIBED_TOPICS_MAX) {
+        let request = describe_request(TOPIC, names, keys, detail);
+        let response = client.call("describeConfigs", Target::Any, &request).await;
+        results.extend(response?.results);
+    }
+    Ok(results)
 }
 
 /// All configs of one resource, sorted by name.

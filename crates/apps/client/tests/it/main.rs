@@ -1,5 +1,6 @@
 //! Transcript tests of the assignors, and tests of clients against a scripted broker.
 
+mod configs;
 mod consuming;
 mod producing;
 mod wire;

@@ -19,7 +19,7 @@ pub struct PolicyMarks {
 }
 
 impl PolicyMarks {
-    /// Sends one request for all topics, and none if there are no topics.
+    /// Describes all topics together, and sends no request if there are none.
     pub async fn fetch(client: &mut Client, topics: &[&MetadataResponseTopic]) -> PolicyMarks {
         let names = Vec::from_iter(topics.iter().filter_map(|topic| topic.name.clone()));
         if names.is_empty() {
