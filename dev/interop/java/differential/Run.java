@@ -85,6 +85,12 @@ final class Run implements AutoCloseable {
     private void compare(Exchange exchange, JsonNode theirs, JsonNode ours) {
         exchange.shownResponse = theirs;
         compared.add(exchange);
+        if (!theirs.equals(ours) && Repeats.occurIn(exchange.api, theirs)) {
+            known.add(Repeats.SITUATION);
+            theirs = Repeats.merge(theirs);
+            ours = Repeats.merge(ours);
+        }
+
         var mismatches = new ArrayList<Mismatch>();
         Mismatch.find("", theirs, ours, null, mismatches);
         if (mismatches.isEmpty()) equal++;

@@ -1,0 +1,63 @@
+package differential;
+
+import static differential.Values.JSON;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import org.apache.kafka.common.protocol.ApiKeys;
+
+/**
+ * If a request repeats an entry, Apache Kafka can repeat its description, and Milena returns it once. The repeats are
+ * merged before the comparison, so that the fields of the description are still compared.
+ */
+final class Repeats {
+    /** The first cell of the row in KAFKA.md. */
+    static final String SITUATION = "A request for configs, groups, offsets, transactions or producers repeats an entry";
+
+    private static final Pattern APIS = Pattern.compile(
+            "Describe(Configs|Groups|Producers|ShareGroupOffsets|Transactions)|\\w+GroupDescribe|OffsetFetch");
+    private static final List<String> LISTS = List.of("results", "groups", "transactionStates", "topics", "partitions");
+
+    private Repeats() {}
+
+    /** Whether a response, as {@link View} shows it, has repeats that Milena omits. */
+    static boolean occurIn(ApiKeys api, JsonNode response) {
+        return APIS.matcher(api.name).matches() && !merge(response).equals(response);
+    }
+
+    static JsonNode merge(JsonNode structure) {
+        JsonNode merged = structure.deepCopy();
+        for (String field : LISTS) {
+            if (merged.get(field) instanceof ArrayNode entries) ((ObjectNode) merged).set(field, mergeEntries(entries));
+        }
+        return merged;
+    }
+
+    /** Entries that differ only in their lists become one entry with the items of all. */
+    private static JsonNode mergeEntries(ArrayNode entries) {
+        Map<JsonNode, JsonNode> distinct = new HashMap<>();
+        for (JsonNode entry : entries) {
+            JsonNode key = entry instanceof ObjectNode object ? object.deepCopy().remove(LISTS) : entry;
+            distinct.merge(key, entry, Repeats::appendLists);
+        }
+
+        List<JsonNode> sorted = distinct.values().stream()
+                .map(Repeats::merge)
+                .sorted(Comparator.comparing(View::key).thenComparing(JsonNode::toString))
+                .toList();
+        return JSON.createArrayNode().addAll(sorted);
+    }
+
+    private static JsonNode appendLists(JsonNode first, JsonNode repeat) {
+        for (String field : LISTS) {
+            if (first.get(field) instanceof ArrayNode items) repeat.path(field).forEach(items::add);
+        }
+        return first;
+    }
+}
