@@ -116,6 +116,9 @@ fn a_higher_min_insync_replicas_checks_at_once_whether_the_isr_needs_the_demoted
         };
     let demotion = "version=1;broker=2;epoch=1;enforced=true;cause=slow-disk;witnesses=;directories=;count=1;stopping=";
     let mut records = topic_records(Uuid::from_parts(1, 1)).to_vec();
+    if let [_, MetadataRecord::Partition(partition)] = &mut records[..] {
+        partition.replicas.push(2);
+    }
     records.push(config(ConfigResource::BROKER, "", DEMOTION_STATE, demotion));
     for event in [batch(2, records), MetadataEvent::CaughtUp] {
         publisher.step(event, at(1), &mut Outbox::default());
