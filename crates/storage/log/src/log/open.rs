@@ -17,6 +17,7 @@
 //!
 //! A recovery can be interrupted by another crash at any time. The next one has to find the same records.
 
+mod epoch_check;
 mod files;
 
 use std::collections::BTreeSet;
@@ -215,6 +216,23 @@ impl LogLoader<'_> {
         reached("leader epochs are read from the batches");
         self.epochs = epochs_of(&self.segments)?;
         self.epochs_dirty = listing.epochs_len.is_some() || self.epochs.latest().is_some();
+        Ok(())
+    }
+
+    /// After a crash, the recovery has already taken the latest epochs from the batches.
+    fn rebuild_epochs_if_wrong(&mut self, last: &Segment) -> io::Result<()> {
+        if !self.hints.clean || !epoch_check::contradicts(last, &self.epochs) {
+            return Ok(());
+        }
+        let path = self.env.dir().join(LEADER_EPOCH_CHECKPOINT);
+        tracing::warn!(
+            "{} contradicts the batches, and is rebuilt from them.",
+            path.display()
+        );
+
+        self.epochs = epochs_of(&self.segments)?;
+        self.epochs_start = None;
+        self.epochs_dirty = true;
         Ok(())
     }
 
@@ -430,8 +448,9 @@ impl LogLoader<'_> {
                 }
             };
             if next >= self.hints.log_start {
-                let last = &self.segments[self.segments.len() - 1];
+                let last = Arc::clone(&self.segments[self.segments.len() - 1]);
                 last.set_next_offset(next);
+                self.rebuild_epochs_if_wrong(&last)?;
                 // Thousands of partitions may be idle. The file is opened again when it is needed.
                 last.close_files();
                 return Ok(next);

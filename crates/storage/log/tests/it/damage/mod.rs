@@ -1,6 +1,7 @@
 //! Damage to the files of a stopped log: what finds it, and what it must not delete.
 
 mod dates;
+mod epochs;
 mod holes;
 mod starts;
 mod verifier;

@@ -1,0 +1,30 @@
+//! A leader epoch checkpoint that contradicts the batches.
+
+use milena_base::Epoch;
+
+use super::*;
+
+fn five_batches() -> Stopped {
+    Stopped::after(|log| {
+        for _ in 0..5 {
+            append(log, batch(2, 20, START));
+        }
+    })
+}
+
+#[test]
+fn an_epoch_that_begins_too_early_is_removed() {
+    let stopped = five_batches();
+    let path = stopped.0.dir().join("leader-epoch-checkpoint");
+    stopped.edit_file(path, |file| *file = b"0\n2\n0 0\n1 4\n".to_vec());
+
+    assert_eq!(stopped.open().reader().epoch_for(Offset(9)), Some(Epoch(0)));
+}
+
+#[test]
+fn one_batch_does_not_overrule_the_checkpoint() {
+    let stopped = five_batches();
+    stopped.edit(FileKind::Log, 0, |file| file[4 * batch_bytes() + 15] = 1);
+
+    assert_eq!(stopped.open().reader().epoch_for(Offset(9)), Some(Epoch(0)));
+}
