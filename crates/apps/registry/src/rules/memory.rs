@@ -11,6 +11,8 @@ const TEXT_COPIES: usize = 12;
 /// Python's serializer sends a Protobuf schema as a base64 descriptor, which has no punctuation. This is the length of a
 /// short declaration in it.
 const DESCRIPTOR_BYTES_PER_VALUE: usize = 10;
+/// The members of a Protobuf option need no separators. This much text of them takes the memory of one declaration.
+const OPTION_BYTES_PER_VALUE: usize = 40;
 
 /// The bytes of memory that a request needs for a schema, or for a body that contains it.
 pub fn memory_to_parse(format: Format, text: &[u8]) -> usize {
@@ -22,6 +24,7 @@ pub fn memory_to_parse(format: Format, text: &[u8]) -> usize {
     let is_punctuation = |byte: &&u8| matches!(byte, b',' | b';' | b'{' | b'[' | b'<');
     let values = match text.iter().filter(is_punctuation).count() {
         0 if format == Format::Protobuf => text.len() / DESCRIPTOR_BYTES_PER_VALUE,
+        count if format == Format::Protobuf => count.max(text.len() / OPTION_BYTES_PER_VALUE),
         count => count,
     };
     text.len() * TEXT_COPIES + values * bytes_per_value

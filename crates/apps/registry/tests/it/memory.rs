@@ -126,6 +126,17 @@ fn descriptors_and_escapes_are_not_underestimated() {
 }
 
 #[test]
+fn an_option_without_separators_counts_more_than_prose() {
+    let option = body(Format::Protobuf, "option (x) = { ITEMS };", "a:1 ");
+    // This is the growth of a node's resident memory during a compatibility check.
+    let measured_bytes_per_byte = 59;
+    assert!(
+        memory_to_parse(Format::Protobuf, option.as_bytes())
+            > option.len() * measured_bytes_per_byte
+    );
+}
+
+#[test]
 fn stored_and_referenced_schemas_count_for_a_small_request() {
     let large = body(Format::Avro, RECORD, FIELD);
     let mut registry = Registry::default();
