@@ -137,6 +137,26 @@ fn a_file_for_zookeeper_gets_the_same_checks() {
 }
 
 #[test]
+fn the_directories_are_checked_beside_a_running_server() {
+    let node_dir = single_node();
+    let _node = node_dir.start();
+    let dirs = format!(
+        "{},{}",
+        node_dir.data().display(),
+        node_dir.path().join("typo").display()
+    );
+    let edited = single_node().with("log.dirs", &dirs);
+
+    let found = findings(&edited);
+    assert!(
+        found
+            .iter()
+            .any(|finding| finding.contains("typo is not formatted")),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn the_checks_write_nothing() {
     let node_dir = with_lines(single_node(), SASL);
     let unused = node_dir.path().join("unused");

@@ -69,9 +69,11 @@ fn lock_holder(locks: &str, inode: u64) -> Option<u32> {
 
 pub fn check(path: &str, config: &NodeConfig, server: Server, report: &mut Report) {
     check_open_files(server, report);
+    // A running server does not prove that these are correct, because the file may have changed since its start.
+    check_directories(path, config, report);
     if server == Server::Stopped {
         // A running server is checked through its cluster instead.
-        check_directories(path, config, report);
+        check_disk_space(config, report);
         check_host_names(config, report);
     }
     check_container_address(config, report);
@@ -113,7 +115,7 @@ fn hard_limit(limits: &str) -> Option<u64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
+fn check_disk_space(config: &NodeConfig, report: &mut Report) {
     let request = FormatRequest::new(config, "");
     let mut usage = DiskUsage::default();
     for dir in request.directories() {
@@ -122,6 +124,10 @@ fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
         }
     }
     usage.report(report);
+}
+
+fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
+    let request = FormatRequest::new(config, "");
     let ensemble = match Ensemble::load(&OsDisk, &request.directories()) {
         Ok(ensemble) => ensemble,
         Err(fault) => return report.not_checked("disks", fault),
