@@ -516,6 +516,15 @@ impl Quorum {
             return Ok(());
         };
         let to = client.caller.to;
+        // Apache Kafka's brokers keep forwarding to a former leader until the envelope itself has this error.
+        if let Some(envelope) = to.envelope
+            && self.raft.leader_and_epoch().leader != Some(self.broker.view.node())
+        {
+            let reply = envelope.reject(ErrorCode::NotController);
+            out.replies.push((to, reply));
+            return Ok(());
+        }
+
         let token = self.next_request_token;
         self.next_request_token += 1;
         self.raft_requests

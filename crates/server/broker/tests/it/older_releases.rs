@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
+use milena_auth::Principal;
 use milena_base::{BrokerId, ErrorCode, Prng, Timestamp, Uuid};
 use milena_broker::mailbox::{Action, Mailbox, Outbox};
 use milena_broker::peers::{
@@ -19,8 +20,8 @@ use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{
     AddRaftVoterRequest, AlterPartitionRequest, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
-    BrokerHeartbeatRequest, DescribeQuorumRequest, EnvelopeResponse, FetchRequest, Message,
-    ProduceRequest, Request, ResponseHeader, UpdateFeaturesRequest, Writer,
+    BrokerHeartbeatRequest, DescribeQuorumRequest, EnvelopeRequest, EnvelopeResponse, FetchRequest,
+    Message, ProduceRequest, Request, ResponseHeader, UpdateFeaturesRequest, Writer,
     alter_partition_request,
 };
 use milena_raft::RaftRequest;
@@ -308,4 +309,18 @@ fn a_version_that_the_controller_rejects_closes_the_connection() {
     let mut out = Outbox::default();
     node.parts.to_controller.step(event, node.now, &mut out);
     assert!(matches!(out.replies[..], [(to, Reply::Close(_))] if to.connection == connection));
+}
+
+#[test]
+fn a_standby_controller_rejects_the_envelope_of_a_quorum_request() {
+    let mut node = quorum_follower();
+    node.listener = CONTROLLER_LISTENER;
+    let frame = call::encode(&DescribeQuorumRequest::default(), 1, 0, None).unwrap();
+    let envelope = EnvelopeRequest {
+        request_data: frame.slice(4..),
+        request_principal: Some(Principal::ANONYMOUS.to_bytes().unwrap()),
+        client_host_address: vec![127, 0, 0, 1].into(),
+    };
+    let (response, _) = timed_request(&mut node, 0, &envelope);
+    assert_eq!(response.error_code, ErrorCode::NotController.code());
 }
