@@ -7,6 +7,8 @@ use crate::workspace::{self, tree};
 
 /// These have no tests, so `cargo test` compiles nothing for them.
 const UNTESTED: &[&str] = &["milena-kerberos", "milena-microbench"];
+/// Its tests share the optimized build of `cargo xtask sim` instead.
+const SIMULATOR: &str = "milena-sim";
 
 /// A dependency's name and version, and its features.
 type Selection = (String, BTreeSet<String>);
@@ -14,7 +16,7 @@ type Selection = (String, BTreeSet<String>);
 pub fn run(_: &[String]) -> Result<(), String> {
     let shared = selections(&["--workspace"])?;
     let mut packages = workspace::packages()?;
-    packages.retain(|package| !UNTESTED.contains(&package.as_str()));
+    packages.retain(|package| !UNTESTED.contains(&package.as_str()) && package != SIMULATOR);
     for package in &packages {
         let missing = missing_features(&selections(&["--package", package])?, &shared);
         if !missing.is_empty() {

@@ -4,6 +4,7 @@ use milena_sim::plan::{Mistake, Plan};
 use milena_sim::{Transcript, run};
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn no_mistake_loses_a_restorable_record() {
     for seed in 0..Mistake::ALL.len() as u64 {
         let outcome = run(&Plan::with_backups(seed), Transcript::default());

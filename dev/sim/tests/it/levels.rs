@@ -5,6 +5,7 @@ use milena_sim::plan::{Plan, Scene};
 use milena_sim::{Transcript, run};
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_cluster_works_at_the_oldest_level_and_gains_its_protections_without_a_restart() {
     let plan = Scene::named("oldest-level").unwrap().plan(1);
     let outcome = run(&plan, Transcript::recorded());

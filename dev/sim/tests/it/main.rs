@@ -1,4 +1,7 @@
 //! Runs a few seeds, as a short version of `cargo xtask sim`.
+//!
+//! Without optimization, all of these tests would take minutes. Most therefore run only in the optimized build of
+//! `cargo xtask sim`, which is the one with the feature `plants`.
 
 mod backups;
 mod checks;
@@ -15,7 +18,6 @@ use std::collections::BTreeSet;
 
 use milena_sim::plan::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target};
 use milena_sim::{Outcome, Transcript, run};
-use milena_testkit::sweep_size;
 
 fn run_seed(seed: u64) -> Outcome {
     run(&Plan::of_seed(seed), Transcript::default())
@@ -23,7 +25,7 @@ fn run_seed(seed: u64) -> Outcome {
 
 #[test]
 fn the_invariants_hold_for_every_seed() {
-    let count = sweep_size(2, 8);
+    let count = if cfg!(feature = "plants") { 8 } else { 2 };
     let mut digests = BTreeSet::new();
     let (mut faults, mut acked, mut events) = (0, 0, 0);
     for seed in 1..=count {
@@ -41,8 +43,9 @@ fn the_invariants_hold_for_every_seed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn each_record_of_a_share_group_is_finished_once_despite_faults() {
-    for seed in 1..=sweep_size(1, 3) {
+    for seed in 1..=3 {
         let mut plan = Plan::of_seed(seed);
         plan.shape.share_members = 3;
         let outcome = run(&plan, Transcript::default());
@@ -52,6 +55,7 @@ fn each_record_of_a_share_group_is_finished_once_despite_faults() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn sharded_nodes_keep_the_invariants_and_run_deterministically() {
     let plans = (1..).map(Plan::of_seed);
     let mut sharded = plans.filter(|plan| !plan.shape.threads.is_empty());
@@ -65,10 +69,11 @@ fn sharded_nodes_keep_the_invariants_and_run_deterministically() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
     let plans = (1..).map(Plan::of_seed);
     let delaying = plans.filter(|plan| plan.shape.delays_jobs);
-    for plan in delaying.take(sweep_size(1, 2)) {
+    for plan in delaying.take(2) {
         let outcome = run(&plan, Transcript::default());
         assert_eq!(outcome.failure, None, "seed {}", plan.seed);
         assert!(outcome.stats.shared > 0, "seed {} ended nothing", plan.seed);
@@ -76,6 +81,7 @@ fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
     let scenes = [
         (11, "log directory /more is offline"),
@@ -92,6 +98,7 @@ fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
     let outcome = run_seed(14);
     assert_eq!(outcome.failure, None);
@@ -102,6 +109,7 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn committed_records_survive_a_power_cut_at_every_step() {
     let mut plans = (1..=40).map(Plan::of_seed);
     let plan = plans.find(|plan| plan.shape.has_slow_syncs).unwrap();
@@ -127,6 +135,7 @@ fn has_moved_and_failed(outcome: &Outcome) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_clean_stop() {
     for shift in 0..5 {
         let mut plan = Plan::of_seed(2);
@@ -148,6 +157,7 @@ fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_cl
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_compacted() {
     // Their writers delete a key at the right time.
     for seed in [6, 16, 21] {

@@ -4,6 +4,7 @@ use milena_sim::plan::Plan;
 use milena_sim::{Transcript, run};
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_copy_stays_a_prefix_of_its_source() {
     // One mirror that copies everything, one with a planned promotion, and two mirrors with a forced promotion.
     for seed in [2, 8, 9] {

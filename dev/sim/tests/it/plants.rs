@@ -1,4 +1,4 @@
-//! The verdicts of `--plants`. The tests' build has no plants, so a function stands for the simulation.
+//! The verdicts of `--plants`. An ordinary build has no plants, so a function stands for the simulation.
 
 use milena_sim::plan::{Plan, Scene};
 use milena_sim::plants::list::{self, Entry};

@@ -2,11 +2,11 @@
 
 use milena_sim::plan::Plan;
 use milena_sim::{Transcript, run};
-use milena_testkit::sweep_size;
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn the_planners_moves_complete_and_lose_nothing_despite_crashes() {
-    for seed in (36..).take(sweep_size(1, 4)) {
+    for seed in 36..40 {
         let outcome = run(&Plan::of_seed(seed), Transcript::recorded());
         assert_eq!(outcome.failure, None, "cargo xtask sim --seed {seed}");
         for text in ["Scale(Join)", "Scale(Drain)", "moves t0-"] {

@@ -27,18 +27,21 @@ fn has_symptom(plan: &Plan, expected: Symptom) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_broker_that_loses_packets_is_demoted_and_returns() {
     let texts = [" is demoted: ", "is no longer considered sick"];
     check(SickScene::One(Symptom::PacketLoss), &texts);
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_broker_whose_metadata_disk_hangs_learns_from_its_peers_that_it_was_replaced() {
     let texts = ["a peer with newer metadata reports that other brokers lead"];
     check(SickScene::One(Symptom::HungDisk(true)), &texts);
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn the_only_replica_stays_writable_without_a_link_to_the_controller() {
     let plan = Plan::with_comparison(24);
     assert!(has_symptom(&plan, Symptom::NoQuorumLink));
@@ -47,6 +50,7 @@ fn the_only_replica_stays_writable_without_a_link_to_the_controller() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn demoting_a_leader_that_only_clients_reach_loses_no_more_records_than_doing_nothing() {
     let mut plans = (0..).map(Plan::with_comparison);
     let plan = plans

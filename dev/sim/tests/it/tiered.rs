@@ -2,12 +2,12 @@
 
 use milena_sim::plan::Plan;
 use milena_sim::{Transcript, run};
-use milena_testkit::sweep_size;
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn each_scene_loses_no_record_and_leaves_no_orphan() {
     // Seed 31 is the one that the next test runs.
-    for seed in (32..).take(sweep_size(1, 4)) {
+    for seed in 32..36 {
         let plan = Plan::of_seed(seed);
         assert!(plan.shape.tiered.is_some(), "seed {seed}");
         let outcome = run(&plan, Transcript::default());
@@ -16,6 +16,7 @@ fn each_scene_loses_no_record_and_leaves_no_orphan() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn a_run_with_an_object_store_is_deterministic() {
     let plan = Plan::of_seed(31);
     assert!(plan.shape.tiered.is_some());
