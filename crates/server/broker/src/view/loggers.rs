@@ -30,6 +30,7 @@ const LOGGER_NAMES: &[&str] = &[
     "milena_broker",
     "milena_console",
     "milena_coordinator",
+    "milena_disk",
     "milena_group",
     "milena_http_client",
     "milena_log",
