@@ -221,7 +221,9 @@ impl LogLoader<'_> {
 
     /// After a crash, the recovery has already taken the latest epochs from the batches.
     fn rebuild_epochs_if_wrong(&mut self, last: &Segment) -> io::Result<()> {
-        if !self.hints.clean || !epoch_check::contradicts(last, &self.epochs) {
+        // That plant skips a recovery, and this check would hide the stale epochs that it leaves.
+        let is_checked = self.hints.clean && !planted(Plant::Kafka10471);
+        if !is_checked || !epoch_check::contradicts(last, &self.epochs) {
             return Ok(());
         }
         let path = self.env.dir().join(LEADER_EPOCH_CHECKPOINT);
