@@ -2,6 +2,7 @@
 //! that the server uses.
 
 mod configs;
+mod differences;
 mod evidence;
 mod reference;
 mod tools;
@@ -13,6 +14,7 @@ use milena_broker::settings::ListenerKind;
 use milena_protocol::ApiKey;
 use milena_xtask::files;
 
+use differences::DIFFERENCES;
 use evidence::Evidence;
 
 const FILE: &str = "KAFKA.md";
@@ -28,137 +30,6 @@ const MISSING: &str = "## Unsupported features
 - **Policy plugins** (`create.topic.policy.class.name`, `alter.config.policy.class.name`): the [topic policy](docs/security/topic-policy.md) replaces them.
 - **Config provider plugins** other than Kafka's own and Strimzi's provider for [Kubernetes Secrets](docs/strimzi.md), which are built in.
 - **JMX** and Java agents such as Jolokia. `kafka-jmx.sh` and Prometheus read the metrics from `metrics.listener` ([metrics](docs/metrics.md)). If `KAFKA_OPTS` has the JMX exporter's agent, Milena serves its address with [its rules](docs/jmx-exporter.md).
-";
-
-/// Intentional differences from Apache Kafka.
-const DIFFERENCES: &str = "\
-## Intentional differences from Apache Kafka
-
-| Situation | Apache Kafka 4.4.0 | Milena |
-|---|---|---|
-| All in-sync replicas of a partition are lost | elects the last known leader | elects the replica with the most complete log; an unclean election picks the most complete live one |
-| An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
-| Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
-| A full disk | takes the log directory offline | rejects records until there is space; reads, deletions and metadata changes continue |
-| A broker is slow, unreachable or full, but keeps its session | waits until followers have lagged for `replica.lag.time.max.ms` | [demotes](docs/operations/sick-broker.md) it after about 3 s, unless `broker.demotion.mode` is `report` or `off` |
-| A leader was paused, is suspected by its peers, or receives no responses from them | acknowledges `acks=1` writes at once | waits for its in-sync followers, for up to 3 s, unless `broker.demotion.mode` is `report` or `off` |
-| One of several log directories hangs for 30 s | waits for it | takes it offline until the next restart, if all its partitions have enough other replicas, and those of its leaderships are known to be healthy |
-| All log directories, or the disk of the metadata log, hang for 30 s | waits for them | has itself fenced until they respond, if other replicas are known to be healthy |
-| The disk of a leader's metadata log hangs for 2 s | acknowledges `acks=1` writes at once | waits for its in-sync followers |
-| A broker hangs, lags or is isolated | has no readiness check | fails [`/ready`](docs/internals/health.md#readiness), except for one broker if all are affected |
-| An expired tombstone or transaction marker is missing from a replica | removes it, so the deleted record can return | keeps it until all replicas have it, unless `log.cleaner.wait.for.replicas=false` |
-| A consumer with `client.rack` fetches from a follower that has left the ISR | serves it until its metadata expires (KAFKA-14372) | returns NOT_LEADER_OR_FOLLOWER, so that it goes back to the leader |
-| An idempotent producer's batch follows one that was rejected for lack of space or replicas | appends it if the partition has no state of the producer, which loses the rejected one | rejects it with the same error until the earlier batch is retried, for up to 30 s |
-| An LZ4 frame with a wrong content checksum or size | stores it, and librdkafka cannot read it | returns INVALID_RECORD |
-| A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
-| Several elections in a row end in a timeout | keeps the quorum's timeouts | doubles them from the third on, up to eight times their values, until none has expired for a minute |
-| A broker is not registered after `initial.broker.registration.timeout.ms` | stops | keeps trying while elections or the replay of metadata make progress |
-| A CreateTopics request larger than a metadata batch | the active controller resigns | returns POLICY_VIOLATION |
-| `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
-| A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
-| OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
-| A fetch has less than `fetch.min.bytes`, and another batch exceeds its limits | can wait for more records | responds at once |
-| An idle fetch session | stays until the cache is full | expires after ten minutes; its client opens a new one |
-| A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
-| A current voter is unregistered | succeeds | returns INVALID_REQUEST |
-| The offsets of a share group are reset | keeps the group epoch | raises it, which fences writes of the previous state |
-| The high watermark while a follower joins the ISR | waits until the follower lags | waits for a few of its fetches |
-| The first assignment in a new share group | arrives with the next heartbeat, after 5 s | arrives after half a second |
-| The start offset of a new share group | moves with each new leader until a record is acknowledged | is stored first |
-| A transaction marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
-| A released record of a share group | is redelivered immediately | can be delayed by Milena's own keys |
-| The nodes of a Kafka Streams topology | are passed to a plugin, but none is included | are stored by the group coordinator, for `kafka-streams-groups --describe --topology` |
-| A streams group without `group.streams.topology.description.plugin.class` | does not ask Streams clients for their topology description | asks them for it although no plugin is configured |
-| `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
-| The `topic.policy.*` keys | are stored, and have no effect | are enforced by brokers and controllers |
-| An ACL for `Group:NAME` | matches no user | matches the users whose token lists the group, if `sasl.oauthbearer.groups.claim.name` is set. A new DENY is then rejected |
-| `ip` quotas | accept host names | accept only addresses |
-| An IPv6 address as an ACL's host | must be written in full | may use any notation |
-| `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
-| `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
-| `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
-| `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
-| A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
-| An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
-| Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
-| A SCRAM client repeats its own nonce before the combined one, as librdkafka before 2.6.1 does | refuses the login | accepts exactly this form |
-| SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
-| Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
-| The text of an error | | is often worded differently |
-| A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, close the connection, or not respond | returns a specific error, or a result |
-| A topic in a fetch session is deleted or recreated | returns the error for the topic's former name, such as INCONSISTENT_TOPIC_ID | returns UNKNOWN_TOPIC_ID, as both do outside of a session |
-| The response that opens a fetch session has records | reads the same partitions first again, so the others wait for one more fetch | reads the other partitions first, as both do after later responses |
-| Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
-| DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
-| A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
-| ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
-| A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
-| An idempotent producer skips sequence numbers just after a leader change | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can write its retries twice | returns NOT_LEADER_OR_FOLLOWER for the first 5 s, if the partition has several replicas |
-| A transaction marker arrives after its retry, before `transaction.version` 2 | ends the producer's next transaction | [rejects it](docs/durability.md#exactly-once) if the coordinator is Milena too |
-| A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
-| A reassignment in progress is replaced by the former replicas | never completes it | completes it, also if Apache Kafka has stored it |
-| A reassignment in progress is replaced by all current replicas | still removes those of the first | removes none |
-| Partition 0 has fewer replicas than `min.insync.replicas`, and another partition has more (KAFKA-21266) | drops that partition's eligible leader replicas too early | keeps them |
-| The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
-| ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
-| All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
-| A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag, and checks acknowledgements against it, until a later acknowledgement, and its first fetch after a deletion, or after the release of a deleted record, can be empty | advances the start offset at once |
-| The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch. Both count from 0 again after a restart, and omit the endpoints if that repeats a member's epoch |
-| The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
-| StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
-| A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
-| Share records are delivered in smaller groups after half of their delivery limit | halves the range that was first acquired together, and holds back all of it | halves the producer's batch, which isolates a bad record sooner, and still delivers the records before it |
-| A share group's start offset is set below -1 | counts the negative offsets as lag | reports the lag as unknown |
-| A share consumer acknowledges completed and undelivered offsets in one range | can return UNKNOWN_SERVER_ERROR | returns INVALID_RECORD_STATE |
-| A batch follows a rejected transactional batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence or is not transactional |
-| A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
-| A share partition's state cannot be loaded, because its coordinator stays unavailable | returns COORDINATOR_NOT_AVAILABLE, which Java's `poll` throws | returns NOT_LEADER_OR_FOLLOWER, so the consumer fetches again |
-| A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
-| AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted | can return UNKNOWN_SERVER_ERROR | deletes the group |
-| AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |
-| AlterShareGroupOffsets for a new group names only missing partitions | creates the share group, so a consumer cannot commit under its id | creates no group |
-| ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
-| A fetch without partitions requests a session | opens one | opens none |
-| The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
-| A consumer group with several classic members becomes a classic group | chooses the leader by the hash of its random id | may choose another member |
-| A share consumer acknowledges offset -1 | ignores it, or returns another error | returns INVALID_REQUEST |
-| A broker restarts after a topic was deleted, and the topic is recreated | can give it the configs of the deleted topic | gives it only its own |
-| A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
-| A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume, also while its regular expression is unresolved | gives it none |
-| A commit reaches a coordinator that does not yet know that it was replaced | can return INVALID_TXN_STATE or PRODUCER_FENCED, which end the producer | returns a retriable error |
-| A transaction's first batch follows the duplicate of a batch of an earlier transaction | returns OUT_OF_ORDER_SEQUENCE_NUMBER | accepts it if it continues the log's sequence |
-| A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version | can accept a sequence number above 0, which fails the retry of its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER |
-| DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
-| DescribeTopicPartitions names an invalid topic | returns UNKNOWN_SERVER_ERROR for all topics | returns INVALID_TOPIC_EXCEPTION for that topic, and describes the others |
-| An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
-| JoinGroup names an unknown member of an empty consumer group | rejects it, and forgets the group without writing its deletion | rejects it, and keeps the group |
-| AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |
-| A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
-| A request decodes to more than 32 MiB | limits only each array | closes the connection |
-| A request for configs, groups, offsets, transactions or producers repeats an entry | can repeat the result | returns it once |
-| The pattern of ListTransactions names a Unicode class, or ignores case | applies that to all characters | applies it only to ASCII |
-| A Produce request names a partition twice | keeps only the last batch | appends both |
-| A client without a client id | has no client id quota | has the default client id quota |
-| ApiVersions without a client metrics plugin | omits the telemetry APIs | omits them only for librdkafka, and only while there is no subscription |
-| A batch larger than all windows of a consumer's quota | is never returned | is returned, and the consumer is throttled afterwards |
-| The offset deltas of a batch's records are not consecutive, for example all 0 | stores an uncompressed batch, whose records then share an offset | returns INVALID_RECORD |
-| An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591) | appends it if the partition has no state of the producer, which loses the earlier one | returns NOT_LEADER_OR_FOLLOWER once; a recreated or emptied partition still accepts any first sequence number |
-| A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785) | returns INVALID_TXN_STATE in `transaction.version` 2 | returns PRODUCER_FENCED |
-| InitProducerId names the previous epoch after the coordinator has moved (KAFKA-20357) | returns PRODUCER_FENCED | recognizes the retry, unless `transaction.version` is 0 or Apache Kafka wrote the last record |
-| A streams member reports other tasks than its assignment (KAFKA-21255) | omits an unchanged assignment, even if its response was lost | repeats the assignment |
-| Streams members list the topics of a copartition group in different orders (KAFKA-21302) | returns INVALID_REQUEST | accepts them as the same topology |
-| A static streams member returns in another process (KAFKA-21306, KAFKA-21401) | can give that process a task twice | withholds a task until the process has released it |
-| A static member of a consumer or streams group repeats its join | returns UNRELEASED_INSTANCE_ID, which ends the client | returns its assignment |
-| A member of a consumer or streams group joins again with another instance id | changes its instance id, or replaces the owner of that id | returns INVALID_REQUEST |
-| A member changes to a regular expression that matches no topic | can leave its partitions without a consumer | assigns them to other members |
-| A member's leave cannot be written (KAFKA-21279) | keeps the member without a session timeout | restarts the session timeouts of its group |
-| A consumer group with classic members is loaded (KAFKA-21303) | gives them the group's session timeout | gives them their own |
-| A consumer group has only classic members, and its topics change or its assignment is pending (KAFKA-21431, KAFKA-21458) | waits until a member joins | makes the members rejoin |
-| A classic group is upgraded while not all members support a selected protocol (KAFKA-21467) | returns UNKNOWN_SERVER_ERROR | reads each member's first protocol |
-| A disk returns an I/O error while fetched records are sent (KAFKA-16304) | only closes the connection | also takes the log directory offline at the partition's next fetch |
-| The initialization of a share partition is repeated | resets its state | keeps its state |
-| A client metrics pattern contains `=` (KAFKA-21041) | returns INVALID_CONFIG, or ignores a trailing `=` | splits the entry at the first `=` |
-| A client's terminating push of metrics is rejected (KAFKA-20898) | rejects its next push too | accepts the next push |
 ";
 
 pub fn run(_: &[String]) -> Result<(), String> {
