@@ -7,6 +7,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 
 pub use milena_xtask::release::target_dir;
 
+use super::class_archive;
 use super::server::with_options;
 use crate::parts::retriable;
 
@@ -74,16 +75,26 @@ pub fn script(arguments: &[&str]) -> Result<String, String> {
 /// Returns a command that runs the named Kafka tool in a separate JVM.
 pub fn tool(name: &str, version: &str) -> Result<Command, String> {
     let main = script(&[version, "main", name])?;
-    Ok(jvm(&classpath(version)?, main.trim()))
+    let jars = classpath(version)?;
+    // These print JSON fields in the order in which reflection lists the getters, and the class archive changes that.
+    if name.starts_with("kafka-verifiable-") {
+        return Ok(jvm_with(&[], &jars, main.trim()));
+    }
+    Ok(jvm(&jars, main.trim()))
 }
 
 /// Returns a command that runs a main class.
 pub fn jvm(jars: &str, main: &str) -> Command {
+    jvm_with(&class_archive::jvm_options(jars), jars, main)
+}
+
+fn jvm_with(options: &[String], jars: &str, main: &str) -> Command {
     let logging = root().join("dev/interop/java/log4j2.properties");
     let mut command = Command::new("java");
     command
         .args(["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
         .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
+        .args(options)
         .args(["-cp", jars, main]);
     command
 }
@@ -131,7 +142,7 @@ pub fn start_piped_with(
 pub fn command(name: &str, version: &str) -> Result<Command, String> {
     let jars = classpath(version)?;
     let classes = compile(name, version, &jars)?;
-    Ok(jvm(&format!("{}:{jars}", classes.display()), name))
+    Ok(jvm(&format!("{jars}:{}", classes.display()), name))
 }
 
 fn spawn(
@@ -174,6 +185,7 @@ fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
     let compiled = Command::new("javac")
         .args([
             "-J-XX:TieredStopAtLevel=1",
+            "-proc:none",
             "-nowarn",
             "-Xlint:none",
             "-cp",

@@ -8,6 +8,7 @@ mod backlogs;
 mod batches;
 mod bytes;
 mod chains;
+mod class_archive;
 pub mod configs;
 mod console;
 mod crashes;
@@ -647,6 +648,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     }
     let selection = selection::parse(arguments)?;
     java::check_prerequisites()?;
+    class_archive::prepare()?;
     runner::run_all(&selection.parts, selection.jobs)
 }
 

@@ -226,6 +226,7 @@ fn kafka(release: &str) -> Result<Command, String> {
         "-XX:TieredStopAtLevel=1",
     ]);
     command.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
+    command.args(super::class_archive::jvm_options(&jars));
     command.args(["-cp", &jars, "kafka.Kafka"]);
     Ok(command)
 }
