@@ -1,5 +1,10 @@
-//! The contents of a backup's objects. Numbers are big-endian. `tiered` compresses, encrypts and checksums all but the
-//! heartbeat.
+//! Encodes and decodes the contents of a backup's objects. `layout.rs` defines their keys.
+//!
+//! The metadata, the partitions' offsets and the copies of logs are stored as blobs: streams of bytes that `tiered`
+//! compresses, checksums and, if so configured, encrypts. One blob can hold a whole log, so [`Input`] reads it one
+//! entry at a time. Numbers are big-endian.
+//!
+//! A [`Heartbeat`] only shows that a cluster is running. It is plain text, and can be read without the encryption keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +23,9 @@ use crate::proof::ControlObjectProof;
 
 /// The limit for one record or batch.
 const ITEM_BYTES_MAX: usize = 1 << 30;
+/// A batch's length follows its base offset.
+const BATCH_LENGTH_POSITION: usize = 8;
+/// A topic id, a partition index, a log start offset and a high watermark.
 const POSITION_BYTES: usize = 16 + 4 + 8 + 8;
 
 /// Shows that the store has accepted a whole object. Only [`close`] creates it.
@@ -115,7 +123,7 @@ impl Input {
         if !self.fill(LOG_OVERHEAD_BYTES).await? {
             return Ok(None);
         }
-        let length = (&self.buffer[8..]).get_u32() as usize;
+        let length = (&self.buffer[BATCH_LENGTH_POSITION..]).get_u32() as usize;
         let bytes = self.take(LOG_OVERHEAD_BYTES + length).await?;
         let mut checked =
             check_replicated(bytes).map_err(|error| Error::corrupt(&self.key, error))?;
@@ -137,6 +145,7 @@ pub async fn write_metadata(
     bytes.put_i64(image.provenance.offset.0);
     bytes.put_i32(image.provenance.epoch.0);
     bytes.put_i64(time.0);
+
     let mut failure = None;
     let mut add = |(record, version): (MetadataRecord, i16)| match record.encode(version) {
         Ok(encoded) => {
@@ -147,6 +156,7 @@ pub async fn write_metadata(
     };
     let written = image.write(image.metadata_version(), &mut add);
     written.map_err(|loss| Error::local(loss.0))?;
+
     match failure {
         Some(error) => Err(Error::local(error)),
         None => write(storage, key, &bytes).await,
@@ -162,6 +172,7 @@ pub async fn read_metadata(storage: &RemoteStorage, key: &str) -> Result<Image, 
         epoch: Epoch(header.get_i32()),
         timestamp: Timestamp(header.get_i64()),
     };
+
     let mut image = Image {
         provenance,
         ..Image::default()
@@ -264,6 +275,7 @@ impl Heartbeat {
             let writer = writer.map(|(broker, number)| (broker, number.is_some()));
             latest.insert(writer, object.key);
         }
+
         for key in latest.values() {
             heartbeats.push(match Heartbeat::read(storage, key).await {
                 Err(error) if error.is_damage() => None,

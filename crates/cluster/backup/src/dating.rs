@@ -1,8 +1,12 @@
 //! Corrects the times of objects that were written while a clock was ahead.
 //!
-//! The times in the keys of a log's pieces also order its chains, so they cannot simply return to the present. Instead,
-//! a piece shows that the earlier ones of its chain existed at its time. A writer that has no records to add shows that
-//! with an empty piece.
+//! A log is backed up as a chain of objects, called pieces, whose keys contain the time of writing. A piece that is
+//! dated next year would be invisible to a restore as of today. The writer cannot simply begin a new chain with the
+//! correct time, because the times also decide which chain is the current one.
+//!
+//! Readers therefore correct the times. A piece proves that the earlier pieces of its chain existed when it was
+//! written, so they get its time if theirs is much later. A writer that has no records to add gives that proof with an
+//! empty piece.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +17,8 @@ use crate::layout::Piece;
 /// The clocks of a cluster may differ by this much.
 const SKEW_MS_MAX: i64 = 60_000;
 
-/// Whether the writer's clock was ahead, or the reader's is behind. So this alone must not discard anything.
+/// Returns true if `time` is over a minute after `now`. Either clock may be wrong, so never discard a backup for this
+/// reason alone.
 pub fn is_future(time: Timestamp, now: Timestamp) -> bool {
     time.0.saturating_sub(now.0) > SKEW_MS_MAX
 }
@@ -27,8 +32,9 @@ pub fn latest(times: impl IntoIterator<Item = Timestamp>, now: Timestamp) -> Opt
 
 /// Sets [`Piece::time`] in all pieces of one log, and removes the empty ones.
 pub fn correct_times(pieces: &mut Vec<Piece>, now: Timestamp) {
-    let oldest_chain = pieces.iter().map(|it| it.chain.1).min();
-    pieces.sort_by_key(|it| (it.chain, it.to, it.from));
+    let oldest_chain = pieces.iter().map(|piece| piece.chain.1).min();
+    pieces.sort_by_key(|piece| (piece.chain, piece.to, piece.from));
+
     for chain in pieces.chunk_by_mut(|a, b| a.chain == b.chain) {
         let mut existed_at = Timestamp(i64::MAX);
         for piece in chain.iter_mut().rev() {
@@ -41,7 +47,8 @@ pub fn correct_times(pieces: &mut Vec<Piece>, now: Timestamp) {
         }
         keep_in_order(chain);
     }
-    pieces.retain(|it| it.from < it.to);
+
+    pieces.retain(|piece| piece.from < piece.to);
 }
 
 /// No piece is older than the one that it continues, so a chain has no gap at any time.

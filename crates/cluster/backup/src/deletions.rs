@@ -1,10 +1,14 @@
-//! The notes that the last leaders of a deleted topic leave in the bucket. The key of a note shows where a log ended,
-//! and whether segments follow which `__remote_log_metadata` does not record:
+//! The notes that the last leaders of a deleted topic leave in the bucket.
+//!
+//! A topic can grow and change between its last backup and its deletion, so `milena undo` cannot learn from backups
+//! alone whether it has restored everything. Each leader therefore writes one object, the note. Its key shows where the
+//! log ended, and from which offset the leader uploads the remaining segments. `__remote_log_metadata` does not record
+//! these final uploads, so the note is also the proof for deleting them later.
 //!
 //! `milena-backup/deleted/v1/CLUSTER_ID/TOPIC/TOPIC_ID.PARTITION.LOG_START.FIRST_UPLOAD.LOG_END.TIME`
 //!
-//! It belongs to no generation, because generations share their remote segments. Its contents describe the topic, unless
-//! release 0.4.0 has written it.
+//! A note is stored outside of the cluster's generations (its separate histories), because they share their remote
+//! segments. Its contents describe the topic, unless release 0.4.0 has written it.
 
 use std::time::Duration;
 
@@ -128,6 +132,7 @@ impl Deletion {
         if exists && Generation::from_image(image).is_none_or(|it| it.started <= self.time) {
             return Ok(()); // The metadata does not show the deletion yet.
         }
+
         let notes = Deletion::list(storage, cluster_id, Some(&self.topic)).await?;
         let was_deleted_again = notes
             .iter()
@@ -137,6 +142,7 @@ impl Deletion {
             segments: storage.segment_directory(&self.topic, self.id),
             first_upload: self.first_upload,
         };
+
         if !exists && !was_deleted_again && notes.contains(self) {
             let mut objects = list(storage, &proof.segments).await?;
             objects.retain(|it| proof.covers(&it.key));

@@ -1,5 +1,11 @@
-//! How far the backups know each log. A leader that has lost a log continues after that offset, so that no offset is
-//! assigned twice.
+//! Finds the highest offset that a log is known to have reached, according to the backups.
+//!
+//! A leader that has lost its log would assign the lost offsets again, and consumers that have passed them would skip
+//! the new records. So it first looks up the backed-up high watermark and the end of the backed-up records, and
+//! [`crate::losses`] decides where it continues.
+//!
+//! A restore, a quorum recovery or a truncation begins a new generation of backups, which may not have the log yet. The
+//! generations that it continues are therefore read too.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +19,8 @@ use crate::blobs::Position;
 use crate::layout::{Layout, list_generations};
 use crate::positions::StoredPositions;
 
-/// A broker's next part lacks a partition that it no longer leads, possibly before the new leader has looked for it.
+/// How many of each broker's newest parts are read. One is not enough: a broker's next part omits a partition that it
+/// no longer leads, possibly before the new leader has looked for it.
 pub(crate) const RECENT_PARTS: usize = 3;
 /// The number of generations that are read at a time.
 const CONCURRENT_GENERATIONS: usize = 4;
@@ -52,6 +59,7 @@ impl BackedUpLogs {
         let earlier = predecessors(generation, &announced).into_iter().rev();
         let mut layouts = vec![current];
         layouts.extend(earlier.map(|id| Layout::new(storage, cluster_id, id)));
+
         let mut positions = BTreeMap::new();
         let mut missing_key = None;
         for chunk in layouts.rchunks(CONCURRENT_GENERATIONS) {
@@ -68,6 +76,7 @@ impl BackedUpLogs {
                 missing_key = error.map(Error::to_string);
             }
         }
+
         Ok(BackedUpLogs {
             layouts,
             positions,
@@ -87,7 +96,7 @@ impl BackedUpLogs {
             .collect()
     }
 
-    /// Records are backed up before the positions, so they can end later.
+    /// Returns what the backups show of one log. Its records are written before its position, so they can end later.
     pub async fn find(
         &self,
         storage: &RemoteStorage,

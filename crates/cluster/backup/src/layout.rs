@@ -1,4 +1,7 @@
-//! The keys of a cluster's backups, below `milena-backup/v2/CLUSTER_ID/`:
+//! Builds, parses and lists the keys of a cluster's backups. `lib.rs` defines the terms.
+//!
+//! All keys are below `milena-backup/v2/CLUSTER_ID/`. `ID` is the id of a generation, which is one history of the
+//! cluster. `GENERATION` is that id together with the generation's origin, parent and start time.
 //!
 //! | Key | Contents |
 //! |---|---|
@@ -14,7 +17,9 @@
 //! Format version 1 has one generation, directly below `milena-backup/v1/CLUSTER_ID/`. It has no claims, and its
 //! positions have no time in their keys.
 //!
-//! An object appears atomically, so a listing is all the index that a restore needs.
+//! There is no index that a crash could leave inconsistent. An object appears atomically and its key describes its
+//! contents, so a restore needs only a listing. To see the backup as it was at an earlier time, it ignores the later
+//! keys ([`Layout::as_of`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

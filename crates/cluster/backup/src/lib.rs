@@ -1,14 +1,23 @@
-//! `backup` writes to remote storage what a cluster needs besides its remote segments: the metadata, the contents of
-//! compacted topics (which include group offsets), and each partition's offsets. It also restores a cluster from them.
+//! Backs up a cluster to the bucket of its tiered storage, and restores a cluster or a deleted topic from there.
 //!
-//! It reaches the bucket, the disk and the clock only through the ports of `tiered` and `disk`.
+//! Tiered storage uploads closed segments, but those alone cannot rebuild a cluster. A backup adds the metadata, the
+//! records of compacted topics (which include the groups' offsets), and each partition's offsets. This crate reaches
+//! the bucket, the disk and the clock only through the ports of `tiered` and `disk`, so the simulator can run it.
 //!
-//! A backup belongs to a generation, which is one history of a cluster. Nothing deletes the objects of another
-//! generation, except [`restore::remove`].
+//! All modules use these terms:
+//!
+//! - A **generation** holds the backups of one history of a cluster. A restored, reformatted or copied cluster can have
+//!   the id of another, so it begins its own generation. Only [`restore::remove`] deletes the objects of another one.
+//! - A **position** is a partition's log start offset and high watermark.
+//! - A **part** is one broker's share of one backup: the logs that it leads, and then one object with their positions.
+//!   It is *partial* if a log could not be backed up.
+//! - A **piece** is an object with a range of one log's batches. A **chain** is a piece with a copy of the whole log,
+//!   followed by pieces with what was appended since.
+//! - A **note** is the object in which the last leader of a deleted partition records where its log ended.
+//! - The **deletion delay** is `remote.storage.deletion.delay.ms`, for which outdated objects stay in the bucket.
 //!
 //! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format, and `proof.rs` what
-//! may be deleted. [`losses`] decides how a log continues that has lost records, and [`end_offsets`] finds how far the
-//! backups know it.
+//! may be deleted. [`losses`] decides how a log continues after it has lost records.
 #![forbid(unsafe_code)]
 
 mod blobs;

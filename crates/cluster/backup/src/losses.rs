@@ -1,5 +1,10 @@
-//! Decides what follows if a log has become empty or shorter than the bucket knows it. Every such path calls
-//! [`Loss::continuation`]:
+//! Decides at which offset a log continues if it has become empty, or shorter than its backups show.
+//!
+//! If new records got the lost offsets, consumers that have passed those offsets would skip them. So a log normally
+//! continues at the highest end that the bucket knows. An empty log can simply start there. Any other gets closing
+//! markers: commit markers of no transaction, at the first and the last lost offset.
+//!
+//! Every way of losing records leads to [`Loss::continuation`], so that all follow the same rules:
 //!
 //! | The log lost records because | [`Cause`] |
 //! |---|---|

@@ -1,4 +1,8 @@
-//! Combines the offsets that the brokers have backed up.
+//! Finds the latest backed-up position of each partition: its log start offset and high watermark.
+//!
+//! No single object has them all. In each backup, each broker writes a part with the positions of the partitions that
+//! it leads. This module reads the newest parts of all brokers, and merges them in the order of their times. A damaged
+//! part is skipped in favor of an older one, because an outdated position is better than none.
 
 use std::collections::BTreeMap;
 
@@ -59,6 +63,8 @@ impl StoredPositions {
         StoredPositions::read(storage, layout, count).await
     }
 
+    /// Reads the newest parts among `objects`, and merges them. A broker's partial parts and its parts with future
+    /// times are separate series, so that neither can displace its complete, correctly dated ones.
     async fn read_listed(
         storage: &RemoteStorage,
         layout: &Layout,
@@ -73,6 +79,7 @@ impl StoredPositions {
                 series.entry(kind).or_default().push(object.key);
             }
         }
+
         let mut stored = StoredPositions::default();
         let mut parts = Vec::new();
         for chunk in Vec::from_iter(series).chunks(CONCURRENT_BROKERS) {
@@ -85,6 +92,8 @@ impl StoredPositions {
                 stored.unreadable.extend(unreadable);
             }
         }
+
+        // Later parts overwrite earlier ones. A part with a future time applies only if its offsets are higher.
         parts.sort_by_key(|(time, is_complete, _)| (*time, *is_complete));
         for (time, is_complete, positions) in parts {
             for (id, position) in positions {

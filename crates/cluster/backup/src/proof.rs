@@ -1,4 +1,9 @@
-//! The proofs for deleting or overwriting an object of a backup. Each covers the keys of one generation at most.
+//! The proofs for deleting or overwriting an object of a backup.
+//!
+//! The store's port deletes or replaces a key only for a [`DeletionProof`] that covers it. Each type here stands for
+//! one reason: a newer backup is stored, the object holds no data, or an operator has ordered the removal. Each covers
+//! the keys of one generation at most, so a cluster cannot delete the backups of another history with the same cluster
+//! id.
 
 use milena_tiered::{DeletionProof, RemoteStorage};
 

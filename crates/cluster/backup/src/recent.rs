@@ -1,4 +1,8 @@
-//! Lists the newest parts of backups without paging through those that the deletion delay retains.
+//! Lists the newest parts of backups. A part is the object with the offsets of the partitions that one broker leads.
+//!
+//! A deletion delay can retain thousands of parts for each broker, and a new leader cannot wait for a listing of them
+//! all. A broker's keys sort by time, but a store lists only forward. So the listing starts at the key of half an hour
+//! ago, and is repeated from earlier times until it has enough parts.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +16,7 @@ use crate::layout::{Layout, Part, list, list_after};
 
 /// The number of brokers whose parts are requested at a time. A new leader waits for those of the whole cluster.
 pub const CONCURRENT_BROKERS: usize = 64;
-/// Keys can only be listed forward. So a listing starts this long ago, and then earlier until it has enough parts.
+/// How long ago the successive listings start. If none finds enough parts, all keys are listed.
 const LOOKBACK_MINUTES: [i64; 3] = [30, 8 * 60, 72 * 60];
 
 /// A broker's keys in order, with at least its last `count` complete parts before now, and all later ones.

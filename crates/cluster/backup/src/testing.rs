@@ -1,4 +1,5 @@
-//! A simulated bucket for tests.
+//! A simulated bucket for this crate's tests, with helpers that fill it without running a broker. Times are
+//! milliseconds, and the simulated clock starts at [`NOW`].
 
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ pub const PARTITION: TopicIdPartition = TopicIdPartition {
     partition: 0,
 };
 
+/// A piece with the offsets `from..to`, written at `time`. `chain` is the leader epoch and the start time of its chain,
+/// so the piece is the first of that chain if the two times are equal.
 pub fn piece(chain: (i32, i64), from: i64, to: i64, time: i64) -> Piece {
     Piece {
         chain: (Epoch(chain.0), Timestamp(chain.1)),

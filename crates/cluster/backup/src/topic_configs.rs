@@ -1,4 +1,7 @@
-//! Reads the configs of a topic from the metadata.
+//! Reads the configs of a topic from a metadata image.
+//!
+//! A restore has no running broker that could resolve them, and lacks the lost brokers' properties files. These
+//! functions therefore use only what is set on the topic itself.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
-//! What a topic was like at its deletion, which no backup of the metadata may show. This is the contents of a note.
+//! The partition count, replication factor and configs that a topic had when it was deleted.
+//!
+//! The topic may have been created or changed after the last backup of the metadata. So its last leaders store this
+//! description in their notes (see `deletions.rs`), and `milena undo` applies it to that backup.
 //!
 //! Version 1 has the version, the kind, the number of partitions, the number of replicas, and then the keys and values
 //! of the configs, each after its length. Numbers are big-endian.
@@ -175,6 +178,7 @@ mod tests {
 
     #[test]
     fn only_a_complete_description_of_version_1_is_read() {
+        // Version 1, kind 2, five partitions, three replicas, and one config.
         let bytes = b"\x01\x02\0\0\0\x05\0\x03\0\0\0\x01k\0\0\0\x02v\n";
         let description = TopicDescription {
             kind: LogKind::Compacted,

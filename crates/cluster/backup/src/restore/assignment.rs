@@ -1,4 +1,9 @@
 //! Assigns the restored partitions to the new cluster's brokers.
+//!
+//! The new cluster can have other brokers than the lost one, and only its first broker receives the restored logs. So
+//! each partition keeps the replicas whose brokers still exist, and the least loaded brokers replace the others. If
+//! that leaves out the first broker, the partition starts with a reassignment away from it. Ordinary replication then
+//! distributes the records.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +31,8 @@ fn supported_features() -> Vec<BrokerFeature> {
     .collect()
 }
 
-/// The metadata in which the first broker is a replica of every partition.
+/// Returns the plan's metadata with `brokers` in place of the lost cluster's. The first of them is a replica of every
+/// partition.
 pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> {
     let mut image = plan.image.clone();
     let racks = std::mem::take(&mut image.cluster.brokers);
@@ -41,6 +47,7 @@ pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> 
             ..RegisterBrokerRecord::default()
         }))?;
     }
+
     let mut load: BTreeMap<BrokerId, usize> = brokers.iter().map(|id| (*id, 0)).collect();
     for topic in plan.image.topics.iter() {
         for (index, partition) in &topic.partitions {
@@ -56,6 +63,7 @@ pub(super) fn assign(plan: &Plan, brokers: &[BrokerId]) -> Result<Image, Error> 
                 partition_epoch: partition.partition_epoch,
                 ..PartitionRecord::default()
             };
+
             // A reassignment moves the partition from the first broker to its replicas.
             if !record.replicas.contains(&brokers[0].0) {
                 record.adding_replicas = record.replicas.clone();

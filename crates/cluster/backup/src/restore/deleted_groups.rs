@@ -1,7 +1,9 @@
-//! Reads the offsets that groups had in a deleted topic from the backups of the coordinators' logs.
+//! Finds the offsets that groups had in a deleted topic, so that `milena undo` can commit them again.
 //!
-//! The deletion appends tombstones to these logs, after the last commits. So the logs are read beyond the deletion, and
-//! the tombstones that it may have caused are ignored.
+//! The coordinators drop these offsets when the topic is deleted, but the backups of their logs still have the commits.
+//! This module replays those backups. The last commits are only in a backup from after the deletion, which also has the
+//! deletion's tombstones. So the replay continues beyond the deletion, and ignores the tombstones that it may have
+//! caused. Commits for a later topic with the same name are recognized by their topic id, or else by their time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -78,7 +80,8 @@ struct Replay<'a> {
     is_incomplete: bool,
 }
 
-/// A coordinator's clock may differ from the leader's by half of the backup's delay, in either direction.
+/// Whether a backup certainly began after the deletion. The two times come from different brokers, whose clocks may
+/// differ by half of [`BACKUP_DELAY`].
 fn is_after_deletion(backup_time: Timestamp, deleted_at: Timestamp) -> bool {
     backup_time.0.saturating_sub(deleted_at.0) >= BACKUP_DELAY.as_millis() as i64 / 2
 }
@@ -158,8 +161,9 @@ impl DeletedTopic {
         Ok(found)
     }
 
-    /// Replays the chain that was current at the last backup with the topic, those up to the first one after its
-    /// deletion, and further ones while a transaction is undecided.
+    /// Replays the backup of one coordinator partition. Its newest copy (chain) may have lost the commits to
+    /// compaction. So this begins with the chain that was current at the last backup with the topic, continues through
+    /// the first one after the deletion, and reads further ones only while a transaction is undecided.
     async fn replay_log(
         &self,
         storage: &RemoteStorage,
@@ -180,22 +184,24 @@ impl DeletedTopic {
             commits_end,
             is_incomplete: false,
         };
-        let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|it| it.chain)));
+
+        let chains = Vec::from_iter(BTreeSet::from_iter(pieces.iter().map(|piece| piece.chain)));
         let began_by = |time: Timestamp| {
             // The time in the name of a chain is not corrected after a clock was ahead.
-            let written = pieces.iter().filter(|it| it.time <= time);
-            let latest = written.map(|it| it.chain).max()?;
+            let written = pieces.iter().filter(|piece| piece.time <= time);
+            let latest = written.map(|piece| piece.chain).max()?;
             chains.binary_search(&latest).ok()
         };
         let first = began_by(self.as_of.unwrap_or(self.seen_at())).unwrap_or(0);
         let count = self.absent_at.map_or(chains.len(), |time| {
             began_by(time).map_or(1, |last| last + 2)
         });
+
         for (number, chain) in chains.iter().enumerate().skip(first) {
             if number >= count && replay.pending.is_empty() {
                 break;
             }
-            let own = Vec::from_iter(pieces.iter().copied().filter(|it| it.chain == *chain));
+            let own = Vec::from_iter(pieces.iter().copied().filter(|piece| piece.chain == *chain));
             let reader = PieceReader::new(storage, &self.backup.layout, id, chain_with_gaps(&own));
             match replay.apply_chain(name, reader).await {
                 Err(error) if error.is_damage() => replay.is_incomplete = true,
@@ -252,6 +258,8 @@ impl Replay<'_> {
             if !piece.is_first() && previous_end != Some(piece.from) {
                 return Err(Error::corrupt(name, "an object of its backup is missing"));
             }
+
+            // If the first piece after the deletion was written late, compaction may have removed commits before it.
             let deleted_at = self.deleted_at.take_if(|it| *it < piece.time);
             // Release 0.4.0, which writes no description, does not delay the compaction.
             let grace_ms = self
@@ -260,6 +268,7 @@ impl Replay<'_> {
                 .as_ref()
                 .map_or(0, |_| BACKUP_GRACE_MS);
             let is_late = deleted_at.is_some_and(|it| piece.time.0.saturating_sub(it.0) > grace_ms);
+
             let mut input = input?;
             while let Some(batch) = input.batch().await? {
                 // A later chain repeats the records of the earlier one.
@@ -294,6 +303,7 @@ impl Replay<'_> {
                 }
                 continue;
             }
+
             let parsed = match name {
                 SHARE_STATE_TOPIC => self.parse_share(&key, record.value.as_ref()),
                 _ => self.parse_commit(&key, record.value.as_ref(), record.timestamp),
@@ -323,7 +333,8 @@ impl Replay<'_> {
         }
     }
 
-    /// Like the coordinators, this skips records that it cannot parse.
+    /// Returns the commit or tombstone in a record, if it belongs to the deleted topic. Like the coordinators, this
+    /// skips records that it cannot parse.
     fn parse_commit(
         &self,
         key: &Bytes,
@@ -340,6 +351,7 @@ impl Replay<'_> {
         let Some(value) = value else {
             return Some((key, None));
         };
+
         let (offset, metadata, topic_id) =
             match GroupCoordinatorValue::decode(stored.type_id(), value)
                 .ok()?
@@ -353,6 +365,7 @@ impl Replay<'_> {
                 GroupCoordinatorValue::LegacyOffsetCommit(it) => (it.offset, it.metadata, None),
                 _ => return None,
             };
+
         let is_in_time = !self.ended.contains(&key)
             && self
                 .deleted
@@ -362,7 +375,8 @@ impl Replay<'_> {
         is_own.then(|| (key, Some((offset, metadata.to_string()))))
     }
 
-    /// A stored start offset can precede records that are finished, so it is moved past them.
+    /// Returns the start offset of a share partition after this record, or `None` if the record is invalid or concerns
+    /// another topic.
     fn parse_share(&mut self, key: &Bytes, value: Option<&Bytes>) -> Option<(Key, Commit)> {
         let stored = ShareCoordinatorKey::decode(key).ok()?;
         let (group, topic_id, partition) = match &stored {
@@ -373,6 +387,8 @@ impl Replay<'_> {
         let Some(value) = value else {
             return Some((key, None));
         };
+
+        // A snapshot replaces the finished ranges, and an update adds to them.
         let finished = self.finished.entry(key.clone()).or_default();
         let is_finished = |state: i8| [ACKNOWLEDGED, ARCHIVED].contains(&state);
         let mut start = match ShareCoordinatorValue::decode(stored.type_id(), value)
@@ -383,9 +399,9 @@ impl Replay<'_> {
                 let batches = snapshot
                     .state_batches
                     .iter()
-                    .filter(|it| is_finished(it.delivery_state));
+                    .filter(|batch| is_finished(batch.delivery_state));
                 *finished = batches
-                    .map(|it| (it.first_offset, it.last_offset))
+                    .map(|batch| (batch.first_offset, batch.last_offset))
                     .collect();
                 snapshot.start_offset
             }
@@ -393,12 +409,14 @@ impl Replay<'_> {
                 let batches = update
                     .state_batches
                     .iter()
-                    .filter(|it| is_finished(it.delivery_state));
-                finished.extend(batches.map(|it| (it.first_offset, it.last_offset)));
+                    .filter(|batch| is_finished(batch.delivery_state));
+                finished.extend(batches.map(|batch| (batch.first_offset, batch.last_offset)));
                 let known = self.offsets.get(&key).map_or(-1, |(offset, _)| *offset);
                 update.start_offset.max(known)
             }
         };
+
+        // The stored start offset can precede records that are finished, so it is moved past them.
         while let Some((_, last)) = finished
             .first()
             .copied()

@@ -1,4 +1,8 @@
-//! Which records of a deleted topic the bucket has, which are still being uploaded, and which are lost.
+//! Determines which records of a deleted topic the bucket has, which are still being uploaded, and which are lost.
+//!
+//! `milena undo` can run seconds after the deletion, while the last leaders are still uploading. Each of them first
+//! writes a note with the end of its log. Comparing that end with the stored objects shows whether the command has to
+//! wait, and afterwards which offsets it has to report as lost.
 
 use std::ops::Range;
 

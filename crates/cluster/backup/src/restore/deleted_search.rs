@@ -1,4 +1,9 @@
-//! Finds the deleted topics that had a name, in the backups of the metadata and in the notes of their last leaders.
+//! Finds the deleted topics that had a given name, for `milena undo`.
+//!
+//! The operator knows only the name, but records are stored by topic id, and several topics may have had that name. So
+//! the search reads the backups of the metadata from the newest to the oldest, and keeps the last one that has each id.
+//! A topic that existed only between two backups is in none of them. It is found through the notes that its last
+//! leaders wrote at its deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +74,7 @@ impl Search<'_> {
         let backups = Backup::list(storage, Some(self.cluster_id)).await?;
         let keys = metadata_keys(storage, &backups, self.as_of).await?;
         let (mut found, unreadable) = self.find_in_backups(storage, &backups, &keys).await?;
+
         for (id, time) in self.noted_topics(storage).await? {
             // A topic that no backup has is added to the last one before its deletion.
             let earlier = keys.iter().position(|it| it.time <= time);
@@ -85,6 +91,7 @@ impl Search<'_> {
             topic.refresh(storage).await?;
             found.extend(topic.description.is_some().then_some(topic));
         }
+
         found.sort_by_key(|it| std::cmp::Reverse(it.deleted_at().unwrap_or(it.existed_at)));
         let is_found = |it: &DeletedTopic| self.id.is_some() || it.may_have_records();
         match unreadable {
@@ -107,7 +114,7 @@ impl Search<'_> {
         Ok(notes.iter().map(|it| (it.id.topic_id, it.time)).collect())
     }
 
-    /// Also returns why a backup was skipped, if one was.
+    /// Returns the selected topics that the backups in `keys` have, and the error of an unreadable backup, if any.
     async fn find_in_backups(
         &self,
         storage: &RemoteStorage,
@@ -120,6 +127,7 @@ impl Search<'_> {
         let mut found = Vec::new();
         let mut later_time = None;
         let mut unreadable = None;
+
         while let Some((image, key)) = images.next().await {
             let image = match image {
                 Err(error) if error.is_unreadable() => {
@@ -129,11 +137,13 @@ impl Search<'_> {
                 }
                 image => image?,
             };
+
             let absent_at = later_time.replace(key.time);
             let id = image.topics.id(self.name);
             let Some(id) = id.filter(|id| self.selects(*id) && seen.insert(*id)) else {
                 continue;
             };
+
             let mut topic = DeletedTopic::new(self, id, image, key.backup, backups);
             topic.absent_at = absent_at;
             topic.refresh(storage).await?;

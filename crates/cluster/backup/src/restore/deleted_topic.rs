@@ -1,4 +1,9 @@
-//! A deleted topic according to the bucket, and the plan of a read-only copy that has only this topic.
+//! Reconstructs a deleted topic from the bucket, and plans the restore of only this topic.
+//!
+//! `milena undo` restores the topic into a temporary read-only cluster, and mirrors it from there into the live one.
+//! The last backup of the metadata can lack the topic's latest configs, partitions and offsets, so the notes that its
+//! leaders wrote at the deletion are applied on top of it. The other topics and the security settings are then removed,
+//! which leaves an ordinary [`Plan`].
 
 use std::collections::BTreeMap;
 
@@ -207,6 +212,7 @@ impl DeletedTopic {
         backup.complete_at = backup.complete_at.min(Some(self.seen_at()));
         backup.image = Some(self.image.clone());
         backup.warnings.clear();
+
         let mut plan = Plan::empty(&self.backups, backup, self.reduced_image()?);
         let cause = self.as_of.map_or(Cause::LostLog, |_| Cause::EarlierTime);
         plan.add_partitions(storage, &self.positions, cause, config, progress)
@@ -214,6 +220,7 @@ impl DeletedTopic {
         for (key, value) in overrides {
             set_config(&mut plan.image, &self.name, key, Some(value))?;
         }
+
         if self.description.is_none() && self.as_of.is_none() {
             let warning = "No leader has described the topic, so its configs and replicas are those of the last backup.";
             plan.findings.warnings.push(warning.into());
@@ -259,17 +266,20 @@ impl DeletedTopic {
             security: Default::default(),
             ..self.image.clone()
         };
+
         let mut records = Vec::new();
         for topic in self
             .image
             .topics
             .iter()
-            .filter(|it| it.id != self.id && *it.name != *catalog::TOPIC)
+            .filter(|topic| topic.id != self.id && *topic.name != *catalog::TOPIC)
         {
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
                 topic_id: topic.id,
             }));
         }
+
+        // The topic configs that only Milena has are stored among the brokers' configs, with the topic id as a suffix.
         let own_suffix = format!(":{}", self.id);
         let kept = [
             keys::REMOTE_STORAGE_MARKER_ID.name(),
@@ -279,16 +289,17 @@ impl DeletedTopic {
             .image
             .configs
             .iter()
-            .filter(|(it, _)| it.kind == ConfigResource::BROKER)
+            .filter(|(resource, _)| resource.kind == ConfigResource::BROKER)
         {
             let dropped = values
                 .keys()
                 .filter(|key| !kept.contains(&key.as_str()) && !key.ends_with(&own_suffix));
             records.extend(dropped.map(|key| config_record(resource.clone(), key, None)));
         }
+
         records
             .iter()
-            .try_for_each(|it| image.replay(it))
+            .try_for_each(|record| image.replay(record))
             .map_err(Error::local)?;
         self.add_catalog(&mut image)?;
         Ok(image)

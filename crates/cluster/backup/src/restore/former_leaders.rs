@@ -1,5 +1,8 @@
-//! Finds the offsets of partitions whose leader changed just before the cluster was lost. The former leader's newest
-//! part no longer has such a partition, and the new leader may not have written one yet.
+//! Finds the offsets of partitions whose leader changed just before the cluster was lost.
+//!
+//! In each backup, each broker writes a part with the offsets of the partitions that it leads, and a restore reads the
+//! newest ones. After a leader change, the former leader's newest part no longer has the partition, and the new leader
+//! may not have written one yet. The restored log could then assign offsets twice. So older parts are searched too.
 
 use std::cmp::Reverse;
 

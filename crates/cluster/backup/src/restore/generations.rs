@@ -1,4 +1,9 @@
 //! Lists the generations in a bucket, and chooses the one to restore.
+//!
+//! A generation holds the backups of one history of a cluster. A bucket can have several for one cluster id, and the
+//! newest need not be the right one: nodes that were formatted again after a disaster back up an empty cluster. So
+//! [`choose`] rules out only the generations that another has fully replaced, and those without topics. If several
+//! remain, the operator has to choose.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +60,8 @@ impl Backup {
         let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
         let mut announced = BTreeMap::new();
         let mut restored = BTreeSet::new();
+
+        // Group the objects by cluster and generation. `layout.rs` describes their keys.
         for object in list(storage, &root).await? {
             let name = object.key.strip_prefix(&root).unwrap_or_default();
             let (cluster, id) = match name.splitn(4, '/').collect::<Vec<_>>()[..] {
@@ -79,6 +86,8 @@ impl Backup {
                 found.entry((cluster, id)).or_default().push(object);
             }
         }
+
+        // A generation without an announcement, such as that of format version 1, gets a placeholder.
         let mut backups = Vec::new();
         for (key, objects) in found {
             let has_restored_logs = restored.contains(&key);
@@ -91,10 +100,11 @@ impl Backup {
                 ..Backup::read(storage, key.0, generation, &objects, time).await?
             });
         }
-        backups.sort_by_key(|it| (it.cluster_id.clone(), it.generation.started));
+        backups.sort_by_key(|backup| (backup.cluster_id.clone(), backup.generation.started));
         Ok(backups)
     }
 
+    /// Summarizes one generation from its listed `objects`, as of `time` if that is given.
     async fn read(
         storage: &RemoteStorage,
         cluster_id: String,
@@ -105,6 +115,8 @@ impl Backup {
         let layout = Layout::new(storage, &cluster_id, &generation.id).as_of(time);
         // These are read first, so that any later write shows that the cluster is running.
         let heartbeats = Heartbeat::all(storage, &layout).await?;
+
+        // Use the newest metadata that can be read.
         let keys = || objects.iter().map(|object| object.key.as_str());
         let metadata = || keys().filter(|key| layout.parse_metadata(key).is_some());
         let mut image = None;
@@ -127,6 +139,7 @@ impl Backup {
                 }
             }
         }
+
         let times = keys().filter_map(|key| match layout.parse_metadata(key) {
             Some((_, time)) => Some(time),
             None => layout.parse_positions(key).map(|part| part.time),
@@ -135,7 +148,8 @@ impl Backup {
         let now = storage.runtime().now().wall;
         let complete_at = image
             .as_ref()
-            .and_then(|it| layout.complete_at(objects, it, now));
+            .and_then(|image| layout.complete_at(objects, image, now));
+
         Ok(Backup {
             cluster_id,
             last_backup: dating::latest(times, now),
@@ -195,10 +209,13 @@ pub fn choose<'a>(
     generation: Option<&str>,
 ) -> Result<&'a Backup, Error> {
     let mut candidates: Vec<&Backup> = match generation {
-        Some(id) => backups.iter().filter(|it| it.generation.id == id).collect(),
+        Some(id) => backups
+            .iter()
+            .filter(|backup| backup.generation.id == id)
+            .collect(),
         None => backups
             .iter()
-            .filter(|it| it.last_backup.is_some())
+            .filter(|backup| backup.last_backup.is_some())
             .collect(),
     };
     if candidates.is_empty() {
@@ -207,23 +224,31 @@ pub fn choose<'a>(
             None => "this location has no backup: a cluster writes one only if remote.storage.backup.interval.ms is set".into(),
         });
     }
-    let clusters = BTreeSet::from_iter(candidates.iter().map(|it| it.cluster_id.as_str()));
+
+    let clusters = BTreeSet::from_iter(candidates.iter().map(|backup| backup.cluster_id.as_str()));
     if cluster_id.map_or(clusters.len() > 1, |id| !clusters.contains(id)) {
         return reject(format!(
             "choose one of these clusters with --cluster-id: {}",
             Vec::from_iter(clusters).join(", ")
         ));
     }
-    candidates.retain(|it| cluster_id.is_none_or(|id| id == it.cluster_id));
+    candidates.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
+
+    // Rule out the replaced generations, and the empty ones unless all are empty.
     let all = candidates.clone();
     candidates.retain(|parent| !all.iter().any(|child| child.replaces(parent)));
-    if candidates.iter().any(|it| it.may_have_topics()) {
-        candidates.retain(|it| it.may_have_topics());
+    if candidates.iter().any(|backup| backup.may_have_topics()) {
+        candidates.retain(|backup| backup.may_have_topics());
     }
+
     if let [only] = candidates[..] {
         return Ok(only);
     }
-    let ids = Vec::from_iter(candidates.iter().map(|it| it.generation.id.as_str()));
+    let ids = Vec::from_iter(
+        candidates
+            .iter()
+            .map(|backup| backup.generation.id.as_str()),
+    );
     reject(format!(
         "the cluster has several histories: compare them with --list, and choose one of these with --generation: {}",
         ids.join(", ")

@@ -1,4 +1,8 @@
-//! Detects a cluster that still writes to the bucket. Two clusters would delete each other's segments.
+//! Detects that the cluster to be restored is still running.
+//!
+//! The original and the restored cluster would share their remote segments, and each one's retention would delete the
+//! other's. They may be unable to reach each other, so the check uses the bucket: running brokers overwrite a heartbeat
+//! object every few seconds, and a restore reads it twice. It looks for a change, because the clocks may differ.
 
 use std::time::Duration;
 

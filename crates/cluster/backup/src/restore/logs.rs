@@ -1,4 +1,12 @@
-//! Writes the restored logs to a broker's directories.
+//! Writes the logs of a [`Plan`] to a broker's directories, as if that broker had shut down cleanly.
+//!
+//! A compacted log gets its backed-up batches. A tiered log stays in the bucket, so it gets only an empty local log
+//! that starts after its last remote segment. `__remote_log_metadata` is rebuilt from the segments that the plan has
+//! found.
+//!
+//! The logs were backed up at different moments, so the restore appends records that make them consistent: abort
+//! markers for the open transactions of the copied logs, corrected group offsets, and markers in the place of lost
+//! offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +34,7 @@ const BATCH_BYTES: usize = 256 << 10;
 
 type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 
+/// Writes all logs of the plan, and spreads them evenly over `dirs`.
 pub(super) async fn write_all(
     storage: &RemoteStorage,
     plan: &Plan,
@@ -34,7 +43,10 @@ pub(super) async fn write_all(
     progress: &Progress,
 ) -> Result<(), Error> {
     let segments = segments_by_metadata_partition(plan)?;
-    let pieces = plan.partitions.values().map(|it| it.pieces.len());
+    let pieces = plan
+        .partitions
+        .values()
+        .map(|partition| partition.pieces.len());
     progress.begin(Step::WriteLogs, pieces.sum());
     let writer = LogWriter {
         storage,
@@ -43,6 +55,7 @@ pub(super) async fn write_all(
         segments,
         progress,
     };
+
     let write = async |(number, id): (usize, &TopicIdPartition)| {
         let at = number % dirs.len();
         writer.write(*id, &dirs[at]).await.map(|log| (at, log))
@@ -53,6 +66,8 @@ pub(super) async fn write_all(
     while let Some((at, log)) = writes.try_next().await? {
         closed[at].push(log);
     }
+
+    // With these checkpoints, the broker needs no recovery, and treats all records as committed.
     for (dir, closed) in dirs.iter().zip(&closed) {
         let end_offsets = || closed.iter().map(|(name, log)| (name, log.recovery_point));
         let starts = closed.iter().map(|(name, log)| (name, log.log_start));
@@ -78,6 +93,7 @@ struct LogWriter<'a> {
 }
 
 impl LogWriter<'_> {
+    /// Writes and closes the log of one partition.
     async fn write(
         &self,
         id: TopicIdPartition,
@@ -88,6 +104,8 @@ impl LogWriter<'_> {
         let topic = plan.image.topics.get(id.topic_id);
         let topic = topic.map_or("", |topic| &topic.name);
         let name = TopicPartition::new(topic, id.partition);
+
+        // If a running cluster replaces the backup during the copy, start again with the newer one.
         let mut pieces = PieceReader::new(
             self.storage,
             &plan.backup.layout,
@@ -106,11 +124,13 @@ impl LogWriter<'_> {
             let removed = self.disk.remove_dir_all(&dir.partition_path(&name));
             removed.map_err(Error::local)?;
         };
+
         if topic == catalog::TOPIC {
             for segment in self.segments.get(&id.partition).into_iter().flatten() {
                 log.append(segment_records(segment, log.now.wall)?)?;
             }
         }
+
         let mut markers = partition.continuation.closing_markers(log.log.log_end());
         // Clients do not see the offsets of the coordinators' topics.
         markers.retain(|_| ![GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&topic));
@@ -168,7 +188,8 @@ fn segments_by_metadata_partition(
     Ok(segments)
 }
 
-/// The delay of a deletion starts again.
+/// The records of `__remote_log_metadata` that describe a segment. A pending deletion gets the current time, so its
+/// delay starts again.
 fn segment_records(segment: &SegmentMetadata, now: Timestamp) -> Result<Vec<KeyAndValue>, Error> {
     let record = |state| {
         let time = match state {
@@ -192,6 +213,7 @@ struct NewLog {
 }
 
 impl NewLog {
+    /// Creates an empty log that continues after its remote segments, or else at `start`.
     fn create(
         disk: &Arc<dyn Disk>,
         dir: &LogDir,
@@ -214,6 +236,7 @@ impl NewLog {
             tiering: plan.remote_state.is_some().then_some(tiering),
             ..LogOptions::default()
         };
+
         let path = dir.partition_path(name);
         let opened = Log::open(
             disk.clone(),
@@ -226,12 +249,14 @@ impl NewLog {
         let (mut log, _) = opened.map_err(Error::local)?;
         log.assign_topic_id(id.topic_id).map_err(Error::local)?;
         log.write_topic_id().map_err(Error::local)?;
+
         if let Some(state) = &plan.remote_state {
             log.start_after_remote(state, now).map_err(Error::local)?;
         } else if start > Offset::ZERO {
             log.truncate_fully_and_start_at(start, now)
                 .map_err(Error::local)?;
         }
+
         let epoch = Epoch(plan.epoch.0.saturating_add(EPOCH_STEP));
         Ok(NewLog { log, epoch, now })
     }

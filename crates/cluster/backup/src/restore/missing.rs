@@ -1,6 +1,10 @@
-//! Finds the missing first and last segments of a log. The bucket alone cannot show them, because an abandoned upload
-//! and an interrupted deletion also leave objects without a manifest. So a segment counts only if the backup records its
-//! upload as finished, and records no deletion.
+//! Finds the remote segments that are missing at the start or the end of a tiered log.
+//!
+//! A missing segment in the middle leaves a visible gap, but one at either end only makes the log look shorter.
+//! Leftover objects prove nothing either, because an abandoned upload and an interrupted deletion also leave some. So
+//! the bucket is compared with the backup of `__remote_log_metadata`. A segment is expected if that records its upload
+//! as finished and no deletion, and if it has not expired. If a deletion after the last backup can explain its absence,
+//! the result is a warning instead of a loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,8 +153,8 @@ impl Comparison<'_> {
             .collect()
     }
 
-    /// A deletion after the last backup is not recorded. It has removed all objects of the first segment, unless it was
-    /// interrupted just there.
+    /// Reports missing segments at the start of a log. An unrecorded deletion after the last backup would have removed
+    /// all objects of the first one, unless it was interrupted just there. So leftover objects indicate a loss.
     fn report_first(&self, missing: &[&RecordedSegment], bound: Offset, findings: &mut Findings) {
         let Some((oldest, end)) = missing.first().zip(missing.iter().map(|it| it.end).max()) else {
             return;
@@ -183,7 +187,9 @@ mod tests {
     use super::super::segments::tests::segment;
     use super::*;
 
-    /// Segment `n` has the id `n`, the offsets `10n` to `10n + 9`, the time `n` and the epoch 1.
+    /// Returns the lost offset ranges and the number of warnings, if the segments in `stored` have leftover objects.
+    /// Four segments are recorded: segment `n` has the id `n`, the offsets `10n` to `10n + 9`, the time `n` and the
+    /// epoch 1.
     fn compare(
         stored: &[u8],
         adjust: impl FnOnce(&mut Comparison),

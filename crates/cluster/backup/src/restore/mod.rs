@@ -1,4 +1,8 @@
-//! Restores a cluster from its bucket.
+//! Restores a cluster from its bucket into empty directories.
+//!
+//! [`Backup::list`] and [`choose`] select a generation, which is one history of the cluster. [`Plan::read`] verifies it
+//! and reports its losses before anything is written. [`restore`] then writes this node's directories. For a single
+//! deleted topic, [`Search`] and [`DeletedTopic`] replace the first two steps.
 //!
 //! One broker receives all logs and leads every partition. The others start empty and replicate from it, which for a
 //! tiered partition copies nothing. One controller receives the metadata and is the only voter. Both can be one node.
@@ -62,7 +66,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// By default, the brokers are those of the backup and this node.
+    /// Checks the brokers against this node's roles. By default, they are this node and those of the backup.
     pub fn new(
         plan: &Plan,
         config: &NodeConfig,
@@ -82,6 +86,7 @@ impl Target {
                 );
             }
         };
+
         let is_repeated = |(at, id)| brokers[..at].contains(id);
         if brokers.is_empty()
             || brokers.iter().any(|id| id.0 < 0)
@@ -99,6 +104,7 @@ impl Target {
                 "node {node} is in --brokers, but it has no broker role"
             ));
         }
+
         Ok(Target {
             brokers,
             is_read_only,
@@ -133,6 +139,7 @@ pub async fn restore(
     if plan.backup.layout.until().is_some() && !target.is_read_only {
         return reject("an earlier time can only be restored as a copy, with --read-only");
     }
+
     let mut prng = Prng::new(seed(storage));
     let mut dirs = lock_empty_dirs(&disk, config)?;
     let ids: Vec<Uuid> = dirs.iter().map(|_| Uuid::random(&mut prng)).collect();
@@ -144,6 +151,8 @@ pub async fn restore(
     let quorum = quorum
         .transpose()
         .map_err(|error| Error::Refused(error.to_string()))?;
+
+    // Make all checks before the first log is written.
     if !plan.findings.losses.is_empty() && !target.accepts_loss {
         return reject(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
@@ -157,10 +166,12 @@ pub async fn restore(
     if !target.is_read_only {
         require_stopped(storage, &plan.backups).await?;
     }
+
     if config.is_broker() {
         let log_dirs = &dirs[..config.log_dirs().len()];
         logs::write_all(storage, plan, &disk, log_dirs, progress).await?;
     }
+
     let now = storage.runtime().now().wall;
     if let Some(quorum) = quorum {
         let image = assignment::assign(plan, &target.brokers)?;
@@ -174,6 +185,8 @@ pub async fn restore(
             .write(disk, image, target.brokers[0], &access, now)
             .map_err(Error::local)?;
     }
+
+    // Formatting lets the node start, so a concurrent restore on another node has to be ruled out first.
     if is_writable {
         takeover.begin().await?;
     }

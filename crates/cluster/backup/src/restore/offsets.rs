@@ -1,6 +1,11 @@
-//! Moves the offsets of groups into the restored logs. A group whose offset is beyond the end would skip the records
-//! that are written there next. So would a group with an offset for a partition that is not restored, once that
-//! partition is created again. Such an offset is dropped.
+//! Corrects the offsets of groups so that they fit the restored logs.
+//!
+//! A group can have committed an offset that the restored log does not reach. It would then skip the records that are
+//! written there next, so its offset is moved to where the log continues. An offset for a partition that is not
+//! restored would do the same harm once that partition is created again, so it is dropped.
+//!
+//! The backed-up records are not rewritten. [`StoredOffsets`] replays a coordinator's log while it is copied, and
+//! returns the corrections as records to append.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +63,7 @@ impl<'a> StoredOffsets<'a> {
         if ![GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&self.topic) {
             return Ok(());
         }
+
         let batch =
             Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(self.topic, reason))?;
         let header = batch.header();
@@ -117,6 +123,7 @@ impl<'a> StoredOffsets<'a> {
             GroupCoordinatorKey::LegacyOffsetCommit(key) => (&key.group, &key.topic, key.partition),
             _ => return None,
         };
+
         let (mut value, version) = GroupCoordinatorValue::decode(key.type_id(), value).ok()?;
         let committed_id = match &value {
             GroupCoordinatorValue::OffsetCommit(commit) => commit.topic_id,
@@ -132,6 +139,7 @@ impl<'a> StoredOffsets<'a> {
             let topic = topic.to_string();
             return Some(Change::Drop(DroppedOffsets { group, topic }));
         };
+
         match &mut value {
             GroupCoordinatorValue::OffsetCommit(commit) => {
                 commit.offset = self.clamped(topic_id, partition, commit.offset)?;
@@ -159,6 +167,7 @@ impl<'a> StoredOffsets<'a> {
         let Some(value) = value else {
             return self.shares.remove(&id).map(drop);
         };
+
         match ShareCoordinatorValue::decode(key.type_id(), value).ok()?.0 {
             ShareCoordinatorValue::ShareSnapshot(mut snapshot) => {
                 let batches = std::mem::take(&mut snapshot.state_batches);

@@ -1,5 +1,9 @@
-//! Attributes remote segments to generations. A cluster and its copy upload into the same directories, so each
-//! generation backs up `__remote_log_metadata`, which records its own uploads.
+//! Decides whether a remote segment belongs to the history that is being restored.
+//!
+//! A cluster and a writable copy of it upload into the same directories, and can have different records at the same
+//! offsets. A segment's key does not show which of them wrote it. But each history (generation) backs up its own
+//! `__remote_log_metadata`, which records its uploads, so this module reads those backups. A segment is left out only
+//! on evidence that it is foreign, because the cluster's own last uploads are in no backup either.
 
 use std::collections::{BTreeMap, BTreeSet};
 

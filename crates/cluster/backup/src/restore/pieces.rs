@@ -1,4 +1,8 @@
-//! Reads the backup of one log, with several requests at a time.
+//! Reads the objects (pieces) of one log's backup in order.
+//!
+//! A log can have hundreds of small pieces, and one round trip for each would dominate a restore. So several are opened
+//! at a time, within a limit on memory. If the original cluster is still running, it can replace the pieces meanwhile.
+//! The reader then lists the log again, and its caller starts over with the newer copy.
 
 use std::collections::VecDeque;
 
@@ -50,7 +54,8 @@ impl<'a> PieceReader<'a> {
         self.pieces.first()
     }
 
-    /// No request stays in flight while the caller reads a piece, because it could time out meanwhile.
+    /// Returns the next piece with its contents. No request stays in flight while the caller reads it, because that
+    /// request could time out meanwhile.
     pub async fn next(&mut self) -> Option<(Piece, Result<Input, Error>)> {
         if self.opened.is_empty() {
             let storage = self.storage;

@@ -1,4 +1,9 @@
-//! Finds out what a generation can restore, without writing anything. Every object of the backup is read and verified.
+//! Determines what a backup can restore, without writing anything, so that the operator sees all losses first.
+//!
+//! The backed-up metadata names the partitions. The records of a compacted partition come from the objects (pieces) of
+//! its backup, all of which are read and verified here. Those of a tiered partition stay in its remote segments, which
+//! `segments.rs` finds. Any other partition is restored empty. The backed-up log start offsets and high watermarks then
+//! show which records were deleted, and how many are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -156,7 +161,7 @@ impl Plan {
         }
     }
 
-    /// `backup` is one of `backups`. `config` supplies the default retention.
+    /// Plans the restore of `backup`, which is one of `backups`. `config` supplies the default retention.
     pub async fn read(
         storage: &RemoteStorage,
         backups: &[Backup],
@@ -168,6 +173,7 @@ impl Plan {
             let first = backup.warnings.first().map_or("", String::as_str);
             return reject(format!("no metadata backup can be read. {first}"));
         };
+
         let mut plan = Plan::empty(backups, backup.clone(), image);
         if backup.layout.until().is_some() && backup.complete_at.is_none() {
             let loss = "The bucket has no complete backup from that time or before it.";
@@ -182,6 +188,7 @@ impl Plan {
         {
             plan.findings.add_backup_key(&pair);
         }
+
         let positions = plan.positions(storage).await?;
         let cause = backup
             .layout
@@ -189,6 +196,7 @@ impl Plan {
             .map_or(Cause::LostLog, |_| Cause::EarlierTime);
         plan.add_partitions(storage, &positions, cause, config, progress)
             .await?;
+
         let unknown = plan
             .partitions
             .keys()
@@ -200,8 +208,12 @@ impl Plan {
                  their lost offsets are not counted."
             ));
         }
+
         plan.dropped_offsets = plan.read_dropped_offsets(storage).await?;
-        let segments = plan.partitions.values().flat_map(|it| &it.segments);
+        let segments = plan
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.segments);
         let last_upload = segments.map(|segment| segment.event_timestamp).max();
         if liveness::ran_unobserved(backup.last_heartbeat(), last_upload) {
             plan.findings.warnings.push(
@@ -259,6 +271,7 @@ impl Plan {
         Ok(end_offsets)
     }
 
+    /// Plans every partition of the metadata: where its records come from, and at which offset it continues.
     pub(super) async fn add_partitions(
         &mut self,
         storage: &RemoteStorage,
@@ -275,6 +288,7 @@ impl Plan {
                 .await?,
         );
         self.findings.report_missing_key_pairs();
+
         let later_ends = match cause {
             Cause::EarlierTime => BTreeMap::new(),
             _ => self.later_ends(storage).await?,
@@ -299,6 +313,7 @@ impl Plan {
         Ok(())
     }
 
+    /// Verifies and plans the logs whose records are in the backup itself.
     async fn backed_up_partitions(
         &mut self,
         storage: &RemoteStorage,
@@ -310,22 +325,29 @@ impl Plan {
             .as_of(None)
             .pieces(storage, &layout.logs_dir())
             .await?;
+
+        // Set aside the pieces that were written after the time to restore.
         let mut later = BTreeSet::new();
         for (id, pieces) in &mut all {
-            let is_later = |piece: &mut Piece| layout.until().is_some_and(|it| piece.time > it);
-            later.extend(pieces.extract_if(.., is_later).map(|it| (*id, it.to)));
+            let is_later =
+                |piece: &mut Piece| layout.until().is_some_and(|until| piece.time > until);
+            later.extend(pieces.extract_if(.., is_later).map(|piece| (*id, piece.to)));
         }
         self.check_last_pieces(&mut all, &later, positions);
+
         let mut logs = Vec::new();
         for (id, pieces) in all {
-            let log_start = positions.latest.get(&id).map(|(_, it)| it.log_start);
+            let log_start = positions
+                .latest
+                .get(&id)
+                .map(|(_, position)| position.log_start);
             // A restore rebuilds the topic of remote segments from the segments that it finds.
             if let Some(topic) = self.image.topics.get(id.topic_id)
                 && topic.partitions.contains_key(&id.partition)
                 && *topic.name != *catalog::TOPIC
                 && !self.image.configs.is_tiered(&topic.name)
                 // The last copy of an emptied log is neither replaced nor verified.
-                && pieces.iter().any(|it| Some(it.to) > log_start)
+                && pieces.iter().any(|piece| Some(piece.to) > log_start)
             {
                 logs.push((
                     id,
@@ -334,6 +356,7 @@ impl Plan {
                 ));
             }
         }
+
         let piece_count = logs.iter().map(|(_, _, chain)| chain.len()).sum();
         progress.begin(Step::VerifyLogs, piece_count);
         let verify = async |(id, name, chain): (TopicIdPartition, String, Vec<Piece>)| {
@@ -345,6 +368,7 @@ impl Plan {
                 }
             }
         };
+
         let mut reads = stream::iter(logs).map(verify).buffered(CONCURRENT_LOGS);
         let mut plans = PartitionPlans::new();
         while let Some((id, plan, findings)) = reads.try_next().await? {
@@ -395,6 +419,7 @@ impl Plan {
         }
     }
 
+    /// Plans the logs whose records are in remote segments.
     async fn tiered_partitions(
         &mut self,
         storage: &RemoteStorage,
@@ -406,6 +431,7 @@ impl Plan {
         let config = with_cluster_configs(config, &self.image);
         let now = storage.runtime().now().wall;
         let until = self.backup.layout.until();
+
         let mut partitions = Vec::new();
         let mut plans = PartitionPlans::new();
         for topic in self.image.topics.iter() {
@@ -415,14 +441,16 @@ impl Plan {
                     let id = TopicIdPartition::new(topic.id, *index);
                     let position = positions.latest.get(&id).map(|(_, position)| *position);
                     let end = match cause {
-                        Cause::EarlierTime => position.map_or(Offset::ZERO, |it| it.high_watermark),
+                        Cause::EarlierTime => {
+                            position.map_or(Offset::ZERO, |position| position.high_watermark)
+                        }
                         _ => Offset::MAX,
                     };
                     TieredPartition {
                         topic: &topic.name,
                         id,
                         epoch: Epoch(partition.leader_epoch),
-                        log_start: position.map_or(Offset::ZERO, |it| it.log_start),
+                        log_start: position.map_or(Offset::ZERO, |position| position.log_start),
                         retention,
                         as_of: until.map(|time| (time, end)),
                     }
@@ -432,12 +460,14 @@ impl Plan {
         if partitions.is_empty() {
             return Ok(plans);
         }
+
         progress.begin(Step::ListSegments, partitions.len());
         let ownership = Ownership::read(storage, &self.backups, &self.backup).await?;
         self.findings.warnings.extend(ownership.warning.clone());
         for pair in ownership.key_pairs() {
             self.findings.add_backup_key(pair);
         }
+
         let reads = stream::iter(partitions).map(|it| it.read(storage, &ownership));
         let mut reads = reads.buffered(CONCURRENT_PARTITIONS);
         while let Some((id, plan, findings)) = reads.try_next().await? {
@@ -527,6 +557,8 @@ impl PartitionPlan {
         while let Some((piece, input)) = pieces.next().await {
             plan.epoch = plan.epoch.max(piece.chain.0).max(piece.last_epoch);
             plan.known_end = plan.known_end.max(piece.to);
+
+            // Each piece must begin where the previous one has ended.
             let from = piece.from;
             let last = piece.to - 1;
             match end.replace(piece.to) {
@@ -539,7 +571,8 @@ impl PartitionPlan {
                 )),
                 _ => {}
             }
-            if let Some(pair) = input.as_ref().ok().and_then(|it| it.key_pair()) {
+
+            if let Some(pair) = input.as_ref().ok().and_then(|input| input.key_pair()) {
                 findings.add_backup_key(pair);
             }
             match async { input?.verify(|bytes| progress.add_bytes(bytes)).await }.await {
@@ -556,6 +589,7 @@ impl PartitionPlan {
             }
             progress.advance();
         }
+
         if let Some((first, last)) = plan.pieces.first().zip(plan.pieces.last()) {
             plan.source = Source::Backup;
             plan.time = Some(last.time);
@@ -567,7 +601,8 @@ impl PartitionPlan {
         Ok((plan, findings))
     }
 
-    /// Deleted records stay deleted.
+    /// Applies the partition's backed-up offsets: records below its log start offset stay deleted, and those that are
+    /// missing below its high watermark count as lost.
     fn apply(&mut self, time: Timestamp, position: Position) {
         let Position {
             log_start,
@@ -624,6 +659,8 @@ mod tests {
             plan.decide_continuation(Cause::LostLog, false);
             (plan.start.0, plan.end.0, plan.lost)
         };
+
+        // The stored records and the backed-up position give the start, the end and the number of lost offsets.
         assert_eq!(applied((0, 50), (10, 70)), (10, 50, 20));
         assert_eq!(applied((20, 90), (0, 70)), (20, 90, 20));
         assert_eq!(applied((0, 50), (60, 70)), (70, 70, 10));

@@ -1,4 +1,7 @@
-//! Reports how far a restore is.
+//! Reports the progress of a restore, which can take many minutes.
+//!
+//! This crate prints nothing, so the command supplies a function that receives each change. Bytes are counted as well
+//! as objects, because one object can hold a whole log.
 
 use std::cell::Cell;
 

@@ -1,4 +1,8 @@
-//! Reads the records of internal topics, which a client with write access can fill with highly compressed batches.
+//! Reads the records of internal topics in bounded memory.
+//!
+//! A restore has to parse these records, but a client with write access can have added one that decompresses to
+//! gigabytes. That must not make the backup unrestorable. No genuine record is that large, so it is skipped with a
+//! warning.
 
 use milena_records::{Batch, Limits, Record, RecordError};
 use tracing::warn;

@@ -1,4 +1,7 @@
-//! Removes a generation on the operator's command.
+//! Removes the backups of one generation, which is one history of a cluster, on the operator's command.
+//!
+//! A cluster cleans up only its own generation, because it cannot know whether another is the only copy of lost data.
+//! The others stay in the bucket until they are removed here.
 
 use milena_tiered::RemoteStorage;
 

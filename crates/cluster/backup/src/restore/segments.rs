@@ -1,4 +1,9 @@
-//! Finds the remote segments of a tiered partition's log.
+//! Reconstructs the log of a tiered partition from its remote segments.
+//!
+//! The segments are listed in the bucket, because the newest ones were uploaded after the last backup. That listing can
+//! also have deleted segments, those of a copy of the cluster, and those that an unclean election has discarded. The
+//! first two kinds are filtered out. The last intact segment of the latest leader then defines the log: its leader
+//! epochs show which earlier segments belong to the same history, and the log reaches back to the nearest gap.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -27,7 +32,8 @@ pub(super) struct TieredPartition<'a> {
 }
 
 impl TieredPartition<'_> {
-    /// Segments that a running cluster deletes during a listing look like a gap, so a loss has to be found twice.
+    /// Plans the partition. Segments that a running cluster deletes during a listing look like a gap, so after a loss
+    /// the listing is repeated until two agree.
     pub async fn read(
         self,
         storage: &RemoteStorage,
@@ -45,6 +51,7 @@ impl TieredPartition<'_> {
         Ok((self.id, plan, findings))
     }
 
+    /// Plans the partition from one listing of its segments.
     async fn read_once(
         self,
         storage: &RemoteStorage,
@@ -55,6 +62,7 @@ impl TieredPartition<'_> {
         for error in &listing.damaged {
             findings.skip_segment(error);
         }
+
         // The epochs of other generations are not used again either.
         let epochs = listing.segments.iter().map(SegmentMetadata::last_epoch);
         let mut plan = PartitionPlan::empty(epochs.fold(self.epoch, Epoch::max));
@@ -64,25 +72,29 @@ impl TieredPartition<'_> {
         let deleted = self.remove_deleted_and_later(&mut segments, ownership);
         plan.known_end = segments
             .iter()
-            .fold(Offset::ZERO, |end, it| end.max(it.end_offset + 1));
+            .fold(Offset::ZERO, |end, segment| end.max(segment.end_offset + 1));
+
         let comparison = Comparison {
             name: format!("{}-{}", self.topic, self.id.partition),
             recorded: ownership.finished(self.id),
             stored_ids: &listing.stored_ids,
-            stored_bytes: segments.iter().map(|it| u64::from(it.size)).sum(),
+            stored_bytes: segments.iter().map(|segment| u64::from(segment.size)).sum(),
             log_start: self.log_start,
             retention: self.retention,
             is_earlier_time: self.as_of.is_some(),
         };
+
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (segment.last_epoch(), segment.end_offset));
         while let Some(last) = segments.last() {
             // The log cannot continue after a segment whose indexes cannot be decrypted.
-            if let Some(key) = listing.keys.get(&last.id.id).filter(|it| !it.is_available) {
+            let needed_key = listing.keys.get(&last.id.id);
+            if let Some(key) = needed_key.filter(|key| !key.is_available) {
                 findings.add_segment_key(key);
                 segments.pop();
                 continue;
             }
+
             match self.state_after(storage, last, &segments).await {
                 Ok((state, epochs)) => {
                     plan.source = Source::RemoteSegments;
@@ -101,15 +113,21 @@ impl TieredPartition<'_> {
             }
             segments.pop();
         }
+
         match segments.last() {
             Some(last) => comparison.check_end(last, &mut findings),
             None => comparison.check_empty(&mut findings),
         }
+
+        // Keep the segments that the restored cluster has to read or to delete.
         let start = plan.start.max(self.log_start);
-        segments.retain(|it| it.end_offset >= start || self.has_expired(it, ownership));
-        let restored = segments.iter().filter(|it| it.end_offset >= start);
+        segments
+            .retain(|segment| segment.end_offset >= start || self.has_expired(segment, ownership));
+        let restored = segments
+            .iter()
+            .filter(|segment| segment.end_offset >= start);
         restored
-            .filter_map(|it| listing.keys.get(&it.id.id))
+            .filter_map(|segment| listing.keys.get(&segment.id.id))
             .for_each(|key| findings.add_segment_key(key));
         plan.segments = [segments, deleted].concat();
         Ok((plan, findings))
@@ -253,6 +271,7 @@ pub(super) mod tests {
 
     use super::*;
 
+    /// A finished segment with the offsets from `start` to `end`, inclusive.
     pub fn segment(start: i64, end: i64, epoch: i32) -> SegmentMetadata {
         let partition = TopicIdPartition {
             topic_id: Uuid::ONE,

@@ -1,5 +1,9 @@
-//! Keeps one generation from being continued by several new clusters. A restore or a recovery leaves markers in the
-//! bucket, named `GENERATION.ROLES.NODE.STATE.TIME`.
+//! Keeps one backup from being continued by several new clusters.
+//!
+//! An operator who runs `milena restore` or `milena recover-quorum` on every node would create several clusters with
+//! the same id and the same remote segments. The nodes share only the bucket. So each attempt writes a marker object
+//! named `GENERATION.ROLES.NODE.STATE.TIME` when it begins and when it is done, and looks for those of the others. A
+//! completed attempt blocks later ones. Of concurrent attempts that see each other, the lowest node id wins.
 
 use std::time::Duration;
 

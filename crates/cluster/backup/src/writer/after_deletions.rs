@@ -1,5 +1,8 @@
-//! Schedules a backup soon after a topic is deleted, so that `milena undo` finds the last offsets of its groups.
-//! Many deletions share one backup.
+//! Schedules an additional backup soon after a topic is deleted.
+//!
+//! `milena undo` needs the last offsets of the topic's groups, which were committed after the previous backup. A backup
+//! for each deletion would be too costly if a script deletes thousands of topics. So the backup waits briefly for
+//! further deletions, and such backups keep a minimum distance. One always follows the last deletion.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
-//! The age of the last complete backup. The times in the keys are wall-clock times of several brokers, and any clock
-//! can be stepped. So each time is converted to this process's monotonic clock once, when its object is first listed.
+//! Measures the age of the last complete backup, on which operators alert.
+//!
+//! A backup is as old as its oldest component: the metadata, or the share of one broker. Their keys have the wall-clock
+//! times of several brokers, and a step of any clock could hide an outdated backup or raise a false alarm. So each time
+//! is converted to this process's monotonic clock once, when its object is first listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +41,7 @@ impl Age {
         let started_at = *self
             .started_at
             .get_or_insert(convert(started).min(mono_ms(now)));
+
         for (component, time) in times {
             let previous = self.latest.get(&component).copied();
             if previous.is_none_or(|(previous, _)| previous != time) {
@@ -47,6 +51,7 @@ impl Age {
                     .insert(component, (time, at.unwrap_or(listed_at)));
             }
         }
+
         let times = required
             .iter()
             .map(|it| self.latest.get(it).map(|(_, at)| *at));

@@ -1,11 +1,12 @@
-//! Detects a second writer of a generation, such as a copy of this broker's directories.
+//! Detects a second writer of this cluster's backups, such as a cluster that was started from a copy of its disks.
 //!
-//! Each process of a broker has a claim in the generation, with a number that grows with every backup. It saves that
-//! number on its disk before it writes it. So the disk knows every claim of this broker's own history. A claim that it
-//! does not know, or a higher number, was written by a process that has continued from another copy of the disk.
+//! Such a copy has the same cluster id, node ids and generation of backups, so the two would replace each other's
+//! backups. To tell them apart, each broker process keeps a claim in the bucket: an object with a number that grows
+//! with every backup. It saves the number on its disk before it writes the claim. A claim of this broker that the disk
+//! does not list, or one with a higher number, must therefore come from another copy of the disk.
 //!
-//! A replaced disk knows nothing. The metadata then decides: an earlier process of this broker cannot have seen the
-//! offset at which the current one registered.
+//! A replaced disk lists no claims, so a claim also has its writer's metadata offset. An earlier process of this broker
+//! cannot have seen the offset at which the current one registered.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -108,6 +109,7 @@ impl Claims {
         if planted(Plant::UnnoticedSecondWriter) || planted(Plant::BackupByClusterId) {
             return Ok(false);
         }
+
         let dir = layout.writers_dir();
         let mut listed = Vec::new();
         for object in list(storage, &dir).await? {
@@ -151,6 +153,7 @@ impl Claims {
         if self.is_contested(storage, layout, image).await? {
             return Ok(None);
         }
+
         let is_first = !self
             .listed
             .iter()
@@ -164,6 +167,7 @@ impl Claims {
         ControlObjectProof::of(layout)
             .write(storage, &key, text)
             .await?;
+
         // Two processes that start together have both found nothing. Now at least one finds the other.
         if is_first && self.is_contested(storage, layout, image).await? {
             return Ok(None);

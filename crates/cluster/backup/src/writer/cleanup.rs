@@ -1,7 +1,9 @@
 //! Deletes outdated backups in the background, so that no backup waits for it.
 //!
-//! An object stays for `remote.storage.deletion.delay.ms` after it was replaced, and long enough for a restore that is
-//! reading it. The keys show when it was replaced, so a new process or leader continues the delay.
+//! Each backup queues the objects that it has made unnecessary. They stay for `remote.storage.deletion.delay.ms`, so
+//! that an earlier time can be restored, and long enough for a restore that is reading them. The queue is only in
+//! memory. The key of an object's successor shows when it was replaced, so a new process or leader finds the object
+//! again and continues the delay.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -135,6 +137,7 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
         let Some((proof, due)) = cleanup.due(settings, storage.runtime().now()) else {
             continue;
         };
+
         let mut errors = Vec::new();
         let mut is_metadata_stuck = false;
         for outdated in &due {
@@ -155,11 +158,14 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
                 }
             }
         }
+
         let result = errors.pop().map_or(Ok(()), Err);
         writer.host.report(Task::Cleanup, result);
     }
 }
 
+/// Deletes the objects of one entry of the queue. The entry can be days old, so the copy of a log is deleted only if a
+/// new listing shows that it is still unnecessary.
 async fn delete<H: Host>(
     writer: &Writer<H>,
     proof: &Superseded,
@@ -176,15 +182,19 @@ async fn delete<H: Host>(
         Outdated::Log(id, end) => {
             let layout = proof.layout();
             let pieces = layout.stored_pieces(storage, *id).await?;
-            if pieces.iter().any(|it| it.to > *end)
+            if pieces.iter().any(|piece| piece.to > *end)
                 || !needs_no_copy(&writer.host, image, *id, *end)
             {
                 return Ok(());
             }
+
             delete_all(
                 storage,
                 proof,
-                pieces.iter().map(|it| layout.piece(*id, it)).collect(),
+                pieces
+                    .iter()
+                    .map(|piece| layout.piece(*id, piece))
+                    .collect(),
             )
             .await
         }
@@ -201,18 +211,19 @@ async fn delete<H: Host>(
             // The newer copy may have been lost since.
             if current_chain(&pieces)
                 .first()
-                .is_none_or(|it| it.chain <= *chain)
+                .is_none_or(|first| first.chain <= *chain)
             {
                 return Ok(());
             }
+
             // Earlier releases leave the empty pieces of a chain behind.
-            let old = pieces
-                .iter()
-                .filter(|it| it.chain == *chain || it.chain < *chain && it.from == it.to);
+            let old = pieces.iter().filter(|piece| {
+                piece.chain == *chain || piece.chain < *chain && piece.from == piece.to
+            });
             delete_all(
                 storage,
                 proof,
-                old.map(|it| layout.piece(*id, it)).collect(),
+                old.map(|piece| layout.piece(*id, piece)).collect(),
             )
             .await
         }

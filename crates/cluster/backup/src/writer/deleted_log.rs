@@ -1,4 +1,8 @@
-//! The renamed directory of a deleted partition, which its last leader keeps for the final upload.
+//! The local log of a deleted partition, which its last leader keeps until the rest of its records are uploaded.
+//!
+//! The newest records of a topic are only on the brokers' disks, and `milena undo` needs them in the bucket. The broker
+//! renames the directory as usual, but postpones its removal. The metadata no longer has the topic, so two files in
+//! that directory hold what a restarted broker needs to continue. `final_uploads.rs` does the upload.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

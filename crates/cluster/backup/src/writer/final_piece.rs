@@ -1,4 +1,8 @@
 //! Completes the backup of a compacted log whose topic was deleted.
+//!
+//! Regular backups cover only existing topics, so the records since the last one would be lost. They are added to the
+//! log's chain of backup objects as a last piece. If compaction may have removed a tombstone that the chain lacks, a
+//! restore would bring the deleted key back, so the whole log is copied instead.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -44,6 +48,7 @@ pub(super) async fn write(
     if last.map_or(reader.log_start(), |it| it.to) >= to {
         return Ok(());
     }
+
     let later_times = pieces
         .iter()
         .map(|it| it.time.max(it.key_time).0.saturating_add(1));

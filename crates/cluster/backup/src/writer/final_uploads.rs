@@ -1,5 +1,8 @@
-//! Writes the notes of a deleted topic. If it is tiered or compacted, this also uploads what only its last leader's disk
-//! has, so that `milena undo` can return it.
+//! Uploads the records of a deleted topic that only the brokers' disks have, so that `milena undo` can restore them.
+//!
+//! The last leader of each partition first writes a note, which states where the log ended (see `deletions.rs`). It
+//! then uploads the remaining segments of a tiered log, or completes the backup of a compacted one. Any other log gets
+//! only the note. Failures of the store are retried.
 //!
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
 //! or the disk is full. The segments get no record in `__remote_log_metadata`; the note stands for them.

@@ -1,4 +1,8 @@
-//! Shows a restore and other clusters that this cluster is running.
+//! Writes the heartbeats that show a restore and other clusters that this cluster is running.
+//!
+//! Two clusters with the same remote segments would delete each other's, and the bucket may be all that they share.
+//! Backups are too rare to show that a cluster is alive. So the active brokers with the lowest ids each overwrite a
+//! small object with the current time, at least every ten seconds.
 
 use std::sync::Arc;
 
@@ -59,6 +63,8 @@ async fn write<H: Host>(
         current.writes += 1;
         return heartbeat.write(storage, layout, &current.key).await;
     }
+
+    // Begin a new key, with the number after this broker's highest.
     let mut earlier = Vec::new();
     for object in list(storage, &layout.heartbeats_dir()).await? {
         let parsed = layout.parse_heartbeat(&object.key);
@@ -70,6 +76,7 @@ async fn write<H: Host>(
     let key = layout.heartbeat(node, previous.map_or(0, |it| it.saturating_add(1)));
     let current = current.insert(CurrentKey { key, writes: 1 });
     heartbeat.write(storage, layout, &current.key).await?;
+
     if storage.gate().may_delete() {
         for (_, key) in earlier.iter().take(DELETIONS_MAX) {
             storage

@@ -1,7 +1,9 @@
-//! Follows the time of each component's latest backup, at a cost that is linear in the number of brokers.
+//! Tracks when each component of the backup was last written: the metadata, and the share of each broker.
 //!
-//! The first broker lists a component when its next backup is due, and writes the times to the summary. The others
-//! read that, and list only what is overdue according to it. So they do not depend on the first broker.
+//! Every broker reports the age of the whole backup. If each listed the objects of all others, the number of requests
+//! would be quadratic. So the active broker with the lowest id lists a component when its next backup is due, and
+//! writes the times to one object, the summary. The others read that, and list only what is overdue according to it.
+//! They therefore stay correct if the summary is no longer written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -101,6 +103,7 @@ impl Latest {
                 }
             }
         }
+
         // Only the latest past time, and those after it, can be new.
         let latest_past = times.iter().rfind(|time| !is_future(**time, now)).copied();
         times.retain(|time| Some(*time) >= latest_past);

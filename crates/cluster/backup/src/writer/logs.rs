@@ -1,4 +1,14 @@
-//! Backs up a compacted log as a chain of pieces.
+//! Backs up a compacted log incrementally. Tiered storage does not upload such logs.
+//!
+//! Copying the whole log in every backup would be too costly. So the backup is a chain of objects, called pieces: the
+//! first is a full copy, and each further one has the batches that were committed since. A new chain begins if:
+//!
+//! - the additions have become too large or too many;
+//! - a piece is missing, damaged, or encrypted with an earlier key pair;
+//! - compaction may have removed a tombstone that the chain lacks, so that a restore would bring its key back; or
+//! - the chain has kept values for too long that the log has removed.
+//!
+//! A log that has lost records of its backup never replaces that backup.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +59,8 @@ impl LogProgress {
 }
 
 impl<H: Host> Round<'_, H> {
+    /// Brings the backup of one log up to its high watermark. An unchanged log causes no request until its next
+    /// inspection, which lists its pieces and checks their key pair.
     pub(super) async fn back_up_log(
         &self,
         id: TopicIdPartition,
@@ -59,29 +71,34 @@ impl<H: Host> Round<'_, H> {
         let end = leader.high_watermark;
         let known = progress.logs.get(&id).copied();
         let damaged = self.writer.damaged.lock().get(&id).copied();
+
+        // The last inspection stays valid for a while, unless the verification has found damage since.
         let period = self.settings.intervals(INSPECTION_INTERVALS);
-        let inspected_at = known.and_then(|it| it.inspection(now.wall));
+        let inspected_at = known.and_then(|log| log.inspection(now.wall));
         let is_empty = end <= leader.reader.proven_start();
         let is_valid = |at: &Instant| {
             let is_recent = now.mono.since(*at) < period && damaged.is_none();
             (is_recent || planted(Plant::UnverifiedBackup)) && !is_empty
         };
         let mut inspected_at = inspected_at.filter(is_valid);
+
         let mut outdated = Vec::new();
-        let mut copied_clean_to = known.and_then(|it| it.copied_clean_to);
-        if !is_empty && (inspected_at.is_none() || known.is_none_or(|it| it.end != end)) {
+        let mut copied_clean_to = known.and_then(|log| log.copied_clean_to);
+        if !is_empty && (inspected_at.is_none() || known.is_none_or(|log| log.end != end)) {
             let pieces = self.layout.pieces_of(self.storage, id).await?;
             let chain = current_chain(&pieces);
             let mut defect = find_listed_defect(&pieces, &chain, known, damaged);
             if defect.is_none() && inspected_at.is_none() {
                 defect = self.find_old_key(id, &chain).await?;
             }
-            progress.is_broken |= defect.is_some_and(|it| it != Defect::OldKey);
+            progress.is_broken |= defect.is_some_and(|defect| defect != Defect::OldKey);
             inspected_at = inspected_at.or(Some(now.mono));
             let is_sound = defect.is_none()
                 && !chain.first().is_some_and(|first| {
                     has_erased_values(first, leader, copied_clean_to, now.wall)
                 });
+
+            // Keep the chain as it is, extend it, or replace it.
             let current = match chain.last() {
                 // The high watermark of a new leader is briefly lower than that of the previous one.
                 Some(last)
@@ -105,6 +122,7 @@ impl<H: Host> Round<'_, H> {
             self.correct_time(id, &current).await?;
             outdated = older_chains(id, &pieces, &current);
         }
+
         if damaged.is_some() && (inspected_at.is_some() || is_empty) {
             self.writer.damaged.lock().remove(&id);
         }

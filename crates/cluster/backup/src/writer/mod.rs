@@ -1,8 +1,12 @@
-//! Writes backups. Each broker backs up the partitions that it leads, and the one with the lowest id also backs up the
-//! metadata. They agree on their generation through the metadata, and never write the same key of a backup.
+//! Writes a running broker's share of the backups.
 //!
-//! A broker writes nothing to a generation that another history has written to. It requests a new generation instead,
-//! so both histories stay restorable.
+//! Each broker backs up the partitions that it leads, and the active one with the lowest id also backs up the metadata.
+//! They need no coordinator, because they never write the same key of a backup. The metadata names the generation that
+//! they write to, which keeps this history of the cluster apart from others with the same id. If a copy of the cluster
+//! has written to that generation, a broker requests a new one, so both histories stay restorable.
+//!
+//! [`run`] starts five tasks, so that a slow one does not delay the others: `schedule` (the backups themselves),
+//! `heartbeats`, `cleanup`, `verification` and `final_uploads`. They reach the broker only through [`Host`].
 
 mod after_deletions;
 mod age;

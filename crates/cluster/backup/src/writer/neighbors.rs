@@ -1,4 +1,9 @@
-//! The other generations of this cluster id, and those of its copies or its original.
+//! Looks for another cluster that uses this cluster's remote segments, and whose retention would delete them.
+//!
+//! The candidates, or neighbors, are the other generations (histories) with this cluster id, and those of its read-only
+//! copies or its original. Each generation announces itself in the bucket, together with its parent. A neighbor is a
+//! second writer if it has continued this cluster's generation, or if its heartbeats show that it is running. A copy
+//! that writes to the same generation is found by `claims.rs` instead.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,9 @@
-//! One broker's part of one backup.
+//! Writes one broker's share of one backup, which is called a round.
+//!
+//! The broker backs up each compacted log that it leads, and then writes one object with the offsets of all partitions
+//! that it leads. That object comes last, so it proves that the logs were stored up to those offsets, unless its key
+//! marks it as partial. Only then are the replaced objects passed to `cleanup.rs`. One broker's round also includes the
+//! metadata.
 
 use milena_base::{BrokerId, Plant, Timestamp, TopicIdPartition, planted};
 use milena_metadata::Image;
@@ -61,17 +66,22 @@ impl<H: Host> Round<'_, H> {
         if let Some(name) = self.find_fallen_end(&partitions, progress).await? {
             return Ok(Some(name));
         }
+
         let mut positions = self.leaderless_positions().await?;
         let mut is_complete = true;
         let obsolete = earlier_claims.into_iter().map(Outdated::Obsolete);
-        let mut outdated = Vec::from_iter(obsolete.map(|it| (it, time)));
+        let mut outdated = Vec::from_iter(obsolete.map(|claim| (claim, time)));
+
+        // A log whose leadership has changed since `find_fallen_end` waits for the next round.
         for (id, topic) in partitions {
             let leader = self.host.leader_partition(id);
             let compared = progress.compared.get(&id);
-            let Some(leader) = leader.filter(|it| compared == Some(&it.leader_epoch.0)) else {
+            let Some(leader) = leader.filter(|leader| compared == Some(&leader.leader_epoch.0))
+            else {
                 is_complete = false;
                 continue;
             };
+
             let position = Position {
                 log_start: leader.reader.proven_start(),
                 high_watermark: leader.high_watermark,
@@ -87,12 +97,15 @@ impl<H: Host> Round<'_, H> {
             }
             positions.insert(id, position);
         }
+
+        // Forget the logs that this broker no longer leads.
         progress.logs.retain(|id, _| positions.contains_key(id));
         progress.compared.retain(|id, _| positions.contains_key(id));
         self.writer
             .damaged
             .lock()
             .retain(|id, _| progress.logs.contains_key(id));
+
         let part = Part {
             broker: self.node,
             time,
@@ -101,6 +114,7 @@ impl<H: Host> Round<'_, H> {
         let key = self.layout.positions(part);
         let stored = blobs::write_positions(self.storage, &key, time, &positions).await?;
         progress.is_broken &= !part.is_complete;
+
         if self.may_delete() {
             outdated.extend(self.older_parts(part).await?);
             outdated.extend(self.sweep(&positions, progress).await?);
@@ -209,6 +223,7 @@ impl<H: Host> Round<'_, H> {
             }
         }
         let stored = blobs::write_metadata(self.storage, &key, self.image, time).await?;
+
         // A backup that is dated in the future was written before the next one.
         let mut next_time = time;
         for (_, written_at) in older.iter_mut().rev() {
@@ -217,6 +232,7 @@ impl<H: Host> Round<'_, H> {
             }
             next_time = *written_at;
         }
+
         let count = older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1);
         outdated.extend(older.windows(2).take(count).map(|pair| {
             let (key, _) = pair[0].clone();

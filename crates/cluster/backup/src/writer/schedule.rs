@@ -1,4 +1,12 @@
-//! Decides when a broker backs up, looks for a second writer, and requests a new generation.
+//! The main loop of a broker's backups.
+//!
+//! Before it writes, a broker needs a generation, which keeps this cluster's backups apart from those of other
+//! histories. It proposes one to the controller if the metadata has none, if a copy of the cluster has written to the
+//! current one, or if a log has lost backed-up records. It also looks regularly for a second writer: another cluster
+//! that uses the same remote segments. Deletions from the store are suspended until that is ruled out, because this
+//! broker may itself be the copy.
+//!
+//! A backup runs once in each interval, and sooner after a failure, a new leadership or the deletion of a topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,6 +127,7 @@ impl<H: Host> Schedule<H> {
             self.writer.suspend_deletions(reason);
             return self.writer.host.publish(None);
         };
+
         let generation = Generation::from_image(&image);
         let store = self.writer.storage.gate().identity();
         if generation != self.state.generation || store != self.state.store {
@@ -129,6 +138,7 @@ impl<H: Host> Schedule<H> {
             };
             self.writer.cleanup.clear();
         }
+
         // The broker reports a store that it may not write to.
         if let Some(rank) = self.writer.rank(&image)
             && self.writer.storage.gate().may_write()
@@ -161,6 +171,8 @@ impl<H: Host> Schedule<H> {
         }));
     }
 
+    /// Does the work that is due. `rank` is this broker's place among the active brokers, by id. Nothing is written
+    /// while a proposed generation is not recorded.
     async fn advance(
         &mut self,
         image: &Image,
@@ -171,6 +183,7 @@ impl<H: Host> Schedule<H> {
         if self.state.proposal.is_some() {
             return self.propose(now);
         }
+
         let is_check_due = is_due(
             self.state.last_check,
             settings.interval.min(RETRY_INTERVAL),
@@ -179,6 +192,7 @@ impl<H: Host> Schedule<H> {
         if is_check_due {
             self.state.last_check = Some(now);
         }
+
         let Some(generation) = self.state.generation.clone() else {
             if is_check_due {
                 let first = self.neighbors().first_generation(image).await?;
@@ -186,10 +200,12 @@ impl<H: Host> Schedule<H> {
             }
             return self.propose(now);
         };
+
         if is_check_due {
             self.check_second_writer(image, &generation, rank).await?;
             self.publish(settings);
         }
+
         let mut result = Ok(());
         if self.is_backup_due(image, settings, now) {
             result = self.back_up(image, &generation, settings, rank).await;
@@ -199,6 +215,7 @@ impl<H: Host> Schedule<H> {
         } else if !is_check_due {
             return Ok(());
         }
+
         result.and(
             self.update_complete_at(image, &generation, settings, rank)
                 .await,
@@ -289,6 +306,7 @@ impl<H: Host> Schedule<H> {
             self.split(current, rank);
             return Ok(());
         }
+
         if self.state.related_ids.is_empty() {
             self.state.related_ids = self.neighbors().related_ids().await?;
         }
@@ -306,6 +324,7 @@ impl<H: Host> Schedule<H> {
             }
             found => found,
         };
+
         if !self.state.is_checked {
             let mut ids = Vec::from_iter(others.iter().map(|other| other.id.as_str()));
             ids.extend(neighbors.has_version_1().await?.then_some(VERSION_1));
@@ -317,6 +336,7 @@ impl<H: Host> Schedule<H> {
         Ok(())
     }
 
+    /// Renews this broker's claim to the generation, and writes its share of one backup.
     async fn back_up(
         &mut self,
         image: &Image,
@@ -332,6 +352,7 @@ impl<H: Host> Schedule<H> {
             return Ok(());
         };
         writer.last_claim.set(layout, self.now().mono);
+
         let round = Round {
             writer: &writer,
             host: &writer.host,
@@ -343,6 +364,7 @@ impl<H: Host> Schedule<H> {
             sole_writer,
             settings,
         };
+
         let mut metadata = Ok(());
         if rank == 0 {
             metadata = round.back_up_metadata().await;
@@ -353,6 +375,8 @@ impl<H: Host> Schedule<H> {
             writer.host.report(Task::Backup, Ok(()));
             return Ok(());
         };
+
+        // Further backups in this generation would replace the only copy of the lost records.
         let id = &generation.id;
         warn!(
             "{truncated} ends below the offsets of its backup. Generation {id} keeps that backup, and a new one begins."

@@ -1,5 +1,8 @@
-//! Finds what no later backup replaces: the copies of logs that are empty or no longer compacted, and the final uploads
-//! of deleted topics.
+//! Finds the outdated objects that no later backup replaces.
+//!
+//! An object is normally queued for deletion when its successor is written. The copy of a log that has become empty or
+//! is no longer compacted gets no successor, and neither do the last uploads of a deleted topic. They would stay
+//! forever, so this module lists them every few backups and passes them to `cleanup.rs`.
 
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
@@ -53,7 +56,8 @@ impl<H: Host> Round<'_, H> {
         Ok(found)
     }
 
-    /// Each with its end. The successor of a copy is the stored log start offset, or metadata with another policy.
+    /// The logs whose copies are no longer needed, each with the end of its copy. The bucket must already show the
+    /// reason: a log start offset beyond the copy, or metadata with another cleanup policy.
     async fn needless_copies(
         &self,
         stored: &Positions,
@@ -78,6 +82,7 @@ impl<H: Host> Round<'_, H> {
                 None => {}
             }
         }
+
         if !uncompacted.is_empty()
             && let Some(newest) = list(self.storage, &self.layout.metadata_dir()).await?.pop()
         {

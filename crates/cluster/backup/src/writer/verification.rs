@@ -1,5 +1,7 @@
-//! Reads the backups of this broker's logs back, to find damage that a listing cannot show. The next backup replaces a
-//! damaged copy.
+//! Reads the backups of this broker's logs back, to find damage that a listing cannot show.
+//!
+//! The backup of an idle log is not rewritten, so a corrupted or archived object would otherwise be noticed only in a
+//! restore, when the log is gone. This task only records the damage. The next backup then copies the log again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
