@@ -1,4 +1,8 @@
-//! Copies ACLs. One is deleted in the target only if this process has seen it disappear from the source.
+//! Copies the source's ACLs, so that applications keep their permissions when they move to the target.
+//!
+//! Each round compares both clusters, and creates the ACLs that the target lacks. The target can also have ACLs of its
+//! own, and nothing distinguishes those from copied ones. So an ACL is deleted there only if this process has seen it
+//! disappear from the source.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +23,8 @@ pub(crate) struct AclCopier {
 }
 
 impl AclCopier {
-    /// The ACLs to create and to delete, and all of the source's. Those that name one topic or group follow the
-    /// filters.
+    /// Returns the ACLs to create, those to delete, and all of the source's. An ACL that names a single topic or group
+    /// is created or deleted only if that topic or group is selected.
     pub async fn plan(
         &self,
         shared: &Shared<'_>,
@@ -29,6 +33,7 @@ impl AclCopier {
     ) -> Result<(Vec<Acl>, Vec<Acl>, BTreeSet<Acl>), Error> {
         let in_source = describe(source).await.map_err(Error::in_source)?;
         let in_target = describe(target).await.map_err(Error::in_target)?;
+
         let is_selected = |acl: &&Acl| {
             let name = &acl.resource_name;
             let selection = shared.selection();
@@ -46,6 +51,7 @@ impl AclCopier {
                 _ => true,
             }
         };
+
         let missing = in_source
             .difference(&in_target)
             .filter(is_selected)

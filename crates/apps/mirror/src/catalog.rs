@@ -1,5 +1,14 @@
-//! The selected topics of both clusters, and what each needs next. A topic is set up in steps that any mirror can
-//! continue after a crash: it is created and marked, found empty under the mark, and then started.
+//! Lists the selected topics of both clusters, and derives the next [`Action`] for each.
+//!
+//! Copied records must never mix with those of a producer in the target, but a producer can write until the leaders
+//! have learned that the topic is a mirror. So a topic is set up in three steps:
+//!
+//! - It is *marked* with the config `mirror.source`, which makes its leaders reject producers.
+//! - Each leader confirms that it enforces the mark, and that its log is still empty.
+//! - It is *started* with `mirror.started`, which admits the mirror's appends.
+//!
+//! The action depends only on what the clusters report, so any mirror can continue after a crash. `topics.rs` carries
+//! it out.
 
 use std::collections::BTreeMap;
 
@@ -162,6 +171,7 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
+    /// The next step for this topic, given the id of the source cluster.
     fn action(&self, source_cluster: &str) -> Action {
         let unreadable = |side: Side, listed: &Listed| match listed.error() {
             Some(error) if !error.is_retriable() => Some(Action::Blocked(format!(
@@ -177,6 +187,7 @@ impl Topic {
         {
             return action;
         }
+
         let mark = self.target.as_ref().map(Listed::mark).unwrap_or_default();
         let other_cluster = mark
             .source
@@ -185,6 +196,7 @@ impl Topic {
             .filter(|id| *id != source_cluster);
         let both = mark.source.as_ref().zip(self.source.as_ref());
         let is_other_topic = both.is_some_and(|(marked, source)| marked.is_other_topic(source.id));
+
         match (mark.state, &self.source, other_cluster) {
             _ if self.target.as_ref().is_some_and(Listed::has_unknown_format) => {
                 Action::Blocked(UNKNOWN_MARK.into())
@@ -217,6 +229,7 @@ impl Topic {
         let enforces = |position: &Option<marks::Position>| {
             position.is_some_and(|position| position.state >= state)
         };
+
         match state {
             _ if source.id == target.id => {
                 Action::Blocked("both clusters have the same topic id for it".into())
@@ -289,6 +302,7 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
+    /// Lists the selected topics of both clusters, and decides their actions. It changes nothing.
     pub async fn discover(
         selection: &Selection,
         source: &mut Client,
@@ -297,8 +311,9 @@ impl Catalog {
         let is_selected = |name: &str| selection.has_topic(name);
         let (target_cluster, in_target) = list(Side::Target, target, &is_selected).await?;
         let (source_cluster, in_source) = list(Side::Source, source, &is_selected).await?;
+
         for (name, listed) in &in_source {
-            // A cluster id that both clusters have shows nothing.
+            // If both clusters have the same id, only the topic id can show which one is the mirror.
             let target_cluster = Some(&target_cluster[..]).filter(|id| *id != source_cluster);
             if listed.is_mirror_of(target_cluster, in_target.get(name)) {
                 return Err(Error::Refused(format!(
@@ -306,6 +321,7 @@ impl Catalog {
                 )));
             }
         }
+
         let mut topics: BTreeMap<Str, Topic> = BTreeMap::new();
         for (name, listed) in in_source {
             topics.entry(name).or_default().source = Some(listed);
@@ -317,6 +333,7 @@ impl Catalog {
             }
             topics.entry(name).or_default().target = Some(listed);
         }
+
         for (name, positions) in marks::probe(target, &unstarted).await {
             topics.entry(name).or_default().positions = positions;
         }
@@ -381,6 +398,7 @@ pub(crate) async fn list(
     });
     let selected: BTreeMap<Str, _> = selected.collect();
     let names: Vec<Str> = selected.keys().cloned().collect();
+
     let described = match side {
         Side::Target => describe_target(client, &names).await,
         Side::Source => {
@@ -389,16 +407,20 @@ pub(crate) async fn list(
         }
     };
     let mut described = described.map_err(failed)?;
+
     let topics = selected.into_iter().map(|(name, topic)| {
         let omitted = || Err(ClientError::NotKnown("the response omits the topic".into()));
         let mut configs = described.remove(&name).unwrap_or_else(omitted);
         let is_policy_known = configs
             .as_ref()
-            .is_ok_and(|it| it.contains_key(CLEANUP_POLICY));
+            .is_ok_and(|configs| configs.contains_key(CLEANUP_POLICY));
         if let (Side::Source, Ok(configs)) = (side, &mut configs) {
             translation::translate(configs);
         }
-        let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len());
+        let replicas = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replica_nodes.len());
         let listed = Listed {
             id: topic.topic_id,
             partitions: topic.partitions.len() as i32,
@@ -436,6 +458,8 @@ mod tests {
         })
     }
 
+    /// The action for a topic of cluster `a`. Its configs in the target name the cluster `marked_for`, and its leader
+    /// there reports `state` and `log_end`.
     fn action(marked_for: Option<&str>, state: MirrorState, log_end: i64) -> Action {
         let topic = Topic {
             source: listed(1, None),

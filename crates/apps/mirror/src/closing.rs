@@ -1,5 +1,9 @@
-//! Closes the gaps at the ends of the target's logs without the source, for a forced promotion. New records would
-//! otherwise reuse offsets that the source's readers have passed, and a reader that resumes there would skip them.
+//! Extends the target's logs to the offset up to which the source was read, when they are promoted without the source.
+//!
+//! Transaction markers and aborted records are not copied, so a target's log can end before its source's. New records
+//! would then get offsets that the source's readers have passed, and a reader that resumes there would skip them. So
+//! the log is closed with a commit marker of no transaction, at the last offset that was read. The source is lost, so
+//! that offset comes from the state that the mirror has stored in the target (see `ledger.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,6 +45,7 @@ impl Closing {
         let timed_out = |_| Error::Refused("the mirror's state cannot be read in time".into());
         let mut entries = loaded.map_err(timed_out)??;
         entries.retain(|(name, _), it| mirrors.contains_key(name) && it.position > it.target_end);
+
         let mut names: Vec<Str> = entries.keys().map(|(name, _)| name.clone()).collect();
         names.dedup();
         let listed = self.target.metadata("listTopics", Some(&names)).await;
@@ -72,6 +77,7 @@ impl Closing {
                 }),
             }
         }
+
         for (node, topics) in by_leader {
             result = result.and(self.append(node, topics, &mut entries).await);
         }
@@ -93,6 +99,7 @@ impl Closing {
             .target
             .retry_within("produce", TIMEOUT, attempt)
             .await?;
+
         let mut result = Ok(());
         for topic in &response.responses {
             let name = self

@@ -1,4 +1,12 @@
 //! Decides which topic configs the target takes from the source, and reads and changes configs in bulk.
+//!
+//! The clusters can have different defaults, and a shorter default retention in the target would delete copied records.
+//! So the keys that decide which records are kept or accepted get the source's effective value, even if the source only
+//! inherits it. Other keys are copied only if they are set on the topic, and those of replication and storage not at
+//! all. Once a standby has started, it accepts no change that would delete records earlier.
+//!
+//! An operator can override a config in the target. To recognize that, the mirror stores the values that it has set
+//! itself ([`Owned`]), and leaves all others alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +154,7 @@ pub(crate) fn keeps_records(source: &TopicConfigs, target: &TopicConfigs) -> boo
     is_standby(target) || [RETENTION_MS, RETENTION_BYTES].iter().any(is_longer)
 }
 
-/// Replication and storage are the target's own matter.
+/// Whether a key is not copied, because it concerns the replication, storage or mirroring of its own cluster.
 pub(crate) fn is_local(key: &str) -> bool {
     let local = [
         "min.insync.replicas",

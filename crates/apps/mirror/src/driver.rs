@@ -1,4 +1,8 @@
-//! Runs a [`Replicator`] on real connections: it sends the calls, and keeps the leaders of both clusters current.
+//! Runs a [`Replicator`] on real connections.
+//!
+//! The replicator decides what to fetch from the source and append to the target, but does no I/O, so that the
+//! simulator can run it. The driver sends each of its requests in a separate task and passes the responses back, so a
+//! slow broker delays no other. It also refreshes the leaders of both clusters, periodically and after a failure.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -140,6 +144,7 @@ impl<'a> Driver<'a> {
                     self.config.client_config(side).clone(),
                 ));
             }
+
             let pause = self.read(Replicator::deadline).since(self.now().mono);
             let mut completed = tokio::select! {
                 Some(completed) = tasks.join_next() => Some(completed),
@@ -176,6 +181,7 @@ impl<'a> Driver<'a> {
             while Instant::now() < due && !is_needed() {
                 sleep(CHECK_INTERVAL).await;
             }
+
             let topics = self.read(Replicator::topic_names);
             match client.metadata_once(Some(&topics), false).await {
                 Ok(response) => {
@@ -219,6 +225,7 @@ async fn send(
         Ok(connection) => connection,
         Err(error) => return (id, route, None, Err(error)),
     };
+
     let version = call.version_max;
     let result = match call.request {
         Request::Fetch(request) => call_once(&connection, request, version)

@@ -1,5 +1,8 @@
-//! Creates the marked, empty topic into which a deleted one returns. Running clients may create a topic with its name
-//! at any moment. That one is replaced, unless it has records.
+//! Creates the empty, read-only topic into which `milena undo` copies a deleted topic.
+//!
+//! Running clients can auto-create a topic with that name at any moment, with the wrong partition count and configs.
+//! Such a topic is replaced, but it must not be deleted if it has records. So it is first marked as a mirror, which
+//! makes its leaders reject producers, and is deleted only once all of them report that mark and an empty log.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -61,6 +64,7 @@ impl EmptyTopic {
         ))
     }
 
+    /// Reads the topic's current state, and makes the next change that it needs.
     async fn step(&self, target: &mut Client) -> Result<Step, Error> {
         let name = self.name();
         let (_, mut listed) =
@@ -72,34 +76,49 @@ impl EmptyTopic {
         if let Some(error) = topic.error() {
             return pending(format!("its configs cannot be read: {error}"));
         }
+
         let mark = topic.mark();
-        let marked_for = mark.source.as_ref().map(|it| &it.cluster_id);
+        let marked_for = mark.source.as_ref().map(|source| &source.cluster_id);
         let is_marked = mark.state != MirrorState::Unmarked;
         if mark.state >= MirrorState::Started
             || is_marked && marked_for != Some(&self.source.cluster_id)
         {
             return Err(self.refusal("it is a mirror"));
         }
+
         let mut positions = marks::probe(target, std::slice::from_ref(&name)).await;
         let positions = positions.remove(&name).unwrap_or_default();
-        if target.topic(&name).is_none_or(|it| it.id != topic.id) {
+        if target
+            .topic(&name)
+            .is_none_or(|current| current.id != topic.id)
+        {
             return pending("clients keep creating it");
         }
-        if positions.iter().flatten().any(|it| it.log_end > 0) {
+        if positions
+            .iter()
+            .flatten()
+            .any(|position| position.log_end > 0)
+        {
             self.set_mark(target, None).await?;
             return Err(
                 self.refusal("it has records. Stop its producers, save the records, and delete it")
             );
         }
+
         if mark.source.as_ref() != Some(&self.source) {
             // The mark of an earlier command cannot be changed, so it is removed first.
             let value = (!is_marked).then(|| self.source.to_string());
             return self.set_mark(target, value).await;
         }
-        let mut states = positions.iter().map(|it| it.map(|it| it.state));
-        if positions.is_empty() || !states.all(|it| it == Some(MirrorState::Marked)) {
+
+        let mut states = positions
+            .iter()
+            .map(|reported| reported.map(|position| position.state));
+        if positions.is_empty() || !states.all(|state| state == Some(MirrorState::Marked)) {
             return pending("not all of its leaders confirm that it is empty");
         }
+
+        // No record can arrive any more, so the topic can safely be used or replaced.
         if self.matches(target, &topic).await? {
             return Ok(Step::Done);
         }
@@ -148,6 +167,7 @@ impl EmptyTopic {
             async |client: &mut Client| client.connection(Target::Controller).await.map(drop);
         let connected = creator.retry("createTopics", connect).await;
         connected.map_err(Error::in_target)?;
+
         let is_deleting = Cell::new(true);
         let deletion = async {
             let deleted = self.delete(target, id).await;

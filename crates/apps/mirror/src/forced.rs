@@ -1,4 +1,8 @@
-//! Promotes mirrors as they are, for a source that is lost.
+//! `--promote --force`: makes mirrored topics writable as they are, for a failover after the source is lost.
+//!
+//! Nothing more is copied, and the result lists what the target is known to lack. A promotion cannot be undone, so the
+//! command first looks for signs that the source is alive: it responds itself, or a running mirror still fetches from
+//! it. These checks have short timeouts, because the applications are down until the failover ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,6 +54,7 @@ pub async fn force_promote(
     let shared = Shared::new(config, Purpose::Promote, Mode::Inspect);
     let mut session = Session::new(&shared);
     session.check_target().await?;
+
     let selection = Selection::of_flags(config);
     let (_, topics) = catalog::list(Side::Target, &mut session.target, &|name| {
         selection.has_topic(name)
@@ -60,14 +65,16 @@ pub async fn force_promote(
     if mirrors.is_empty() {
         return Ok(ForcedPromotion::default());
     }
+
+    // Find the topics that the source still has. If it does not respond, a running mirror may still reach it.
     let names: Vec<Str> = mirrors.keys().cloned().collect();
     let served = mirrors.iter().filter(|(name, source)| {
         let topic = session
             .source
             .topic(name)
-            .filter(|it| !it.partitions.is_empty());
+            .filter(|topic| !topic.partitions.is_empty());
         cluster_id.as_deref() == Some(&source.cluster_id)
-            && topic.is_some_and(|it| !source.is_other_topic(it.id))
+            && topic.is_some_and(|topic| !source.is_other_topic(topic.id))
     });
     let served: Vec<Str> = served.map(|(name, _)| name.clone()).collect();
     if config.topics.is_none() && !abandons_source {
@@ -85,6 +92,7 @@ pub async fn force_promote(
             )));
         }
     }
+
     let mut partitions = close_and_promote(&mut session, &selection, &mirrors).await?;
     if !served.is_empty() {
         let end_offsets =
@@ -94,12 +102,14 @@ pub async fn force_promote(
             end_offsets.ok().and_then(Result::ok).unwrap_or_default(),
         );
     }
+
     if timeout(TIMEOUT, shared.warn_of_global_settings())
         .await
         .is_err()
     {
         shared.warn(format!("{NOT_COMPARED}: a request timed out"));
     }
+
     // A mirror that was still running may have recorded more.
     let is_promoted = |name: &str| mirrors.contains_key(name);
     let current = catalog::list(Side::Target, &mut session.target, &is_promoted).await;

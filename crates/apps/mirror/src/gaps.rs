@@ -1,5 +1,9 @@
-//! The offsets that the source deleted before they were copied. A partition continues after such a gap only once the
-//! target has stored it in `mirror.gaps`, so that a promotion can name it when the source is gone.
+//! Records gaps: offsets that the source deleted before they were copied.
+//!
+//! If retention overtakes the mirror, stopping would only lose more records, but continuing silently would hide the
+//! loss. So a partition continues once its gap is stored in the topic config `mirror.gaps`, where a promotion finds it
+//! even if the source is gone. A compacted partition that already has records stops instead, because the gap may have
+//! held tombstones for them.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -156,10 +160,12 @@ impl Shared<'_> {
         }
     }
 
+    /// Decides for each waiting partition whether it continues after its gap, and stores the new gaps first.
     async fn decide(&self, target: &mut Client, waiting: &[Progress]) -> Result<(), Error> {
         if waiting.is_empty() {
             return Ok(());
         }
+
         // Without the ledger, offsets that an earlier process has read count as a part of the gap.
         let ledger = ledger::load(target).await;
         let mut changed = BTreeMap::<Str, Gaps>::new();
@@ -175,6 +181,8 @@ impl Shared<'_> {
                 key.1,
                 gap.start.max(entry.map_or(0, |entry| entry.position)),
             );
+
+            // A range that is already read or stored needs no new entry. Any other is stored, or stops the partition.
             let has_records = partition.target_start < partition.target_end;
             if start >= gap.end {
                 self.driver.decide_gap(&key, gap.end, true);
@@ -191,6 +199,8 @@ impl Shared<'_> {
                 self.driver.decide_gap(&key, gap.end, false);
             }
         }
+
+        // Store the gaps of each topic, if they fit into a config.
         let values = changed
             .iter()
             .map(|(name, gaps)| (name.clone(), gaps.text()));
@@ -200,6 +210,8 @@ impl Shared<'_> {
         let stored = values.iter().filter(|_| self.writes);
         let stored = stored.map(|(name, text)| (name.clone(), Some(text.clone())));
         let mut failures = marks::set(target, MIRROR_GAPS, stored).await?;
+
+        // A partition stops if its gaps did not fit, and keeps waiting if the request has failed.
         for (name, partitions) in undecided
             .iter()
             .filter(|(name, _)| !failures.contains_key(*name))

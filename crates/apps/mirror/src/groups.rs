@@ -1,6 +1,11 @@
-//! Lists groups, and reads and commits their offsets.
+//! The requests that list groups, and read and commit their offsets. `offsets.rs` decides what is committed.
 //!
-//! The commits have no member id, so the target's coordinator itself rejects them while the group has members.
+//! A group that is overlooked has no offsets after a move. Brokers silently omit the groups that the caller may not
+//! describe, and some omit those without members. So a [`Listing`] also has the reasons why it may be incomplete, and
+//! known groups are requested by name.
+//!
+//! The commits have no member id, so the target's coordinator rejects them while the group has members. The mirror
+//! therefore cannot move the offsets of a group whose members already run in the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,6 +76,7 @@ pub(crate) async fn list(
         listing.has_failed_broker = true;
         return listing;
     }
+
     // A broker that does not respond delays the others only by this time.
     let timeout = client.config().api_timeout / 2;
     let nodes = client.node_ids();
@@ -111,6 +117,7 @@ pub(crate) async fn list_source(
     for name in &listing.names {
         unlisted.remove(name);
     }
+
     for id in unlisted.into_iter().filter(|id| selection.has_group(id)) {
         // The group may be one of a broker that has failed, and would cost another timeout.
         if listing.has_failed_broker {
@@ -160,6 +167,7 @@ impl Listing {
                 "The share group {id} is not copied: set its offsets after the promotion"
             ));
         }
+
         for listed in listed.chunks(REQUESTS_IN_FLIGHT_MAX) {
             let requests = listed.iter().map(|group| {
                 offsets::request_committed(connection, &group.group_id, None, requires_stable)
@@ -206,7 +214,8 @@ impl Listing {
     }
 }
 
-/// Any broker authorizes the request before it checks whether it is the coordinator.
+/// Whether ACLs may hide some groups from the mirror. Any broker can show that, because it authorizes the request
+/// before it checks whether it is the coordinator.
 async fn is_restricted(source: &mut Client) -> bool {
     let probe = async |source: &mut Client| {
         let connection = source.connection(Target::Any).await?;

@@ -1,5 +1,8 @@
-//! `--status` and `--verify`. They change nothing, and run the same checks as a mirror that resumes. What only the
-//! running mirror knows comes from its heartbeats.
+//! `--status` and `--verify`, which report on a mirror without changing anything.
+//!
+//! They run in a process of their own, possibly while no mirror is running. So they read both clusters themselves, with
+//! the same checks as a mirror that resumes, and `--verify` also compares all records. What only the running mirror can
+//! report, such as its errors, comes from the heartbeats that it stores in the target (see `ledger.rs`).
 
 use std::collections::BTreeSet;
 
@@ -56,6 +59,7 @@ async fn full_status(config: &Config) -> Result<Report, Error> {
             ));
         }
     }
+
     if let Some(registries) = &config.registries {
         report
             .warnings
@@ -65,6 +69,7 @@ async fn full_status(config: &Config) -> Result<Report, Error> {
             "{NOT_COMPARED}. Pass --from-registry and --to-registry"
         ));
     }
+
     let topics = shared.mirrored_topics();
     if !topics.is_empty() {
         if shared.load_ledger(&mut session.target).await.is_ok() {
@@ -93,6 +98,8 @@ async fn add_heartbeats(
     };
     report.time = Timestamp(now_millis());
     report.cut_at = ledger::cut_at(&entries, topics.iter());
+
+    // A topic without a valid heartbeat has no running mirror.
     let mut abandoned = Vec::new();
     let mut errors = BTreeSet::new();
     let mut groups = BTreeSet::new();
@@ -106,33 +113,29 @@ async fn add_heartbeats(
             None => abandoned.push(topic),
         }
     }
-    let is_known = |error: &&String| {
-        let mut stopped = report
-            .partitions
-            .iter()
-            .filter(|it| matches!(it.state, State::Stopped(_)));
-        report.errors.contains(error)
-            || stopped
-                .any(|it| error.starts_with(&format!("{}-{} has stopped", it.topic, it.partition)))
-    };
-    let errors = errors.into_iter().filter(|error| !is_known(error));
-    let errors: Vec<String> = errors
-        .map(|error| format!("the running mirror reports: {error}"))
-        .collect();
-    report.errors.extend(errors);
+
+    add_mirror_errors(errors, report);
+
+    // Report the groups that this command selects, but the running mirror does not.
     let is_omitted = |group: &&Group| {
         let read = group.commits.keys().map(|(topic, _)| topic);
         let read = read.filter(|topic| topics.binary_search(topic).is_ok());
         let mut heartbeats = read.filter_map(|topic| ledger::heartbeat(&entries, topic));
         heartbeats.any(|heartbeat| heartbeat.may_omit(&group.id))
     };
-    let omitted = Vec::from_iter(in_source.iter().filter(is_omitted).map(|it| it.id.as_str()));
+    let omitted = Vec::from_iter(
+        in_source
+            .iter()
+            .filter(is_omitted)
+            .map(|group| group.id.as_str()),
+    );
     if !omitted.is_empty() {
         report.errors.push(format!(
             "the mirror's --groups leaves out these groups: {}. If that is intended, pass the same --groups here",
             omitted.join(", ")
         ));
     }
+
     if let Some(first) = abandoned.first() {
         report.errors.push(format!(
             "no mirror is running for {} topics, such as {first}",
@@ -145,6 +148,28 @@ async fn add_heartbeats(
             Vec::from_iter(groups).join(", ")
         ));
     }
+}
+
+/// Adds the errors of the running mirror, except for those that this command has found itself.
+fn add_mirror_errors(errors: BTreeSet<&String>, report: &mut Report) {
+    let is_known = |error: &&String| {
+        let mut stopped = report
+            .partitions
+            .iter()
+            .filter(|partition| matches!(partition.state, State::Stopped(_)));
+        report.errors.contains(error)
+            || stopped.any(|partition| {
+                error.starts_with(&format!(
+                    "{}-{} has stopped",
+                    partition.topic, partition.partition
+                ))
+            })
+    };
+    let errors = errors.into_iter().filter(|error| !is_known(error));
+    let errors: Vec<String> = errors
+        .map(|error| format!("the running mirror reports: {error}"))
+        .collect();
+    report.errors.extend(errors);
 }
 
 async fn inspect(shared: &Shared<'_>, catalog: &Catalog) -> Report {
@@ -235,6 +260,7 @@ async fn target_status(config: &Config, error: &Error) -> Result<Report, Error> 
     }
     let names: Vec<Str> = mirrors().map(|(name, _)| name.clone()).collect();
     add_heartbeats(&mut target, &names, &[], &mut report).await;
+
     for (name, positions) in
         marks::probe(&mut target, &topics.into_keys().collect::<Vec<_>>()).await
     {

@@ -1,5 +1,8 @@
-//! Detects a deposed leader in the source. A broker that is cut off from its controller still names itself as the
-//! leader and reports its old end offsets, so only the metadata of the other brokers shows that the log has moved on.
+//! Detects that the source's end offsets came from a leader that has been replaced.
+//!
+//! A broker that is cut off from its controller still names itself as the leader, and reports its old end offsets. The
+//! mirror would then take an incomplete copy for a complete one. Only the other brokers have the newer leader epoch, so
+//! this module requests the metadata from every broker.
 
 use milena_base::BrokerId;
 use milena_client::{Client, Error as ClientError, metadata_request};

@@ -1,8 +1,13 @@
-//! What a running mirror records in the target for other processes: that it is alive, the time of its last cut, its
-//! errors, how far it has read, and which commits are its own.
+//! The ledger: the state that a running mirror stores in the target for other processes.
 //!
-//! These change every few seconds, which is too often for the metadata log. So they are the commits of one group, with
-//! JSON as their metadata. They are deleted with their topic, and losing them only makes a mirror more cautious.
+//! `--status`, a failover and a restarted mirror need facts that the logs do not show. So each partition has an
+//! [`Entry`] with how far the source was read, and which group offsets a mirror has committed rather than a consumer.
+//! Partition 0 also has the topic's [`Heartbeat`], with the mirror's errors and the time of its last cut (its last
+//! consistent snapshot of the groups' offsets).
+//!
+//! These facts change every few seconds, which is too often for the metadata log. So they are stored as the offset
+//! commits of one group, with JSON as their metadata. They are deleted with their topic, and losing them only makes a
+//! mirror more cautious.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -330,6 +335,7 @@ impl Shared<'_> {
                 });
             }
         });
+
         let keys = Vec::from_iter(std::mem::take(&mut self.ledger.borrow_mut().unwritten));
         for chunk in keys.chunks(PARTITIONS_PER_REQUEST) {
             let commit = |key: &TopicPartition| {
@@ -381,6 +387,7 @@ impl Shared<'_> {
             if topics.is_empty() || Instant::now() < due && topics == announced {
                 continue;
             }
+
             let mut result = self.load_ledger(&mut target).await;
             if result.is_ok() {
                 self.update_heartbeats(&topics, (topics == announced).then_some(turn), interval);
@@ -403,6 +410,7 @@ impl Shared<'_> {
         };
         let names = Vec::from_iter(topics.iter().map(Str::as_str)).join(",");
         let rotation = (turns > 1).then(|| (hash(&names), after(1)));
+
         let ledger = &mut *self.ledger.borrow_mut();
         let lasting = self.lasting_errors.borrow();
         for (index, topic) in topics.iter().enumerate() {

@@ -1,6 +1,19 @@
-//! `mirror` copies topics from any Kafka cluster into a Milena cluster, at the same offsets. It is a client of both,
-//! and never writes to the source. It keeps all its state in the target. The end of the target's log is its position,
-//! and the target appends only if its log ends where the mirror expects.
+//! Copies topics from any Kafka cluster (the source) into a Milena cluster (the target), at the same offsets.
+//!
+//! Equal offsets let consumers move without translating their positions. The mirror is a client of both clusters, and
+//! never writes to the source. It keeps all its state in the target, so it can be killed at any moment: it continues at
+//! the end of the target's log, and the target appends only if its log ends where the mirror expects.
+//!
+//! All modules use these terms:
+//!
+//! - The **mark** is the topic configs `mirror.source`, `mirror.started` and `mirror.promoted` in the target. It names
+//!   the source's topic, and makes the brokers reject producers.
+//! - A **promotion** ends the copying of a topic permanently, and admits producers.
+//! - A **standby** is a target that keeps the records which the source deletes early.
+//! - A **cut** is a snapshot of the groups' offsets, together with the source's end offsets just afterwards. It is
+//!   committed in the target once all records up to those ends are copied.
+//! - A **gap** is a range of offsets that the source deleted before they were copied.
+//! - The **ledger** is the state that a running mirror stores in the target every few seconds, such as its heartbeats.
 //!
 //! [`replicator`] decides what to fetch and append, without I/O, and `driver` sends its requests. The other modules
 //! copy what surrounds the records: topics, configs, group offsets, ACLs and schemas. The crate prints nothing.

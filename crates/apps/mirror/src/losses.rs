@@ -1,6 +1,9 @@
-//! Finds the partitions in which the target has lost records. A log that was lost or restored empty starts at its former
-//! end, as if retention had deleted everything, and the mirror continues there. So the target's settings have to
-//! explain why it lacks what the source still has.
+//! Finds the partitions in which the target has lost records that were already copied.
+//!
+//! A log that was lost or restored empty starts at its former end, as if retention had deleted everything, and the
+//! mirror continues there without lag. The only sign is that the target's log starts after the source's, which ordinary
+//! retention causes too. So the offsets between the two starts are read from the source. It is a loss if they have a
+//! committed record that the target's retention and compaction would have kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -205,6 +208,7 @@ impl Session<'_> {
         if missing.is_empty() {
             return Ok(causes);
         }
+
         let mut names = Vec::from_iter(missing.keys().map(|(topic, _)| topic.clone()));
         names.dedup();
         self.target
@@ -215,6 +219,7 @@ impl Session<'_> {
         let in_target = in_target.map_err(Error::in_target)?;
         let in_source = configs::describe_source(&mut self.source, &names, Some(&KEYS)).await;
         let in_source = in_source.map_err(Error::in_source)?;
+
         for (key, offsets) in missing {
             let Some(target) = in_target.get(&key.0).cloned() else {
                 continue;

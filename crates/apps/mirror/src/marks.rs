@@ -1,4 +1,9 @@
-//! The target's side of a mirror: probes of its leaders, and changes of the mark.
+//! Changes a topic's mark, and asks the target's leaders whether they enforce it.
+//!
+//! The mark is the `mirror.*` topic configs that decide whether the mirror or producers may write. A change reaches
+//! each leader some time after the controller has accepted it, so reading the configs back proves nothing. Instead,
+//! each leader gets a probe: a mirror's Produce request without records. Its response has the state that the leader
+//! enforces, together with the end of its log.
 
 use std::collections::BTreeMap;
 
@@ -67,6 +72,8 @@ pub(crate) async fn probe(target: &mut Client, names: &[Str]) -> BTreeMap<Str, P
                 .push(*index);
         }
     }
+
+    // If a partition has no leader, or its leader does not respond, its position stays `None`.
     for (node, topics) in by_leader.into_iter().filter(|(node, _)| node.0 >= 0) {
         let request = mirror_request(
             topics
@@ -77,6 +84,7 @@ pub(crate) async fn probe(target: &mut Client, names: &[Str]) -> BTreeMap<Str, P
         let Ok(connection) = target.connection(Target::Node(node)).await else {
             continue;
         };
+
         for topic in connection
             .call(&request)
             .await

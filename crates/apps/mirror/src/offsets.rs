@@ -1,4 +1,9 @@
-//! Copies the committed offsets of groups, in consistent cuts. [`Cut`] has the rules.
+//! Copies the committed offsets of groups so that no application skips work after a failover.
+//!
+//! An application commits an input offset after it has written its results, possibly to another topic. If that offset
+//! reached the target before the results, a failover would lose them. So offsets are copied in cuts: the mirror reads
+//! the groups' offsets, then the end offsets of all selected partitions, and commits the former once it has copied up
+//! to the latter. [`Cut`] has the rules.
 //!
 //! An application may delete its input once it has committed it, as Kafka Streams does. So a cut also has the source's
 //! log start offsets, which are read before the groups' offsets, and the target follows them only after its commits.
@@ -27,7 +32,7 @@ const STALL_INTERVALS: u32 = 4;
 const STALL_TIME_MIN: Duration = Duration::from_secs(3);
 /// Unchanged offsets are compared with the target's again after this time, in case those were deleted.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// While no offset changes, each sync interval pays for this many of them. A group counts as four.
+/// While no offset changes, the pause grows by one sync interval for this many offsets. A group counts as four.
 const IDLE_OFFSETS_PER_INTERVAL: usize = 200;
 /// A cut requests the metadata of all partitions from every broker.
 const CUT_PARTITIONS_PER_INTERVAL: usize = 10_000;
@@ -182,9 +187,12 @@ impl<'a> OffsetCopier<'a> {
             names,
             ..
         } = self.list(false).await;
+
+        // The target must not delete input that an unread or omitted group may still need.
         let is_complete = errors.is_empty();
         let omitted = self.note_omitted_groups(&names);
         log_starts.retain(|key, _| is_complete && !self.has_cut_of_any(key, &omitted));
+
         for group in &mut groups {
             group
                 .commits
@@ -193,8 +201,11 @@ impl<'a> OffsetCopier<'a> {
         errors.extend(gaps::unread(&shared.gaps(), &groups));
         self.note_groups_without_cut(&groups);
         self.forget_outdated_copies();
+
         let size: usize = groups.iter().map(|group| 4 + group.commits.len()).sum();
         groups.retain(|group| !group.commits.is_empty() && !self.is_copied(group));
+
+        // A pending cut is replaced only if it can never complete. Otherwise, a lagging mirror would complete none.
         let is_idle = groups.is_empty() && self.pending.is_none();
         if is_idle {
             shared.set_errors("offsets", None);
@@ -212,7 +223,7 @@ impl<'a> OffsetCopier<'a> {
                     if self
                         .pending
                         .as_ref()
-                        .is_some_and(|it| !it.cut.is_void(&cut)) => {}
+                        .is_some_and(|pending| !pending.cut.is_void(&cut)) => {}
                 Ok(cut) => {
                     self.pending = Some(Pending {
                         cut,
@@ -231,12 +242,22 @@ impl<'a> OffsetCopier<'a> {
             }
         }
         shared.set_errors("groups", errors);
+
+        // The pause grows with the size of the requests.
         if is_idle {
             return shared
                 .config
                 .paced(size, IDLE_OFFSETS_PER_INTERVAL, INTERVALS_MAX);
         }
-        let size = shared.driver.read(|it| it.progress().count()) * self.source.nodes().len();
+        self.pause_between_cuts()
+    }
+
+    fn pause_between_cuts(&self) -> Duration {
+        let shared = self.shared;
+        let partitions = shared
+            .driver
+            .read(|replicator| replicator.progress().count());
+        let size = partitions * self.source.nodes().len();
         shared
             .config
             .paced(size, CUT_PARTITIONS_PER_INTERVAL, INTERVALS_MAX)
@@ -340,7 +361,8 @@ impl<'a> OffsetCopier<'a> {
         }
     }
 
-    /// Lists the topics again, because a result can be in one that was just created.
+    /// Reads the end offsets that a cut has to wait for. It lists the topics again, because an application may have
+    /// written its results to one that was just created.
     async fn take_cut(&mut self) -> Result<Cut, Error> {
         let shared = self.shared;
         let attempt = async |source: &mut Client| {
@@ -356,11 +378,12 @@ impl<'a> OffsetCopier<'a> {
                     let keys = topic
                         .partitions
                         .iter()
-                        .map(|it| (name.clone(), it.partition_index));
+                        .map(|partition| (name.clone(), partition.partition_index));
                     requested.extend(keys.map(|key| (key, LATEST)));
                     ids.insert(name, topic.topic_id);
                 }
             }
+
             let found = list_offsets(source, &requested, false).await?;
             let end_offsets = requested.into_keys().map(|key| match found.get(&key) {
                 Some((end @ 0.., _)) => Ok((key, *end)),
@@ -370,6 +393,7 @@ impl<'a> OffsetCopier<'a> {
                 ))),
             });
             let end_offsets = end_offsets.collect::<Result<PartitionOffsets, _>>()?;
+
             let names: Vec<Str> = ids.keys().cloned().collect();
             match leaders::find_deposed(source, &names, Unreachable::IsSkipped).await? {
                 Some(((topic, index), _)) => Err(ClientError::NotKnown(format!(
@@ -378,16 +402,19 @@ impl<'a> OffsetCopier<'a> {
                 None => Ok((end_offsets, ids)),
             }
         };
+
         let result = self.source.retry("listOffsets", attempt).await;
         let (end_offsets, ids) = result.map_err(|error| {
             // The broker that responds may be the one whose metadata is outdated.
             self.source = shared.config.client(Side::Source);
             Error::in_source(error)
         })?;
-        if shared
-            .driver
-            .read(|it| end_offsets.keys().any(|key| it.progress_of(key).is_none()))
-        {
+
+        if shared.driver.read(|replicator| {
+            end_offsets
+                .keys()
+                .any(|key| replicator.progress_of(key).is_none())
+        }) {
             shared.needs_discovery.set(true);
         }
         Ok(Cut::new(end_offsets, ids))
@@ -402,10 +429,12 @@ impl<'a> OffsetCopier<'a> {
         let waiting = shared
             .driver
             .read(|replicator| pending.cut.waiting(replicator));
+
         let is_promoted = |key| {
-            shared.driver.read(|it| {
-                it.progress_of(key)
-                    .is_some_and(|it| it.state == State::Promoted)
+            shared.driver.read(|replicator| {
+                replicator
+                    .progress_of(key)
+                    .is_some_and(|partition| partition.state == State::Promoted)
             })
         };
         if waiting.iter().any(is_promoted) {
@@ -416,26 +445,33 @@ impl<'a> OffsetCopier<'a> {
         if waiting.is_empty() {
             return self.complete(pending).await;
         }
+
         let (position, stopped) = shared.driver.read(|replicator| {
             let all = || {
                 waiting
                     .iter()
                     .filter_map(|key| Some((key, replicator.progress_of(key)?)))
             };
-            let stopped = all().find(|(_, it)| matches!(it.state, State::Stopped(_)));
+            let stopped = all().find(|(_, partition)| matches!(partition.state, State::Stopped(_)));
             let position: i128 = all()
-                .map(|(_, it)| i128::from(it.copied.unwrap_or(0)))
+                .map(|(_, partition)| i128::from(partition.copied.unwrap_or(0)))
                 .sum();
             (position, stopped.map(|(key, _)| key))
         });
+
         // A position also moves back and forth while a partition is retried.
         if waiting.len() != pending.waiting_count || position > pending.position_sum {
             pending.waiting_count = waiting.len();
             pending.position_sum = position;
             pending.advanced_at = Instant::now();
         }
+
+        // Waiting for a slow check of the schemas is no error, unless that check fails.
         let is_stuck = |key: &&TopicPartition| {
-            shared.has_schema_error() || !shared.driver.read(|it| it.awaits_release_of(key))
+            shared.has_schema_error()
+                || !shared
+                    .driver
+                    .read(|replicator| replicator.awaits_release_of(key))
         };
         let stuck = waiting.iter().find(is_stuck);
         let blocker = stopped.or(stuck.filter(|_| self.is_stalled(&pending)));
@@ -562,7 +598,8 @@ impl<'a> OffsetCopier<'a> {
         failed
     }
 
-    /// Returns a partition in which the group keeps an offset of its own that is ahead of the source's, if there is one.
+    /// Commits a group's offsets in the target, each at most at its limit. Returns a partition in which the group keeps
+    /// an offset of its own that is ahead of the source's, if there is one.
     async fn commit_group(
         &mut self,
         group: &Group,
@@ -578,6 +615,7 @@ impl<'a> OffsetCopier<'a> {
             let offsets = commits.get(key).zip(current.get(key));
             offsets.is_some_and(|(commit, current)| commit.offset < current.offset)
         };
+
         // Another mirror may have committed a later cut, so only the source's latest offsets show a reset.
         let mut latest = Commits::new();
         let mut stored = ledger::Entries::new();
@@ -592,6 +630,7 @@ impl<'a> OffsetCopier<'a> {
                 .await
                 .map_err(Error::in_source)?;
         }
+
         let mut commits = Commits::new();
         let mut ahead = None;
         for (key, commit) in &group.commits {
@@ -602,7 +641,7 @@ impl<'a> OffsetCopier<'a> {
                 let is_in = |entries: &ledger::Entries| {
                     entries
                         .get(key)
-                        .is_some_and(|it| it.is_mirrored(id, offset))
+                        .is_some_and(|entry| entry.is_mirrored(id, offset))
                 };
                 let is_mirrored = is_in(&self.shared.ledger.borrow().entries) || is_in(&stored);
                 TargetOffset {
@@ -610,8 +649,10 @@ impl<'a> OffsetCopier<'a> {
                     is_mirrored,
                 }
             });
+
             let is_kept = is_behind(&group.commits, key) && !is_behind(&latest, key)
-                || replaces == Replaces::Mirrored && in_target.is_some_and(|it| !it.is_mirrored);
+                || replaces == Replaces::Mirrored
+                    && in_target.is_some_and(|target| !target.is_mirrored);
             match next_offset(commit.offset, *limit, in_target) {
                 _ if is_kept => {}
                 Some(offset) => drop(commits.insert(
@@ -625,6 +666,7 @@ impl<'a> OffsetCopier<'a> {
                 None => {}
             }
         }
+
         self.keep_log_starts(&mut commits, &current).await?;
         self.write_commits(id, &commits, &current, replaces).await?;
         Ok(ahead)

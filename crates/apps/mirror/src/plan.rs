@@ -1,5 +1,9 @@
-//! Checks a plan before anything is marked, and describes it for `--dry-run`. A mark makes a topic read-only, so a first
-//! run with swapped clusters must not set any.
+//! Checks that the selected topics can be copied before anything is changed, and describes the result for `--dry-run`.
+//!
+//! The mirror makes the target's topics read-only by marking them. With `--from` and `--to` swapped, it would do that
+//! to the empty topics of the production cluster. So a first run has the target validate all changes, checks its own
+//! permissions, and marks nothing if any topic fails. Later runs skip this, because one bad topic must not stop the
+//! others.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -39,6 +43,7 @@ impl Session<'_> {
         if problems.is_empty() {
             return Ok(!actions().any(|action| matches!(action, Action::Wait(_))));
         }
+
         // Another mirror may have created or marked a topic since `catalog` was read, which fails the validation.
         let current = self.discover().await?;
         let has_changed = |name: &Str| {
@@ -49,6 +54,7 @@ impl Session<'_> {
         if problems.keys().any(has_changed) {
             return Ok(false);
         }
+
         let reasons = problems.iter().take(REASONS_MAX);
         let reasons = reasons.map(|(name, reason)| {
             format!("{name} is not copied: {}", reason.trim_end_matches('.'))
@@ -112,6 +118,7 @@ impl Session<'_> {
             .map(|name| (name.clone(), mark(name)))
             .collect();
         let mut failures = self.create_topics(catalog, &marks, true).await?;
+
         let changes = catalog.with_action(&Action::Mark).map(|(name, _)| {
             let changes = [
                 (MIRROR_SOURCE, mark(name)),
@@ -124,17 +131,21 @@ impl Session<'_> {
         });
         let changes: Vec<_> = changes.collect();
         failures.extend(configs::alter_or_validate(&mut self.target, &changes, true).await?);
+
         let existing = catalog.with_action(&Action::Mark);
         self.warn_of_fewer_replicas(
             catalog,
-            existing.filter_map(|(name, it)| Some((name, it.target.as_ref()?.replicas))),
+            existing.filter_map(|(name, topic)| Some((name, topic.target.as_ref()?.replicas))),
         );
+
         let rejected = failures
             .into_iter()
             .filter(|(_, error)| !error.is_retriable());
         let mut problems: BTreeMap<Str, String> = rejected
             .map(|(name, error)| (name, format!("the target rejects it: {error}")))
             .collect();
+
+        // The validation does not show whether the mirror may read and write records.
         let mut denied = find_denied(Side::Source, &mut self.source, &[AclOperation::Read]).await;
         let operations = [AclOperation::Read, AclOperation::Write, AclOperation::Alter];
         denied.extend(find_denied(Side::Target, &mut self.target, &operations).await);
@@ -187,6 +198,8 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
     let mut session = Session::new(&shared);
     let catalog = session.discover().await?;
     let mut problems = session.find_problems(&catalog).await?;
+
+    // Check the topics that have started, as a mirror does when it resumes.
     shared
         .replicate_during(shared.driver.wait_until(Replicator::is_finished))
         .await;
@@ -201,6 +214,7 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
         };
         problems.entry(partition.topic.clone()).or_insert(reason);
     }
+
     let mut lines = topic_lines(&catalog, &problems);
     let listing = OffsetCopier::new(&shared).list(false).await;
     let mut errors = [
@@ -228,6 +242,7 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
             )
         }));
     }
+
     if shared.selection().settings.copies_acls {
         let clients = (&mut session.source, &mut session.target);
         let (missing, ..) = session.acls.plan(&shared, &catalog, clients).await?;
@@ -238,6 +253,7 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
         lines.push(format!("Would copy {missing} schema versions."));
         errors.extend(conflicts);
     }
+
     lines.extend(
         errors
             .iter()

@@ -1,5 +1,12 @@
-//! Makes mirrored topics writable. A promotion does not fence the source, so a planned one checks that the source is
-//! at rest before it begins, just before the topics become writable, and once more afterwards.
+//! `--promote`: ends a planned move by copying the rest of the topics and making them writable in the target.
+//!
+//! The mirror cannot stop the source's clients, and a record that is written there after the promotion is never copied.
+//! So the source must be at rest: its logs do not grow, no transaction is open, and the copied groups have no members.
+//! That is checked before the last records are copied, before the groups' offsets are, and just before the topics
+//! become writable. Until then, a failed check leaves them mirrors. Afterwards, the source's end offsets are read once
+//! more, so that a late write is reported.
+//!
+//! `forced.rs` promotes without the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -123,6 +130,7 @@ impl Session<'_> {
         }
     }
 
+    /// Completes and promotes the topics that are still being copied.
     async fn promote_mirrors(
         &mut self,
         catalog: &Catalog,
@@ -140,6 +148,8 @@ impl Session<'_> {
                 Err(refused("no topic is selected"))
             };
         }
+
+        // Fix the offsets at which the copies end.
         let end_offsets = self.check_at_rest(copier, &names, None).await?;
         let quiet_until = Instant::now() + QUIET_PERIOD;
         let source = |name: &Str| catalog.topics.get(name)?.0.source.as_ref();
@@ -147,6 +157,7 @@ impl Session<'_> {
             replicator.allow_final_gaps(|name| source(name).is_some_and(Listed::may_end_in_gap));
             replicator.close_at(&end_offsets);
         });
+
         // The first round can take long under a rate limit, and no record advances meanwhile.
         self.copy_schemas().await?;
         self.copy_to(&end_offsets).await?;
@@ -156,6 +167,8 @@ impl Session<'_> {
         for warning in report.warnings {
             self.shared.warn(warning);
         }
+
+        // Copy the groups' offsets and the configs only if the source has stayed at rest.
         sleep_until(quiet_until).await;
         self.check_at_rest(copier, &names, Some(&end_offsets))
             .await?;
@@ -166,6 +179,8 @@ impl Session<'_> {
         for warning in self.shared.outage_warnings() {
             self.shared.warn(warning);
         }
+
+        // This is the last step that can fail without promoting a topic.
         last_step.await?;
         let mut promoted = set_promoted(&mut self.target, &names).await?;
         for partition in &mut promoted {
@@ -173,6 +188,7 @@ impl Session<'_> {
             let key = (partition.topic.clone(), partition.partition);
             partition.copied = partition.copied.and(end_offsets.get(&key).copied());
         }
+
         let after = source_offsets(&mut self.source, &names, false).await;
         let after = after
             .inspect_err(|error| self.shared.warn(error.to_string()))
@@ -226,6 +242,7 @@ impl Session<'_> {
         if let Some(error) = listing.errors.first().or(unread.first()) {
             return Err(refused(error));
         }
+
         let topics: BTreeSet<Str> = names.iter().cloned().collect();
         let active = groups::active_groups(&mut self.source, &listing.groups, &topics).await?;
         if !active.is_empty() {
@@ -238,6 +255,7 @@ impl Session<'_> {
                     .join(", ")
             )));
         }
+
         let end_offsets = source_offsets(&mut self.source, names, false).await?;
         let stable_offsets = source_offsets(&mut self.source, names, true).await?;
         let deposed = leaders::find_deposed(&mut self.source, names, Unreachable::IsFailure).await;
@@ -247,6 +265,7 @@ impl Session<'_> {
                  outdated. Run the command again, or give that broker's address to --from"
             )));
         }
+
         match find_activity(&end_offsets, &stable_offsets, earlier) {
             None => Ok(end_offsets),
             Some(((topic, index), SourceActivity::Growing)) => Err(growing(topic, *index)),
@@ -269,6 +288,8 @@ impl Session<'_> {
         let is_over = |replicator: &Replicator| {
             replicator.progress().all(is_complete) || replicator.progress().any(is_stopped)
         };
+
+        // A wait ends if nothing advances. It is repeated while records wait for a slow check of the schemas.
         for _ in 0..SCHEMA_WAITS_MAX {
             if self.shared.driver.wait_until(is_over).await
                 || self.shared.has_schema_error()
@@ -277,6 +298,8 @@ impl Session<'_> {
                 break;
             }
         }
+
+        // Find out why the wait has ended.
         let report = self.shared.report();
         check_report(&report)?;
         if let Some(partition) = report
@@ -298,6 +321,7 @@ impl Session<'_> {
                 partition.topic, partition.partition
             )));
         }
+
         let copying = report
             .partitions
             .iter()
@@ -310,8 +334,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// A partition that is being checked again, after a leader change for example, is left out of a round. So the round
-    /// counts only if no partition was.
+    /// Copies the groups' offsets, the log start offsets, the configs and the ACLs. An attempt leaves out a partition
+    /// that is being checked again, as after a leader change, so it is repeated if any partition was.
     async fn copy_final_state(
         &mut self,
         catalog: &Catalog,
@@ -467,6 +491,7 @@ pub(crate) async fn confirm_promotion(
                 }
             }
         }
+
         if Instant::now() > deadline
             || copied
                 .values()
@@ -476,6 +501,7 @@ pub(crate) async fn confirm_promotion(
         }
         sleep(SETUP_PAUSE).await;
     }
+
     let promoted = copied
         .into_iter()
         .map(|((topic, partition), known)| Promoted {

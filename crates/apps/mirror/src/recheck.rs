@@ -1,7 +1,8 @@
-//! Checks whether the source has grown since an earlier promotion.
+//! Checks whether the source has records that an already promoted topic lacks.
 //!
-//! The end offsets of that promotion are not stored, and producers may have written to the target since. So the last
-//! record of the source is compared with the target's record at the same offset.
+//! A forgotten producer can keep writing to the source after the topic has become writable in the target. The end
+//! offsets at the promotion are not stored, and the target may have grown too, so comparing the ends would not show
+//! that. Instead, the source's last record is compared with the target's record at the same offset.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ impl Session<'_> {
         }
         let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
         let confirmed = confirm_promotion(&mut self.target, &names).await?;
+
         let driver = Driver::new(self.shared.config, Mode::VerifyEnd);
         for topic in topics {
             driver.change(|replicator| replicator.set_topic(topic));
@@ -38,6 +40,7 @@ impl Session<'_> {
             all.map(|it| ((it.topic.clone(), it.partition), it.clone()))
                 .collect()
         });
+
         let source_ends = source_offsets(&mut self.source, &names, false).await;
         let source_ends = source_ends.inspect_err(|error| self.shared.warn(error.to_string()));
         let mut promoted = with_source_ends(confirmed, source_ends.unwrap_or_default());

@@ -1,4 +1,9 @@
-//! Keeps the last cut's offsets from expiring in the target. That needs neither the source nor a new cut.
+//! Keeps the copied group offsets from expiring in the target.
+//!
+//! The groups have no members there, so their offsets expire after `offsets.retention.minutes` without a commit. That
+//! could happen during a long outage of the source, just before they are needed. So this task periodically commits them
+//! again, without contacting the source. It renews only the offsets that a mirror has committed, according to the
+//! ledger (see `ledger.rs`).
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,7 +19,7 @@ use crate::replicator::Side;
 use crate::settings::Selection;
 use crate::shared::Shared;
 
-/// Each sync interval pays for this many partitions.
+/// The pause between two refreshes grows by one sync interval for this many partitions.
 const PARTITIONS_PER_INTERVAL: usize = 5;
 const INTERVALS_MIN: u32 = 4;
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
@@ -33,6 +38,7 @@ impl Shared<'_> {
                 .is_some_and(|topic| !topic.is_promoted),
             None => selection.has_topic(name),
         };
+
         loop {
             let count = self.ledger.borrow().entries.len();
             let pause = config.paced(count, PARTITIONS_PER_INTERVAL, 120);
@@ -42,12 +48,14 @@ impl Shared<'_> {
                     .min(INTERVAL_MAX),
             )
             .await;
+
             if self.selection.get().is_none() {
                 self.ledger.take();
             }
             if self.load_ledger(&mut target).await.is_err() {
                 continue;
             }
+
             let known = self.ledger.borrow().groups();
             let listing = groups::list(Side::Target, &mut target, &selection, false).await;
             for group in &listing.groups {
@@ -72,6 +80,8 @@ impl Shared<'_> {
                     _ => {}
                 }
             }
+
+            // Only a complete listing shows which groups the ledger can forget.
             if let Some(error) = listing.errors.first() {
                 self.warn(format!("The offsets of some groups may expire: {error}"));
                 continue;

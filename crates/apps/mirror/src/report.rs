@@ -1,4 +1,7 @@
-//! What the mirror reports to its caller.
+//! The events and the state that the mirror reports to its caller.
+//!
+//! This crate prints nothing, because `milena mirror` and `milena undo` present the same work differently. A running
+//! mirror passes each [`Event`] to the caller's listener, and `--status` and `--verify` return one [`Report`].
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
-//! Returns a topic to the cluster that once had it: from a restored copy of that cluster, or in a failback. The topic
-//! gets the configs that it had there, and inherits the others from that cluster again.
+//! Chooses the configs of a returning topic: one that is copied back into the cluster that once had it.
+//!
+//! That happens in `milena undo`, whose source is a restored copy of the cluster, and in a failback from a promoted
+//! standby. The usual rules would set the source's defaults on the topic, such as a retention that no operator chose.
+//! So a returning topic gets the configs that were set on it before, and inherits the others from its cluster again. It
+//! is refused if most of its records would then expire at once.
 
 use std::collections::BTreeMap;
 

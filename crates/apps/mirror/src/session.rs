@@ -1,5 +1,12 @@
-//! The rounds of a mirror. While other tasks copy records, group offsets and schemas, each round copies topics, configs,
-//! log start offsets and ACLs.
+//! The main loop of a running mirror, which keeps the target's topics in line with the source's.
+//!
+//! Kafka does not notify clients of new topics or changed configs, so the loop polls in rounds. Each round lists both
+//! clusters, takes the next setup step for new topics, and passes those that are ready to the replicator. It then
+//! copies configs, ACLs and log start offsets. Rounds are rarer in large clusters, to limit the traffic of an idle
+//! mirror.
+//!
+//! Records, group offsets and schemas are copied by other tasks, which [`run`] starts. The other commands use single
+//! steps of a [`Session`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +26,7 @@ use crate::shared::{Known, SETUP_PAUSE, Shared};
 use crate::topics::{Failures, Timing};
 use crate::{Compiled, Config, Error, marks};
 
-/// Each sync interval pays for listing this many topics.
+/// The pause between two listings grows by one sync interval for this many topics.
 const TOPICS_PER_INTERVAL: usize = 10;
 const INTERVALS_MAX: u32 = 120;
 /// After each listing, all configs of this many topics are compared. They take ten times the bytes.
@@ -147,12 +154,14 @@ impl<'a> Session<'a> {
             catalog.source_cluster.clone(),
             catalog.target_cluster.clone(),
         ];
+
         // Many installations share a default cluster id, so that alone proves nothing.
         if self.source.nodes() == self.target.nodes() {
             return Err(Error::Refused(
                 "the source and the target are the same cluster".into(),
             ));
         }
+
         let shared = self.shared;
         let mut target_ids = BTreeSet::<Uuid>::new();
         let mut known = BTreeMap::new();
@@ -177,6 +186,8 @@ impl<'a> Session<'a> {
                 _ => {}
             }
         }
+
+        // Forget the topics that were deleted in the target, so that a recreated one inherits no state.
         shared
             .driver
             .change(|replicator| replicator.retain_topics(|id| target_ids.contains(&id)));
@@ -187,6 +198,7 @@ impl<'a> Session<'a> {
                 limits.retain(|(topic, _), _| *topic != name);
             }
         }
+
         shared.blocked_topics.replace(blocked);
         shared.is_active.set(!catalog.is_promoted());
         self.check_modes(&catalog);
@@ -251,6 +263,7 @@ impl<'a> Session<'a> {
         let mut failures = self.set_up_topics(&catalog).await?;
         let has_grown = self.add_partitions(&catalog, &mut failures).await?;
         let has_stored = self.store_notes(&catalog, &mut failures).await?;
+
         let is_pending = catalog.topics.iter().any(|(name, (_, action))| {
             let is_step = matches!(
                 action,
@@ -300,6 +313,7 @@ impl<'a> Session<'a> {
             }
             due.extend((!changes.is_empty()).then(|| (name.clone(), changes)));
         }
+
         // Only a listing that shows the new settings ends the change, because a broker's metadata can be behind.
         self.is_reconfigured |= due.is_empty();
         failures.extend(configs::alter(&mut self.target, &due).await?);
@@ -401,12 +415,14 @@ impl<'a> Session<'a> {
             if is_first_round && catalog.topics.is_empty() {
                 shared.warn("No topic of the source is selected yet".into());
             }
+
             // A step that stays pending must not keep the other topics' configs back.
             if is_pending && pause < interval {
                 sleep(pause).await;
                 pause *= 2;
                 continue;
             }
+
             let errors = self.copy_state(&catalog, Timing::WhenConfirmed).await;
             let is_unsettled = is_pending || !self.unconfirmed_configs.is_empty();
             shared.set_errors("state", errors);

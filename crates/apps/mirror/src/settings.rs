@@ -1,6 +1,9 @@
-//! The mode and the selection of a mirror. Each topic stores them in `mirror.settings`, so that a command without flags
-//! does what the last one did. Flags add to the stored settings, or narrow one process. Only `--reconfigure` replaces
-//! them.
+//! Decides what a mirror copies, and whether its target is a standby, which keeps the records that the source deletes.
+//!
+//! If only flags decided that, one run without `--standby` could delete the last copy of those records. So each topic
+//! stores the [`Settings`] in its config `mirror.settings`, and a process combines them with its flags into a
+//! [`Selection`]. A flag can add to the stored settings, or restrict one process to fewer topics or groups. Only
+//! `--reconfigure` replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,7 +156,8 @@ impl Settings {
         self
     }
 
-    /// Adds what the flags protect in addition. A promotion's patterns select only what it promotes.
+    /// Merges the flags into the stored settings. A flag can enable an option or add a pattern, but never remove one. A
+    /// promotion's patterns are not added, because they only select what it promotes.
     pub fn strengthened(mut self, config: &Config, purpose: Purpose) -> Settings {
         self.is_standby |= config.is_standby;
         self.copies_acls |= config.copies_acls;
@@ -236,6 +240,7 @@ impl Selection {
             flags,
             ..Selection::default()
         };
+
         for (name, listed) in in_target {
             let mark = listed.mark();
             let is_own = mark
@@ -250,6 +255,7 @@ impl Selection {
             }
         }
         selection.settings = selection.settings.with_defaults();
+
         if selection.settings.copies_schemas
             && config.registries.is_none()
             && purpose != Purpose::Inspect
@@ -277,6 +283,7 @@ impl Selection {
             self.marked.insert(name.clone());
         }
         self.is_mode_chosen &= stored.is_some() || is_promoted || self.flags.is_standby;
+
         // Excluding a topic must not drop its patterns, which would widen the selection to the default.
         let is_allowed = self.flags.topics.is_empty() || any_matches(&self.flags.topics, name);
         let stored = stored.unwrap_or_default().with_defaults();

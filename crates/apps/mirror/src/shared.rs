@@ -1,4 +1,11 @@
-//! What the concurrent tasks of a mirror share. Each task has its own clients, so none waits for another's timeouts.
+//! The state that the concurrent tasks of one mirror process share.
+//!
+//! Records, topics, group offsets, schemas and heartbeats each have a task with its own clients, so that none waits for
+//! another's timeouts. The tasks are polled as one future, so a `RefCell` is enough unless the access spans an `await`.
+//! Each task stores its latest errors here, and [`Shared::report`] combines them.
+//!
+//! Two small tasks are in this file too. One sends the reports, and one holds records back until their schemas are
+//! copied.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +33,7 @@ pub(crate) const SETUP_PAUSE: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds the requests to the source's registry while records keep arriving.
 const SCHEMA_INTERVAL_MIN: Duration = Duration::from_millis(500);
-/// While no records arrive, each sync interval pays for checking this many schema versions.
+/// While no records arrive, the pause between two checks grows by one sync interval for this many schema versions.
 const SCHEMAS_PER_INTERVAL: usize = 10;
 /// A warning is repeated after this time if its cause persists.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
@@ -211,6 +218,7 @@ impl<'a> Shared<'a> {
                 partition.state = state;
             }
         }
+
         let topics = self.topics.borrow();
         let late = report.partitions.iter().filter_map(|partition| {
             let retention_ms = topics.get(&partition.topic)?.delete_retention_ms?;
@@ -252,6 +260,8 @@ impl<'a> Shared<'a> {
         self.replicate_during(Box::pin(tasks)).await
     }
 
+    /// Passes a report to the listener once a second. An error that is in two successive reports also becomes a
+    /// warning, and is kept for the heartbeats.
     async fn send_reports(&self) -> Infallible {
         let mut previous = BTreeSet::new();
         let mut incomplete_topics = BTreeSet::new();
@@ -260,6 +270,8 @@ impl<'a> Shared<'a> {
         loop {
             sleep(REPORT_INTERVAL).await;
             let report = self.report();
+
+            // Collect the errors, each with its topic if it concerns only one.
             let mut errors: BTreeSet<_> = report
                 .errors
                 .iter()
@@ -275,6 +287,7 @@ impl<'a> Shared<'a> {
                     format!("{name} is not copied: {reason}"),
                 )
             }));
+
             for partition in &report.partitions {
                 let topic = &partition.topic;
                 let name = || format!("{}-{}", partition.topic, partition.partition);
@@ -298,6 +311,7 @@ impl<'a> Shared<'a> {
                 errors.extend(error.map(|error| (Some(topic.clone()), error)));
             }
             uncompared = self.warn_of_uncompared(&report, &uncompared);
+
             // A failure that ends within a second, such as a leader change, is no reason for a warning.
             let lasting: BTreeSet<_> = errors.intersection(&previous).cloned().collect();
             let messages = lasting
@@ -305,6 +319,7 @@ impl<'a> Shared<'a> {
                 .map(|(_, message)| message)
                 .chain(&report.warnings);
             messages.for_each(|message| self.warn(message.clone()));
+
             if report.gaps != reported_gaps {
                 let new = report
                     .gaps
@@ -313,6 +328,7 @@ impl<'a> Shared<'a> {
                 new.for_each(|gap| self.warn(gap.to_string()));
                 reported_gaps.clone_from(&report.gaps);
             }
+
             self.lasting_errors.replace(lasting);
             previous = errors;
             (self.config.listener)(Event::Report(report));
@@ -345,6 +361,7 @@ impl<'a> Shared<'a> {
                 sleep(SETUP_PAUSE).await;
                 continue;
             }
+
             self.driver.change(Replicator::prepare_release);
             let result = copier
                 .lock()
@@ -361,6 +378,7 @@ impl<'a> Shared<'a> {
                     .err()
                     .map(|error| format!("records wait for their schemas: {error}")),
             );
+
             if is_due {
                 let versions = copier.lock().await.versions();
                 due = Instant::now() + self.config.paced(versions, SCHEMAS_PER_INTERVAL, 120);

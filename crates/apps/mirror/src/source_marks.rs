@@ -1,7 +1,9 @@
-//! The value of `mirror.source` for a topic that is about to be marked.
+//! Builds the config `mirror.source`, which marks a topic in the target as the copy of one topic of the source.
 //!
-//! An empty partition in the target does not show where its source began. So the mark records which partitions had
-//! already lost their first records, and retention has overtaken the mirror if any other one does later.
+//! If the target's partition is empty and the source's starts above offset 0, either those records were deleted before
+//! the mirror was set up, or retention has overtaken the mirror since. Only the latter is a loss, and the empty log
+//! cannot show which it was. So the mark also lists the partitions that already started above 0 when the topic was
+//! marked.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
-//! Finds out whether a range of the source's offsets has a committed record. Offsets and timestamp lookups also count
-//! transaction markers and aborted records, which the target never had.
+//! Finds out whether a range of the source's offsets has a committed record.
+//!
+//! `losses.rs` needs this to decide whether the target lacks data or only offsets. ListOffsets cannot show it, because
+//! it also counts transaction markers and aborted records, which are never copied. So the range is fetched as by a
+//! `read_committed` consumer, up to the first matching record.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -1,4 +1,10 @@
-//! Changes the target's topics: sets them up, and follows the source's partition counts, configs and log start offsets.
+//! Changes the target's topics: takes the setup steps that `catalog.rs` has chosen, and follows the source's partition
+//! counts, configs and log start offsets.
+//!
+//! A shorter retention or a higher log start offset deletes records in the target, which may be their last copy if the
+//! source's topic was deleted and recreated. So a topic follows its source only while that is known to be the topic
+//! that was copied. A running mirror applies a config change only when two rounds have found it, and reads the target's
+//! configs again just before it deletes records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +53,8 @@ impl Session<'_> {
                 .map(|(name, _)| (name.clone(), None)),
         );
         failures.extend(marks::set(&mut self.target, MIRROR_SOURCE, marks).await?);
+
+        // The configs precede the start, so that the target's defaults never apply to copied records.
         let mut names: Vec<Str> = catalog
             .with_action(&Action::Start)
             .map(|(name, _)| name.clone())
@@ -63,6 +71,7 @@ impl Session<'_> {
             .map(|name| (name.clone(), start.clone()))
             .collect();
         failures.extend(configs::alter(&mut self.target, &started).await?);
+
         for name in names.iter().filter(|name| !failures.contains_key(*name)) {
             self.shared.info(format!("Started to copy {name}"));
         }
@@ -105,6 +114,7 @@ impl Session<'_> {
         }
     }
 
+    /// Creates the missing topics, already with their `marks`, so that no producer can write to them first.
     pub(crate) async fn create_topics(
         &mut self,
         catalog: &Catalog,
@@ -119,6 +129,8 @@ impl Session<'_> {
                 let replicas = self.shared.config.replication_factor;
                 topics::new_topic(name, partitions, replicas, &[(MIRROR_SOURCE, mark)])
             });
+
+        // Each request has as many topics as fit, and at least one.
         let mut topics = Vec::from_iter(topics);
         let mut failures = Failures::new();
         while !topics.is_empty() {
@@ -129,17 +141,19 @@ impl Session<'_> {
             });
             let count = fitting.count().max(1);
             let batch = Vec::from_iter(topics.drain(..count));
+
             let create = async |target: &mut Client| {
                 topics::create_once(target, &batch, TIMEOUT_MS, validate_only).await
             };
             let results = self.target.retry("createTopics", create).await;
             let results = results.map_err(Error::in_target)?;
+
             let planned = results
                 .iter()
-                .filter(|it| validate_only && it.replication_factor > 0);
+                .filter(|result| validate_only && result.replication_factor > 0);
             self.warn_of_fewer_replicas(
                 catalog,
-                planned.map(|it| (&it.name, it.replication_factor as usize)),
+                planned.map(|result| (&result.name, result.replication_factor as usize)),
             );
             for result in &results {
                 let error = (result.error_code, result.error_message.as_deref());
@@ -223,6 +237,7 @@ impl Session<'_> {
         translation::translate(&mut source)
             .into_iter()
             .for_each(warn);
+
         let is_started = timing != Timing::BeforeStart;
         let keeps_retention =
             is_started && (self.shared.config.is_standby || configs::is_standby(target));
@@ -231,12 +246,15 @@ impl Session<'_> {
                 .into_iter()
                 .for_each(warn);
         }
+
         let adopted = || is_started.then(|| Owned::adopt(&source, target));
         let owned = Owned::read(target).or_else(adopted).unwrap_or_default();
         let mut changes = match &former {
             Some(own) => returns::plan(own, target),
             None => configs::plan(&source, target, keeps_retention),
         };
+
+        // Leave out the keys that the operator has set, and the values that the target has rejected before.
         changes.retain(|key, value| {
             let Some(own) = owned.operator_value(target, key) else {
                 return !self.rejected_configs.contains(&(name.clone(), key.clone(), value.clone()));
@@ -254,6 +272,7 @@ impl Session<'_> {
         (changes, owned)
     }
 
+    /// Compares the configs of these topics in both clusters, and applies the changes that are due.
     pub(crate) async fn copy_configs(
         &mut self,
         names: &[Str],
@@ -279,6 +298,7 @@ impl Session<'_> {
                     }
                     (_, None) => continue,
                 };
+
                 let is_returning = timing == Timing::BeforeStart
                     && self.former_configs(&source, &target).is_some();
                 let own = returns::own_configs(&source);
@@ -289,6 +309,7 @@ impl Session<'_> {
                     failures.insert(name, refusal);
                     continue;
                 }
+
                 let is_confirmed = self.unconfirmed_configs.get(&name) == Some(&changes);
                 if timing == Timing::WhenConfirmed && !changes.is_empty() && !is_confirmed {
                     unconfirmed.insert(name, changes);
@@ -304,6 +325,9 @@ impl Session<'_> {
         if timing == Timing::WhenConfirmed {
             self.unconfirmed_configs = unconfirmed;
         }
+
+        // The list of the mirror's values is stored first. After a crash, an unlisted one would count as the
+        // operator's.
         failures.extend(marks::set(&mut self.target, MIRROR_CONFIGS, lists).await?);
         due.retain(|(name, _)| !failures.contains_key(name));
         failures.extend(self.apply_configs(due, timing).await?);

@@ -1,5 +1,8 @@
-//! Turns the topic configs of other vendors into Apache Kafka's. If a value that decides what is deleted is missing or
-//! cannot be translated, the target deletes nothing on its account.
+//! Turns the topic configs of other Kafka-compatible brokers into Apache Kafka's.
+//!
+//! Such a source can omit a key, or report a value that Kafka rejects, such as Redpanda's `delete.retention.ms=-1`.
+//! Falling back to the target's default could delete records that the source keeps. So if a value that controls
+//! deletion is missing or not understood, it is replaced by one that keeps everything.
 
 use crate::configs::{
     CLEANUP_POLICY, COMPACTION_LAG_MS, DELETE_RETENTION_MS, RETENTION_BYTES, RETENTION_MS,
@@ -37,6 +40,8 @@ pub(crate) fn translate(configs: &mut TopicConfigs) -> Vec<String> {
             policy.as_deref().unwrap_or("unknown")
         ));
     }
+
+    // A negative limit means "forever", and is translated without a warning.
     let is_compacted = policy.is_some_and(|policy| has_policy(&policy, "compact"));
     for (key, forever, is_required) in [
         (RETENTION_MS, UNLIMITED, true),
@@ -57,6 +62,7 @@ pub(crate) fn translate(configs: &mut TopicConfigs) -> Vec<String> {
         }
         set(configs, key, forever);
     }
+
     if let Some(value) = configs
         .get_mut(COMPRESSION_TYPE)
         .filter(|value| value.text == "none")

@@ -1,5 +1,8 @@
-//! Copies the configs of subjects, and compares the registries' global settings. Those are not copied, because they also
-//! apply to the target's own subjects.
+//! Reads and replaces the config of a subject in a schema registry, and compares two registries' global settings.
+//!
+//! These settings, such as the compatibility level, decide which schemas producers can register after a move. A
+//! subject's config is copied (see `subjects.rs`). The global ones also apply to the target's own subjects, so a
+//! difference only causes a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,13 @@
-//! Copies schemas with their ids and version numbers.
+//! Copies schemas from the source's registry to the target's, with their ids and version numbers.
 //!
-//! A subject is in the mode `IMPORT` only while a version is registered, so the target's registry needs no promotion.
+//! A record names its schema by id, so a consumer can decode a copied record only if that id means the same in the
+//! target. Each round lists the source's versions, and registers the missing ones in the mode `IMPORT`, in which the
+//! caller chooses the id. A subject is in that mode only during the registration, so the target's registry needs no
+//! change at a failover.
+//!
 //! Soft-deleted versions are copied too, because old records use their ids. Soft deletions are followed, because they
-//! decide which version is the latest. A permanent deletion of a version becomes a soft one, so an id never disappears
-//! from the target.
+//! decide which version is the latest. A permanent deletion becomes a soft one, so an id never disappears from the
+//! target.
 
 mod configs;
 mod pacing;
@@ -185,12 +189,14 @@ impl<'a> SchemaCopier<'a> {
         let changed = subjects_of(&versions);
         // The operator may have deleted such a subject in the target, with its config.
         self.configs.retain(|subject, _| !changed.contains(subject));
+
         let redirected = self.resolve_aliases(&mut versions).await?;
         self.remove_aliases(subjects_of(&versions)).await?;
         let imported = self.import_all(&versions).await;
         if imported.is_ok() {
             self.copied.extend(redirected);
         }
+
         let mut warnings = Vec::from_iter(self.find_unlisted(topics).await);
         let config_errors = self.copy_configs(is_full, &mut warnings).await;
         let imported = imported?;
@@ -274,6 +280,7 @@ impl<'a> SchemaCopier<'a> {
                 .then_some(false)
                 .ok_or_else(|| conflict(key, version));
         }
+
         let mut body = definition(version);
         body["id"] = id.clone();
         body["version"] = key.1.into();
@@ -333,6 +340,7 @@ impl<'a> SchemaCopier<'a> {
             .source
             .versions_of(subjects.into_iter().collect(), false)
             .await?;
+
         // A version cannot be deleted before those that reference it, so passes follow while they delete any.
         loop {
             let mut warnings = Vec::new();

@@ -1,5 +1,8 @@
-//! Spaces the requests to a registry once it has rejected one. A managed registry's rate limit applies to all its clients
-//! together, so the mirror leaves room for the applications.
+//! Slows the requests to a schema registry down once its rate limit has rejected one.
+//!
+//! A managed registry's limit applies to all its clients together, so a mirror that retried at full speed would make
+//! the applications' requests fail. After a rejection, all requests wait for `Retry-After`, and then keep a minimum
+//! distance. Each further rejection doubles that distance, and each success shortens it slightly.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;

@@ -1,4 +1,8 @@
-//! A client of the REST API that Confluent's registry defines.
+//! A client of the REST API that Confluent's schema registry defines.
+//!
+//! The mirror uses this API instead of copying the topic `_schemas`, so the source can be any compatible registry, and
+//! the target can have subjects of its own. A listing takes one request for each subject, so several run at a time.
+//! Requests that a rate limit rejects are repeated, at the pace that `pacing.rs` sets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

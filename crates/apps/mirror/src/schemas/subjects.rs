@@ -1,5 +1,9 @@
-//! Follows the configs of subjects, including their aliases. A registry redirects all requests for the versions of an
-//! alias, so those would read and change another subject.
+//! Copies the configs of subjects, and handles the subjects that are aliases.
+//!
+//! A subject's config can make it an alias of another. The registry then redirects all requests for its versions, so
+//! the mirror would read and change the wrong subject. But the alias can have versions of its own, whose ids old
+//! records use. Those are read through `/schemas`, which is not redirected, and the alias is removed in the target
+//! while they are imported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
