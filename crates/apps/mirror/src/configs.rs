@@ -430,4 +430,49 @@ mod tests {
             "cleanup.policy=deleted retention.bytes=5 retention.ms=-1"
         );
     }
+
+    const LIST_OF_0_3: &str = r#"{"configs":[["segment.ms","5"]],"version":1}"#;
+    const LIST_OF_0_4: &str =
+        r#"{"configs":[["segment.ms","5"]],"source":{"flush.ms":"9"},"version":1}"#;
+    const UNDO_OF_0_5: &str = r#"{"as_of":null,"lacks_records":false,"loss":true,"options":""}"#;
+
+    fn read_list(text: &str) -> Owned {
+        Owned::read(&configs(&format!("{MIRROR_CONFIGS}={text}"))).unwrap()
+    }
+
+    #[test]
+    fn the_lists_of_earlier_releases_are_read_and_written() {
+        let owned = Owned([("segment.ms".into(), "5".into())].into());
+        let with_undo = LIST_OF_0_4.replace(
+            r#""version""#,
+            &format!(r#""undo":{UNDO_OF_0_5},"version""#),
+        );
+        for text in [LIST_OF_0_3, LIST_OF_0_4, &with_undo] {
+            assert_eq!(read_list(text), owned, "{text}");
+        }
+
+        let source = BTreeMap::from([("flush.ms".into(), "9".into())]);
+        let undo = Some(serde_json::from_str(UNDO_OF_0_5).unwrap());
+        assert_eq!(owned.text(&source, None), LIST_OF_0_4);
+        assert_eq!(owned.text(&source, undo.as_ref()), with_undo);
+    }
+
+    #[test]
+    fn a_list_needs_only_its_version_and_its_configs() {
+        let extended = LIST_OF_0_3.replace('{', r#"{"new":[],"source":7,"undo":7,"#);
+        assert!(read_list(&extended).has_key("segment.ms"));
+
+        for (old, new) in [
+            (":1", ":2"),
+            ("version", "other"),
+            ("configs", "other"),
+            ("}", ""),
+        ] {
+            assert_eq!(
+                read_list(&LIST_OF_0_3.replace(old, new)),
+                Owned::default(),
+                "{old}"
+            );
+        }
+    }
 }

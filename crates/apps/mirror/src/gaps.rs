@@ -247,4 +247,21 @@ mod tests {
         assert_eq!(Gaps::parse(&gaps.text()), Some(gaps));
         assert_eq!(Gaps::parse(r#"{"version":2,"gaps":[]}"#), None);
     }
+
+    #[test]
+    fn gaps_keep_the_format_of_release_0_3() {
+        let text = r#"{"gaps":[[0,5,9],[3,10,15]],"version":1}"#;
+        let gaps = Gaps::parse(text).unwrap();
+        assert_eq!(Vec::from_iter(gaps.iter()), [(0, 5..9), (3, 10..15)]);
+        assert_eq!(gaps.text(), text);
+
+        assert_eq!(Gaps::parse(&text.replace('{', r#"{"new":1,"#)), Some(gaps));
+        for required in ["gaps", "version"] {
+            assert_eq!(
+                Gaps::parse(&text.replace(required, "other")),
+                None,
+                "{required}"
+            );
+        }
+    }
 }

@@ -550,4 +550,73 @@ mod tests {
         entry.commits.extend((0..999).map(|hash| (hash, i64::MAX)));
         assert!(entry.to_commit().metadata.unwrap().len() <= METADATA_BYTES_MAX);
     }
+
+    const PLAIN_ENTRY: &str = r#"{"commits":[[17,5]],"position":9,"version":1}"#;
+
+    fn parse(text: &str) -> Option<Entry> {
+        Entry::parse(&Commit {
+            offset: 7,
+            metadata: Some(Str::copy(text)),
+        })
+    }
+
+    fn with_heartbeat(heartbeat: &str) -> String {
+        PLAIN_ENTRY.replace(
+            r#""position""#,
+            &format!(r#""heartbeat":{heartbeat},"position""#),
+        )
+    }
+
+    #[test]
+    fn entries_keep_the_format_of_earlier_releases() {
+        let short = with_heartbeat(
+            r#"{"at":1,"cut_at":null,"errors":[],"source_at":null,"uncut":[],"until":2}"#,
+        );
+        let full = with_heartbeat(concat!(
+            r#"{"at":1,"cut_at":3,"errors":["e"],"next":4,"omitted":["o"],"outage":true,"source_at":5,"#,
+            r#""topics":6,"uncut":["u"],"until":2}"#
+        ));
+        for text in [PLAIN_ENTRY, &short, &full] {
+            assert_eq!(
+                parse(text).unwrap().to_commit().metadata.as_deref(),
+                Some(text)
+            );
+        }
+
+        let expected = Heartbeat {
+            written_at: Timestamp(1),
+            valid_until: Timestamp(2),
+            rotation: Some((6, Timestamp(4))),
+            source_seen_at: Some(Timestamp(5)),
+            cut_at: Some(Timestamp(3)),
+            groups_without_cut: vec!["u".into()],
+            omitted_groups: vec!["o".into()],
+            had_outage: true,
+            errors: vec!["e".into()],
+        };
+        assert_eq!(parse(&full).unwrap().heartbeat, Some(expected));
+    }
+
+    #[test]
+    fn only_the_required_fields_of_an_entry_must_be_valid() {
+        let heartbeat = |text: &str| parse(&with_heartbeat(text)).unwrap().heartbeat;
+        for text in [
+            r#"{"at":0,"until":0,"new":1}"#,
+            r#"{"at":0,"until":0,"cut_at":"x","errors":[1],"uncut":null,"outage":1,"topics":6}"#,
+        ] {
+            assert_eq!(heartbeat(text), Some(Heartbeat::default()), "{text}");
+        }
+        for text in [r#"{"at":0}"#, r#"{"until":0}"#, "null", "7"] {
+            assert_eq!(heartbeat(text), None, "{text}");
+        }
+
+        assert_eq!(parse(&PLAIN_ENTRY.replace(":1}", ":2}")), None);
+        for required in ["commits", "position", "version"] {
+            assert_eq!(
+                parse(&PLAIN_ENTRY.replace(required, "other")),
+                None,
+                "{required}"
+            );
+        }
+    }
 }

@@ -242,4 +242,20 @@ mod tests {
             Changes::from(expected.map(|(key, value)| (key.into(), Some(value.into()))))
         );
     }
+
+    #[test]
+    fn former_configs_are_known_only_if_the_list_has_them() {
+        let count = |stored: &str| {
+            let former = configs_before_move(&topic(&[(MIRROR_CONFIGS, stored)]), &topic(&[]));
+            former.map(|configs| configs.len())
+        };
+        assert_eq!(
+            count(r#"{"configs":[],"version":1}"#),
+            None,
+            "release 0.3.0"
+        );
+        assert_eq!(count(r#"{"configs":[],"source":{},"version":1}"#), Some(0));
+        assert_eq!(count(r#"{"source":{"flush.ms":"9"},"version":2}"#), Some(1));
+        assert_eq!(count(r#"{"source":{"flush.ms":9},"version":1}"#), None);
+    }
 }

@@ -451,4 +451,30 @@ mod tests {
         let names = Pattern::of_groups("a.b, c|d.*").unwrap();
         assert_eq!(names.names().collect::<Vec<_>>(), ["a.b", "c"]);
     }
+
+    #[test]
+    fn settings_keep_the_format_of_release_0_3() {
+        let text = concat!(
+            r#"{"acls":true,"exclude":["a3"],"groups":[".*"],"schemas":false,"standby":true,"#,
+            r#""topics":["a.*"],"version":1}"#
+        );
+        let mut expected = settings(&["a.*"], &["a3"], true).with_defaults();
+        expected.copies_acls = true;
+        assert_eq!(Settings::parse(text).as_ref(), Some(&expected));
+        assert_eq!(expected.text(), text);
+
+        assert_eq!(
+            Settings::parse(&text.replace('{', r#"{"new":1,"#)),
+            Some(expected)
+        );
+        for required in [
+            "acls", "exclude", "groups", "schemas", "standby", "topics", "version",
+        ] {
+            assert_eq!(
+                Settings::parse(&text.replace(required, "other")),
+                None,
+                "{required}"
+            );
+        }
+    }
 }

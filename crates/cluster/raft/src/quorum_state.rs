@@ -166,4 +166,21 @@ mod tests {
         let negative = V0.replace("\"leaderEpoch\":1", "\"leaderEpoch\":-1");
         assert!(QuorumState::from_file(negative.as_bytes()).is_err());
     }
+
+    #[test]
+    fn only_the_version_the_epoch_and_the_ids_are_required() {
+        let read = |text: &str| QuorumState::from_file(text.as_bytes());
+        for (old, new) in [
+            ("clusterId", "unknown"),
+            ("appliedOffset", "votedDirectoryId"),
+            (r#"[{"voterId":1}]"#, "7"),
+        ] {
+            assert_eq!(read(&V0.replace(old, new)), read(V0), "{new}");
+        }
+
+        for required in ["data_version", "leaderEpoch", "leaderId", "votedId"] {
+            let expected = QuorumStateError(format!("{required} is not a 32-bit integer"));
+            assert_eq!(read(&V1.replace(required, "unknown")), Err(expected));
+        }
+    }
 }

@@ -40,4 +40,10 @@ mod tests {
             assert!(parse(text).is_err(), "{text:?}");
         }
     }
+
+    #[test]
+    fn unknown_fields_and_damage_after_the_epoch_are_ignored() {
+        assert_eq!(parse(r#"{"new":[],"brokerEpoch":17}"#), Ok(17));
+        assert_eq!(parse(r#"{"brokerEpoch":17,"milenaLogStarts":"4"#), Ok(17));
+    }
 }

@@ -150,4 +150,25 @@ mod tests {
         assert_eq!(parse(&to_json(&acls).parse().unwrap()), Ok(acls));
         assert!(parse(&entry("Eat")).is_err());
     }
+
+    #[test]
+    fn the_record_keeps_the_format_of_release_0_2() {
+        let text = concat!(
+            r#"[{"host":"*","name":"t","operations":["READ"],"patternType":"LITERAL","permission":"ALLOW","#,
+            r#""principal":"User:a","resourceType":"TOPIC"}]"#
+        );
+        let rewritten = |text: &str| parse(&text.parse().unwrap()).map(|acls| to_json(&acls));
+        assert_eq!(rewritten(text).unwrap(), text);
+
+        for optional in ["host", "patternType", "permission"] {
+            assert_eq!(rewritten(&text.replace(optional, "other")).unwrap(), text);
+        }
+        for required in ["name", "operations", "principal", "resourceType"] {
+            assert!(
+                rewritten(&text.replace(required, "other")).is_err(),
+                "{required}"
+            );
+        }
+        assert_eq!(rewritten(r#"[{"operations":[]}]"#).unwrap(), "[]");
+    }
 }

@@ -92,3 +92,31 @@ fn a_delete_that_the_failed_writer_executed_is_not_repeated() {
         .unwrap();
     assert_eq!(repeat(&state).unwrap_err().code(), 50003);
 }
+
+#[test]
+fn milenas_own_records_keep_the_format_of_earlier_releases() {
+    let writer = Writer {
+        id: "1".into(),
+        url: "http://a:8081".into(),
+    };
+    assert_eq!(
+        writer.record().value.unwrap(),
+        br#"{"version":1,"writer":"1","url":"http://a:8081"}"#
+    );
+
+    let key = br#"{"keytype":"NOOP","subject":"__milena_max_id","magic":0}"#;
+    for (value, expected) in [
+        (r#"{"version":1,"maxId":7}"#, Some(7)),
+        (r#"{"maxId":"7","new":1}"#, Some(7)),
+        (r#"{"version":1}"#, None),
+        (r#"{"maxId":2147483648}"#, None),
+    ] {
+        let mut state = State::default();
+        let replayed = state.replay(0, key, Some(value.as_bytes()));
+        assert_eq!(
+            replayed.ok().map(|()| state.max_id(".")),
+            expected,
+            "{value}"
+        );
+    }
+}

@@ -214,3 +214,65 @@ fn ongoing_reassignments_continue() {
         (&[BrokerId(2), BrokerId(3)][..], &[BrokerId(1)][..])
     );
 }
+
+/// Migrates [`TREE`] with one more znode, while [`TOKEN`] is valid.
+fn migrated_with(znode: &str) -> Option<MigratedMetadata> {
+    let mut options = options("sesame");
+    options.now = Timestamp(400);
+    options.has_token_key = true;
+    metadata(&tree(&format!("{TREE}\n{znode}")), &options).ok()
+}
+
+#[test]
+fn a_rollback_writes_the_bytes_of_earlier_releases() {
+    let written = nodes_of(&image(&migrated_with(TOKEN).unwrap()));
+    let text = |path: &str| str::from_utf8(&written[path]).unwrap();
+    assert_eq!(
+        text("/kafka-acl/Topic/plain"),
+        concat!(
+            r#"{"acls":[{"host":"*","operation":"DescribeConfigs","permissionType":"Allow","#,
+            r#""principal":"User:alice"}],"version":1}"#
+        )
+    );
+    assert_eq!(
+        text("/delegation_token/tokens/X6IY7d"),
+        concat!(
+            r#"{"expiryTimestamp":500,"issueTimestamp":1,"maxTimestamp":900,"owner":"User%3Aalice","#,
+            r#""renewers":[],"tokenId":"X6IY7d","version":1}"#
+        )
+    );
+    assert_eq!(
+        text("/latest_producer_id_block"),
+        r#"{"block_end":"2999","block_start":"2000","broker":0,"version":1}"#
+    );
+}
+
+#[test]
+fn a_znode_may_lack_a_list_but_may_not_have_a_malformed_item() {
+    for znode in [
+        "/kafka-acl/Topic/x",
+        r#"/kafka-acl/Topic/x {"acls":7}"#,
+        r#"/admin/reassign_partitions {"partitions":null}"#,
+        r#"/brokers/topics/x {"partitions":{"0":[1]},"topic_id":7,"adding_replicas":null}"#,
+        r#"/brokers/topics/plain/partitions/0/state {"leader_epoch":4,"isr":[1],"leader_recovery_state":"x"}"#,
+        "/latest_producer_id_block",
+        "/latest_producer_id_block null",
+        r#"/latest_producer_id_block {"block_end":2999}"#,
+        &TOKEN
+            .replace("900", r#""900""#)
+            .replace("renewers", "other"),
+    ] {
+        assert!(migrated_with(znode).is_some(), "{znode}");
+    }
+
+    for znode in [
+        r#"/kafka-acl/Topic/x {"acls":[{"principal":"User:a"}]}"#,
+        r#"/admin/reassign_partitions {"partitions":[{"topic":"plain"}]}"#,
+        r#"/brokers/topics/x {"partitions":{"0":[1]},"adding_replicas":7}"#,
+        r#"/brokers/topics/x {"partitions":{"-1":[1]}}"#,
+        "/latest_producer_id_block {}",
+        &TOKEN.replace("[]", "[7]"),
+    ] {
+        assert!(migrated_with(znode).is_none(), "{znode}");
+    }
+}

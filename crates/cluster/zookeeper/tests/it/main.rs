@@ -2,6 +2,7 @@
 
 mod formats;
 mod login;
+mod released_znodes;
 
 use std::time::Duration;
 

@@ -62,7 +62,7 @@ fn a_log_has_no_segment_files_until_its_first_record() {
     let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     log.assign_epoch_start(Epoch(0), Offset(0));
-    assert_eq!(read(&log.reader(), 0, 100, log.log_end()), []);
+    assert_eq!(read(&log.reader(), 0, 100, log.log_end()), [0i64; 0]);
     assert_eq!(log.roll(at(1)).expect("nothing to close").map(drop), None);
     log.close_cleanly(at(2)).expect("it closes");
     assert_eq!(fixture.file_names(), [""; 0]);
@@ -85,8 +85,8 @@ fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
     assert_eq!(read(&reader, 4, u32::MAX, Offset(10)), [4, 6, 8]);
     assert_eq!(read(&reader, 5, u32::MAX, Offset(10)), [4, 6, 8]);
     assert_eq!(read(&reader, 4, 0, Offset(10)), [4]);
-    assert_eq!(read(&reader, 10, u32::MAX, Offset(10)), []);
-    assert_eq!(read(&reader, 20, u32::MAX, Offset(20)), []);
+    assert_eq!(read(&reader, 10, u32::MAX, Offset(10)), [0i64; 0]);
+    assert_eq!(read(&reader, 20, u32::MAX, Offset(20)), [0i64; 0]);
     let cut = reader
         .read(Offset(4), 100, Offset(10), false)
         .expect("in range");

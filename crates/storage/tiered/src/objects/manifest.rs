@@ -274,10 +274,10 @@ mod tests {
     fn the_plugins_manifest_is_written_back_with_only_the_checksums_added() {
         let manifest = Manifest::parse(PLAIN.as_bytes()).unwrap();
         let segment = Manifest::parse_with_segment(PLAIN.as_bytes()).unwrap().1;
-        let mut written = parse_json(manifest.to_json(&segment).unwrap().as_bytes()).unwrap();
+        let mut written: serde_json::Value = manifest.to_json(&segment).unwrap().parse().unwrap();
         let metadata = written["remoteLogSegmentMetadata"].as_object_mut().unwrap();
-        assert!(metadata.remove(CHECKSUMS).is_some());
-        assert_eq!(written, parse_json(PLAIN.as_bytes()).unwrap());
+        assert!(metadata.remove("indexChecksumsV1").is_some());
+        assert_eq!(written, PLAIN.parse::<serde_json::Value>().unwrap());
     }
 
     #[test]
@@ -321,6 +321,74 @@ mod tests {
             assert!(
                 Manifest::parse(PLAIN.replace(old, new).as_bytes()).is_err(),
                 "{new}"
+            );
+        }
+    }
+
+    /// An encrypted segment in the format of releases 0.2.0 to 0.5.0.
+    const RELEASED: &str = concat!(
+        r#"{"version":"1","chunkIndex":{"type":"fixed","originalChunkSize":100,"originalFileSize":150,"#,
+        r#""transformedChunkSize":128,"finalTransformedChunkSize":78},"#,
+        r#""segmentIndexes":{"leaderEpoch":{"position":6,"size":4},"offset":{"position":0,"size":1},"#,
+        r#""producerSnapshot":{"position":3,"size":3},"timestamp":{"position":1,"size":2},"transaction":null},"#,
+        r#""compression":false,"encryption":{"aad":"AQ==","dataKey":"pair:Ag=="},"#,
+        r#""remoteLogSegmentMetadata":{"brokerId":1,"endOffset":9,"eventTimestampMs":8,"#,
+        r#""indexChecksumsV1":[11,12,13,14,null],"maxTimestampMs":7,"#,
+        r#""remoteLogSegmentId":{"id":"8gBSANCBSaatT2j8CFg9PA","topicIdPartition":{"#,
+        r#""topicId":"9Z8TxjZdREigxGBGXDk3hg","topicPartition":{"partition":0,"topic":"plain"}}},"#,
+        r#""segmentLeaderEpochs":{"10":5,"2":0},"startOffset":0,"txnIdxEmpty":true}}"#
+    );
+
+    #[test]
+    fn a_manifest_of_earlier_releases_is_written_back_unchanged() {
+        let (manifest, segment) = Manifest::parse_with_segment(RELEASED.as_bytes()).unwrap();
+        assert_eq!(manifest.to_json(&segment).unwrap(), RELEASED);
+    }
+
+    #[test]
+    fn a_segment_is_readable_with_unknown_fields_or_without_its_metadata() {
+        let expected = Manifest::parse(RELEASED.as_bytes()).unwrap();
+        for (old, new, has_metadata) in [
+            ("finalTransformedChunkSize", "unknown", true),
+            ("txnIdxEmpty", "unknown", true),
+            (r#""transaction""#, r#""unknown":7,"transaction""#, true),
+            ("14,null", r#"14,"x""#, true),
+            ("brokerId", "unknown", false),
+            (r#""partition":0"#, r#""partition":"x""#, false),
+        ] {
+            let bytes = RELEASED.replace(old, new).into_bytes();
+            assert_eq!(Manifest::parse(&bytes).as_ref(), Ok(&expected), "{old}");
+            assert_eq!(
+                Manifest::parse_with_segment(&bytes).is_ok(),
+                has_metadata,
+                "{old}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_malformed_field_is_named_and_not_taken_for_an_absent_one() {
+        for (old, new, reason) in [
+            ("aad", "unknown", "its data key is malformed"),
+            (
+                ":null}",
+                ":7}",
+                "its field position is missing or out of range",
+            ),
+            (
+                ":150",
+                ":true",
+                "its field originalFileSize is missing or out of range",
+            ),
+            (
+                ":false",
+                ":0",
+                "it does not state whether the segment is compressed",
+            ),
+        ] {
+            assert_eq!(
+                Manifest::parse(RELEASED.replace(old, new).as_bytes()),
+                invalid(reason)
             );
         }
     }
