@@ -19,7 +19,11 @@ const fn group(name: &'static str, rank: u8, levels: &'static [&'static str]) ->
 }
 
 const GROUPS: &[Group] = &[
-    group("foundation", 0, &["base", "config disk metrics quota"]),
+    group(
+        "foundation",
+        0,
+        &["base", "config disk metrics quota stored-json"],
+    ),
     group(
         "wire",
         1,

@@ -16,10 +16,11 @@ use milena_client::{Client, Error as ClientError, Target};
 use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};
 use milena_protocol::Str;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use serde_json::json;
+use milena_stored_json::to_text;
 
 use crate::Error;
 use crate::settings::Settings;
+use crate::stored::{ConfigsJson, UndoSummary, VERSION};
 
 /// The number of topics in one request. The description of a topic takes about 10 KB of memory.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
@@ -78,10 +79,9 @@ impl Value {
 impl Owned {
     /// `None` if the topic has no list. One in an unknown format has no entries.
     pub fn read(target: &TopicConfigs) -> Option<Owned> {
-        let json = serde_json::from_str(&target.get(MIRROR_CONFIGS)?.text).unwrap_or(json!(null));
-        let pairs = serde_json::from_value(json["configs"].clone()).ok();
-        let pairs: Vec<_> = pairs.filter(|_| json["version"] == 1).unwrap_or_default();
-        Some(Owned(pairs.into_iter().collect()))
+        let stored = ConfigsJson::read(&target.get(MIRROR_CONFIGS)?.text);
+        let pairs = (stored.version == VERSION).then_some(stored.configs);
+        Some(Owned(pairs.unwrap_or_default()))
     }
 
     /// For a topic that was started without a list. Its mirror replaced every value that differed from the source's.
@@ -98,16 +98,13 @@ impl Owned {
     }
 
     /// `source` has the configs that are set on the source's topic. A failback returns them.
-    pub fn text(
-        &self,
-        source: &BTreeMap<String, String>,
-        undo: Option<&serde_json::Value>,
-    ) -> String {
-        let mut list = json!({"version": 1, "configs": self.0, "source": source});
-        if let Some(undo) = undo {
-            list["undo"] = undo.clone();
-        }
-        list.to_string()
+    pub fn text(&self, source: &BTreeMap<String, String>, undo: Option<&UndoSummary>) -> String {
+        to_text(&ConfigsJson {
+            configs: self.0.clone(),
+            source: Some(source.clone()),
+            undo: undo.cloned(),
+            version: VERSION,
+        })
     }
 
     pub fn has_key(&self, key: &str) -> bool {

@@ -14,12 +14,13 @@ use std::time::Duration;
 use milena_client::Client;
 use milena_config::MIRROR_GAPS;
 use milena_protocol::{Str, TopicPartition};
-use serde_json::{Value, json};
+use milena_stored_json::to_text;
 use tokio::time::sleep;
 
 use crate::groups::Group;
 use crate::replicator::{Progress, Side};
 use crate::shared::Shared;
+use crate::stored::{GapsJson, VERSION};
 use crate::{Error, ledger, marks};
 
 /// Older gaps of a partition are merged, together with the records between them.
@@ -57,20 +58,22 @@ pub(crate) struct Gaps(BTreeMap<i32, Vec<Range<i64>>>);
 impl Gaps {
     /// `None` if the format is unknown.
     pub fn parse(text: &str) -> Option<Gaps> {
-        let json: Value = serde_json::from_str(text).ok()?;
-        let all: Vec<(i32, i64, i64)> = serde_json::from_value(json["gaps"].clone()).ok()?;
+        let stored: GapsJson = milena_stored_json::parse(text.as_bytes()).ok()?;
         let mut gaps = Gaps::default();
-        for (partition, start, end) in all {
+        for (partition, start, end) in stored.gaps {
             gaps.add(partition, start..end);
         }
-        (json["version"] == 1).then_some(gaps)
+        (stored.version == VERSION).then_some(gaps)
     }
 
     pub fn text(&self) -> String {
         let all = self
             .iter()
             .map(|(index, range)| (index, range.start, range.end));
-        json!({"version": 1, "gaps": all.collect::<Vec<_>>()}).to_string()
+        to_text(&GapsJson {
+            gaps: all.collect(),
+            version: VERSION,
+        })
     }
 
     fn iter(&self) -> impl Iterator<Item = (i32, Range<i64>)> {

@@ -16,13 +16,14 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Timestamp};
 use milena_client::{Client, Error as ClientError, now_millis};
 use milena_protocol::{Str, TopicPartition};
-use serde_json::{Value, json};
+use milena_stored_json::to_text;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
 use crate::groups::{self, Commit, Commits};
 use crate::replicator::{Side, State};
 use crate::shared::Shared;
+use crate::stored::{EntryJson, HeartbeatJson, VERSION};
 
 pub(crate) const GROUP: &str = "__milena_mirror";
 /// Below the default of `offset.metadata.max.bytes`.
@@ -73,6 +74,36 @@ impl Heartbeat {
         let mut names = self.omitted_groups.iter();
         names.any(|name| name == group || name == ELLIPSIS)
     }
+
+    fn from_json(stored: HeartbeatJson) -> Heartbeat {
+        let rotation = stored.topics.zip(stored.next);
+        Heartbeat {
+            written_at: Timestamp(stored.at),
+            valid_until: Timestamp(stored.until),
+            rotation: rotation.map(|(hash, next)| (hash as u32, Timestamp(next))),
+            source_seen_at: stored.source_at.map(Timestamp),
+            cut_at: stored.cut_at.map(Timestamp),
+            groups_without_cut: stored.uncut,
+            omitted_groups: stored.omitted,
+            had_outage: stored.outage,
+            errors: stored.errors,
+        }
+    }
+
+    fn to_json(&self) -> HeartbeatJson {
+        HeartbeatJson {
+            at: self.written_at.0,
+            until: self.valid_until.0,
+            topics: self.rotation.map(|(hash, _)| hash.into()),
+            next: self.rotation.map(|(_, next)| next.0),
+            source_at: self.source_seen_at.map(|time| time.0),
+            cut_at: self.cut_at.map(|time| time.0),
+            uncut: self.groups_without_cut.clone(),
+            omitted: self.omitted_groups.clone(),
+            outage: self.had_outage,
+            errors: self.errors.clone(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -100,7 +131,7 @@ pub(crate) fn shortened(items: impl IntoIterator<Item = String>) -> Vec<String> 
     let mut bytes = 0;
     for item in items {
         let item: String = item.chars().take(ITEM_CHARS_MAX).collect();
-        bytes += json!(item).to_string().len() + 1;
+        bytes += to_text(&item).len() + 1;
         if bytes > LIST_BYTES_MAX {
             kept.push(ELLIPSIS.into());
             break;
@@ -121,69 +152,38 @@ impl Entry {
     }
 
     fn parse(commit: &Commit) -> Option<Entry> {
-        let json: Value = serde_json::from_str(commit.metadata.as_deref()?).ok()?;
-        let beat = &json["heartbeat"];
-        let time = |key: &str| beat[key].as_i64().map(Timestamp);
-        let texts = |key: &str| serde_json::from_value(beat[key].clone()).unwrap_or_default();
-        let heartbeat = time("at")
-            .zip(time("until"))
-            .map(|(written_at, valid_until)| Heartbeat {
-                written_at,
-                valid_until,
-                rotation: beat["topics"]
-                    .as_u64()
-                    .map(|hash| hash as u32)
-                    .zip(time("next")),
-                source_seen_at: time("source_at"),
-                cut_at: time("cut_at"),
-                groups_without_cut: texts("uncut"),
-                omitted_groups: texts("omitted"),
-                had_outage: beat["outage"] == true,
-                errors: texts("errors"),
-            });
-        let commits: Vec<(u32, i64)> = serde_json::from_value(json["commits"].clone()).ok()?;
+        let text = commit.metadata.as_deref()?;
+        let stored: EntryJson = milena_stored_json::parse(text.as_bytes()).ok()?;
         let entry = Entry {
             target_end: commit.offset,
-            position: json["position"].as_i64()?,
-            commits: commits.into_iter().collect(),
-            heartbeat,
+            position: stored.position,
+            commits: stored.commits.into_iter().collect(),
+            heartbeat: stored.heartbeat.map(Heartbeat::from_json),
         };
-        (json["version"] == 1).then_some(entry)
+        (stored.version == VERSION).then_some(entry)
     }
 
     /// Commits that do not fit are left out, so a later process takes them for a consumer's.
     fn to_commit(&self) -> Commit {
-        let mut json = json!({"version": 1, "position": self.position, "commits": []});
-        if let Some(heartbeat) = &self.heartbeat {
-            json["heartbeat"] = json!({
-                "at": heartbeat.written_at.0,
-                "until": heartbeat.valid_until.0,
-                "source_at": heartbeat.source_seen_at.map(|time| time.0),
-                "cut_at": heartbeat.cut_at.map(|time| time.0),
-                "uncut": heartbeat.groups_without_cut,
-                "errors": heartbeat.errors,
-            });
-            if let Some((topics, next)) = heartbeat.rotation {
-                json["heartbeat"]["topics"] = json!(topics);
-                json["heartbeat"]["next"] = json!(next.0);
+        let mut stored = EntryJson {
+            version: VERSION,
+            position: self.position,
+            commits: Vec::new(),
+            heartbeat: self.heartbeat.as_ref().map(Heartbeat::to_json),
+        };
+
+        let mut bytes = to_text(&stored).len();
+        for (&group, &offset) in &self.commits {
+            bytes += to_text(&(group, offset)).len() + ",".len();
+            if bytes > METADATA_BYTES_MAX {
+                break;
             }
-            if heartbeat.had_outage {
-                json["heartbeat"]["outage"] = json!(true);
-            }
-            if !heartbeat.omitted_groups.is_empty() {
-                json["heartbeat"]["omitted"] = json!(heartbeat.omitted_groups);
-            }
+            stored.commits.push((group, offset));
         }
-        let mut bytes = json.to_string().len();
-        let commits = self.commits.iter().map(|commit| json!(commit));
-        let commits = commits.take_while(|commit| {
-            bytes += commit.to_string().len() + 1;
-            bytes <= METADATA_BYTES_MAX
-        });
-        json["commits"] = commits.collect();
+
         Commit {
             offset: self.target_end,
-            metadata: Some(json.to_string().into()),
+            metadata: Some(to_text(&stored).into()),
         }
     }
 }

@@ -48,6 +48,7 @@ mod settings;
 mod shared;
 mod source_marks;
 mod source_records;
+mod stored;
 mod topics;
 mod translation;
 
@@ -69,6 +70,7 @@ pub use returns::{Expiry, is_returned_config, update_configs};
 pub use schemas::Registry;
 pub use session::run;
 pub use settings::Pattern;
+pub use stored::UndoSummary;
 
 use replicator::{Limits, Side};
 
@@ -97,7 +99,7 @@ pub struct Config {
     /// How often topics, configs, log start offsets, group offsets and ACLs are copied. Large clusters get a multiple.
     pub sync_interval: Duration,
     /// What `milena undo` stores with the topic before it is copied, as the member `undo` of `mirror.configs`.
-    pub undo: Option<serde_json::Value>,
+    pub undo: Option<UndoSummary>,
     pub limits: Limits,
     pub seed: u64,
     pub listener: Box<dyn Fn(Event)>,

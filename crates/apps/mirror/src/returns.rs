@@ -20,6 +20,7 @@ use crate::promotion::offsets_at;
 use crate::session::Session;
 use crate::settings::Purpose;
 use crate::shared::Shared;
+use crate::stored::ConfigsJson;
 use crate::topics::Timing;
 use crate::{Compiled, Config, Error};
 
@@ -41,11 +42,7 @@ pub(crate) fn own_configs(configs: &TopicConfigs) -> OwnConfigs {
 
 /// The configs that a promoted topic had in the cluster that it was copied from, with the changes since the promotion.
 fn configs_before_move(source: &TopicConfigs, target: &TopicConfigs) -> Option<OwnConfigs> {
-    let stored: serde_json::Value = serde_json::from_str(&source.get(MIRROR_CONFIGS)?.text).ok()?;
-    let mut own = OwnConfigs::new();
-    for (key, value) in stored["source"].as_object()? {
-        own.insert(key.clone(), value.as_str()?.into());
-    }
+    let mut own = ConfigsJson::read(&source.get(MIRROR_CONFIGS)?.text).source?;
     let owned = Owned::read(source)?;
     for (key, value) in source.iter().filter(|(key, _)| !configs::is_local(key)) {
         let must_match =

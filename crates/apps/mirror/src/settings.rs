@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::MirrorState;
 use milena_protocol::Str;
+use milena_stored_json::to_text;
 use regex_lite::Regex;
-use serde_json::{Value, json};
 
 use crate::catalog::Listed;
+use crate::stored::{SettingsJson, VERSION};
 use crate::{Config, Error, ledger};
 
 /// All names that do not begin with two underscores.
@@ -104,35 +105,33 @@ pub(crate) struct Settings {
 impl Settings {
     /// `None` if the format is unknown.
     pub fn parse(text: &str) -> Option<Settings> {
-        let json: Value = serde_json::from_str(text).ok()?;
-        let patterns = |key: &str, compile: fn(&str) -> Result<Pattern, String>| {
-            let texts = json[key].as_array()?.iter();
-            texts
-                .map(|text| compile(text.as_str()?).ok())
-                .collect::<Option<Vec<_>>>()
+        let stored: SettingsJson = milena_stored_json::parse(text.as_bytes()).ok()?;
+        let patterns = |texts: &[String], compile: fn(&str) -> Result<Pattern, String>| {
+            let compiled = texts.iter().map(|text| compile(text).ok());
+            compiled.collect::<Option<Vec<_>>>()
         };
         let settings = Settings {
-            is_standby: json["standby"].as_bool()?,
-            topics: patterns("topics", Pattern::of_topics)?,
-            exclude: patterns("exclude", Pattern::of_topics)?,
-            groups: patterns("groups", Pattern::of_groups)?,
-            copies_acls: json["acls"].as_bool()?,
-            copies_schemas: json["schemas"].as_bool()?,
+            is_standby: stored.standby,
+            topics: patterns(&stored.topics, Pattern::of_topics)?,
+            exclude: patterns(&stored.exclude, Pattern::of_topics)?,
+            groups: patterns(&stored.groups, Pattern::of_groups)?,
+            copies_acls: stored.acls,
+            copies_schemas: stored.schemas,
         };
-        (json["version"] == 1).then_some(settings)
+        (stored.version == VERSION).then_some(settings)
     }
 
     pub fn text(&self) -> String {
-        let json = json!({
-            "version": 1,
-            "standby": self.is_standby,
-            "topics": texts(&self.topics),
-            "exclude": texts(&self.exclude),
-            "groups": texts(&self.groups),
-            "acls": self.copies_acls,
-            "schemas": self.copies_schemas,
-        });
-        json.to_string()
+        let list = |patterns: &[Pattern]| texts(patterns).into_iter().map(String::from).collect();
+        to_text(&SettingsJson {
+            version: VERSION,
+            standby: self.is_standby,
+            topics: list(&self.topics),
+            exclude: list(&self.exclude),
+            groups: list(&self.groups),
+            acls: self.copies_acls,
+            schemas: self.copies_schemas,
+        })
     }
 
     fn of_flags(config: &Config) -> Settings {

@@ -6,7 +6,8 @@
 use std::fmt;
 
 use milena_base::{BrokerId, Epoch, Uuid};
-use serde_json::Value;
+use milena_stored_json::{or_default, parse, to_bytes};
+use serde::{Deserialize, Serialize};
 
 use crate::voters::ReplicaKey;
 
@@ -21,6 +22,36 @@ pub struct QuorumState {
     pub leader: Option<BrokerId>,
     /// The replica that got this replica's vote in `epoch`. The leader may be known as well.
     pub voted: Option<ReplicaKey>,
+}
+
+/// The fields of both versions, in Apache Kafka's order. The required ones are optional here, so that an error can name
+/// the one that is missing or malformed.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct QuorumStateJson {
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    leader_id: Option<i32>,
+    #[serde(default, deserialize_with = "or_default")]
+    leader_epoch: Option<i32>,
+    #[serde(default, deserialize_with = "or_default")]
+    voted_id: Option<i32>,
+    #[serde(default, deserialize_with = "or_default")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    voted_directory_id: Option<String>,
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    applied_offset: Option<i64>,
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    current_voters: Option<Vec<VoterJson>>,
+    #[serde(default, deserialize_with = "or_default", rename = "data_version")]
+    data_version: Option<i32>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VoterJson {
+    voter_id: i32,
 }
 
 /// The reason why a `quorum-state` file cannot be read.
@@ -50,46 +81,46 @@ impl QuorumState {
         voters: impl IntoIterator<Item = BrokerId>,
     ) -> Vec<u8> {
         let id = |id: Option<BrokerId>| id.unwrap_or(BrokerId::NONE).0;
-        let leader = id(self.leader);
-        let epoch = self.epoch.0;
-        let voted = id(self.voted.map(|key| key.id));
-        let text = if kraft_version == 0 {
-            let voters: Vec<String> = voters
-                .into_iter()
-                .map(|id| format!("{{\"voterId\":{id}}}"))
-                .collect();
-            format!(
-                "{{\"clusterId\":\"\",\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":{voted},\
-                 \"appliedOffset\":0,\"currentVoters\":[{}],\"data_version\":0}}",
-                voters.join(",")
-            )
+        let mut stored = QuorumStateJson {
+            leader_id: Some(id(self.leader)),
+            leader_epoch: Some(self.epoch.0),
+            voted_id: Some(id(self.voted.map(|key| key.id))),
+            ..QuorumStateJson::default()
+        };
+
+        if kraft_version == 0 {
+            let voters = voters.into_iter().map(|id| VoterJson { voter_id: id.0 });
+            stored.cluster_id = Some(String::new());
+            stored.applied_offset = Some(0);
+            stored.current_voters = Some(voters.collect());
+            stored.data_version = Some(0);
         } else {
             let directory = self.voted.map_or(Uuid::ZERO, ReplicaKey::directory_or_zero);
-            format!(
-                "{{\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":{voted},\
-                 \"votedDirectoryId\":\"{directory}\",\"data_version\":1}}"
-            )
-        };
-        text.into_bytes()
+            stored.voted_directory_id = Some(directory.to_string());
+            stored.data_version = Some(1);
+        }
+        to_bytes(&stored)
     }
 
     /// Parses a file of either version.
     pub fn from_file(bytes: &[u8]) -> Result<QuorumState, QuorumStateError> {
         let invalid = |message: &str| QuorumStateError(message.to_owned());
-        let value: Value =
-            serde_json::from_slice(bytes).map_err(|e| QuorumStateError(e.to_string()))?;
-        let version = number(&value, "data_version")?;
+        let stored: QuorumStateJson =
+            parse(bytes).map_err(|error| QuorumStateError(error.to_string()))?;
+
+        let version = required(stored.data_version, "data_version")?;
         if !(0..=1).contains(&version) {
             return Err(QuorumStateError(format!(
                 "unsupported data_version {version}; expected 0 or 1"
             )));
         }
-        let epoch = number(&value, "leaderEpoch")?;
+        let epoch = required(stored.leader_epoch, "leaderEpoch")?;
         if epoch < 0 {
             return Err(invalid("leaderEpoch is negative"));
         }
-        let id = |name| number(&value, name).map(|id| (id >= 0).then_some(BrokerId(id)));
-        let directory = match value.get("votedDirectoryId").and_then(Value::as_str) {
+
+        let id = |field, name| required(field, name).map(|id| (id >= 0).then_some(BrokerId(id)));
+        let directory = match &stored.voted_directory_id {
             Some(text) => text
                 .parse()
                 .map_err(|_| invalid("votedDirectoryId is not a valid UUID"))?,
@@ -97,18 +128,14 @@ impl QuorumState {
         };
         Ok(QuorumState {
             epoch: Epoch(epoch),
-            leader: id("leaderId")?,
-            voted: id("votedId")?.map(|id| ReplicaKey::new(id, directory)),
+            leader: id(stored.leader_id, "leaderId")?,
+            voted: id(stored.voted_id, "votedId")?.map(|id| ReplicaKey::new(id, directory)),
         })
     }
 }
 
-fn number(value: &Value, name: &str) -> Result<i32, QuorumStateError> {
-    value
-        .get(name)
-        .and_then(Value::as_i64)
-        .and_then(|number| i32::try_from(number).ok())
-        .ok_or_else(|| QuorumStateError(format!("{name} is not a 32-bit integer")))
+fn required(field: Option<i32>, name: &str) -> Result<i32, QuorumStateError> {
+    field.ok_or_else(|| QuorumStateError(format!("{name} is not a 32-bit integer")))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 mod address;
 mod code;
 pub mod digest;
+pub mod json;
 mod jute;
 mod message;
 pub mod nodes;

@@ -4,7 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, Uuid};
-use serde_json::{Value, json};
+use milena_stored_json::{OrDefault, parse, to_bytes};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::json::{
+    BrokerJson, ClusterIdJson, ClusterJson, ConfigJson, ControllerJson, OnlyNodeJson,
+    PartitionStateJson, RunningJson, TopicJson, UsedIdsJson,
+};
 
 /// Identifies the cluster that this tree belongs to. The node that creates this znode founds the cluster.
 pub const CLUSTER: &str = "/milena";
@@ -70,19 +77,9 @@ pub struct OnlyNode {
     pub port: u16,
 }
 
-impl OnlyNode {
-    fn read(value: &Value) -> Option<OnlyNode> {
-        Some(OnlyNode {
-            id: broker_id(&value["id"])?,
-            advertised: value["advertised"].as_str()?.to_owned(),
-            host: value["host"].as_str()?.to_owned(),
-            port: value["port"].as_u64()?.try_into().ok()?,
-        })
-    }
-}
-
 /// The lifecycle state of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum State {
     /// No node is serving yet, and none may join: the founder's disk may still be empty.
     Founding,
@@ -92,27 +89,6 @@ pub enum State {
     /// `kafka-storage format` has migrated the cluster. Its nodes start from their own properties files, without
     /// ZooKeeper.
     Formatted,
-}
-
-impl State {
-    const ALL: [(State, &str); 4] = [
-        (State::Founding, "founding"),
-        (State::Running, "running"),
-        (State::Left, "left"),
-        (State::Formatted, "formatted"),
-    ];
-
-    fn name(self) -> &'static str {
-        let entry = State::ALL.iter().find(|(state, _)| *state == self);
-        entry.map_or("", |(_, name)| name)
-    }
-
-    fn from_name(name: &str) -> Option<State> {
-        let entry = State::ALL
-            .iter()
-            .find(|(_, state_name)| *state_name == name);
-        entry.map(|(state, _)| *state)
-    }
 }
 
 /// The content of a node below [`RUNNING`].
@@ -126,81 +102,82 @@ pub struct Running {
 
 impl Cluster {
     pub fn write(&self) -> Vec<u8> {
-        let mut text = json!({
-            "version": 1,
-            "cluster": self.id,
-            "founder": self.founder.to_string(),
-            "founderid": self.founder_id.0,
-            "state": self.state.name(),
+        let only_node = self.only_node.clone().map(|node| OnlyNodeJson {
+            id: node.id.0,
+            advertised: node.advertised,
+            host: node.host,
+            port: node.port,
         });
-        if let Some(node) = &self.only_node {
-            text["onlynode"] = json!({
-                "id": node.id.0,
-                "advertised": node.advertised,
-                "host": node.host,
-                "port": node.port,
-            });
-        }
-        text.to_string().into_bytes()
+        to_bytes(&ClusterJson {
+            version: 1,
+            cluster: self.id.clone(),
+            founder: self.founder.to_string(),
+            founderid: self.founder_id.0,
+            state: self.state,
+            onlynode: only_node,
+        })
     }
 
     pub fn read(data: &[u8]) -> Option<Cluster> {
-        let value: Value = serde_json::from_slice(data).ok()?;
+        let stored: ClusterJson = parse(data).ok()?;
+        let only_node = stored.onlynode.map(|node| OnlyNode {
+            id: BrokerId(node.id),
+            advertised: node.advertised,
+            host: node.host,
+            port: node.port,
+        });
         Some(Cluster {
-            id: value["cluster"].as_str()?.to_owned(),
-            founder: value["founder"].as_str()?.parse().ok()?,
-            founder_id: broker_id(&value["founderid"])?,
-            state: State::from_name(value["state"].as_str()?)?,
-            only_node: OnlyNode::read(&value["onlynode"]),
+            id: stored.cluster,
+            founder: stored.founder.parse().ok()?,
+            founder_id: BrokerId(stored.founderid),
+            state: stored.state,
+            only_node,
         })
     }
 }
 
 impl Running {
     pub fn write(&self) -> Vec<u8> {
-        let text = json!({
-            "version": 1,
-            "identity": self.identity.to_string(),
-            "host": self.host,
-            "port": self.port,
-        });
-        text.to_string().into_bytes()
+        to_bytes(&RunningJson {
+            version: 1,
+            identity: self.identity.to_string(),
+            host: self.host.clone(),
+            port: self.port,
+        })
     }
 
     pub fn read(data: &[u8]) -> Option<Running> {
-        let value: Value = serde_json::from_slice(data).ok()?;
+        let stored: RunningJson = parse(data).ok()?;
         Some(Running {
-            identity: value["identity"].as_str()?.parse().ok()?,
-            host: value["host"].as_str()?.to_owned(),
-            port: value["port"].as_u64()?.try_into().ok()?,
+            identity: stored.identity.parse().ok()?,
+            host: stored.host,
+            port: stored.port,
         })
     }
 }
 
 /// The content of [`USED_IDS`].
 pub fn used_ids(ids: &BTreeSet<BrokerId>) -> Vec<u8> {
-    let ids: Vec<i32> = ids.iter().map(|id| id.0).collect();
-    json!({ "version": 1, "ids": ids }).to_string().into_bytes()
+    let ids = ids.iter().map(|id| id.0).collect();
+    to_bytes(&UsedIdsJson { version: 1, ids })
 }
 
 pub fn read_used_ids(data: &[u8]) -> Option<BTreeSet<BrokerId>> {
-    let value: Value = serde_json::from_slice(data).ok()?;
-    let ids = value["ids"].as_array()?.iter();
-    ids.map(broker_id).collect()
-}
-
-fn broker_id(value: &Value) -> Option<BrokerId> {
-    value.as_i64()?.try_into().ok().map(BrokerId)
+    let stored: UsedIdsJson = parse(data).ok()?;
+    Some(stored.ids.into_iter().map(BrokerId).collect())
 }
 
 /// The content of [`CLUSTER_ID`].
 pub fn cluster_id(id: &str) -> Vec<u8> {
-    json!({ "version": "1", "id": id }).to_string().into_bytes()
+    to_bytes(&ClusterIdJson {
+        version: "1".into(),
+        id: id.into(),
+    })
 }
 
 pub fn read_cluster_id(data: &[u8]) -> Option<String> {
-    let value: Value = serde_json::from_slice(data).ok()?;
-    Some(value["id"].as_str()?.to_owned())
+    let stored: ClusterIdJson = parse(data).ok()?;
+    Some(stored.id)
 }
 
 /// Parses [`CONTROLLER_EPOCH`]. Returns 0 if it is not a number.
@@ -211,49 +188,50 @@ pub fn controller_epoch(data: &[u8]) -> i32 {
 
 /// The content of [`CONTROLLER`]. Apache Kafka brokers ignore the field that marks it as Milena's.
 pub fn controller(broker: BrokerId, now_ms: i64) -> Vec<u8> {
-    let time = now_ms.to_string();
-    let text = json!({ "version": 1, "brokerid": broker.0, "timestamp": time, "milena": true });
-    text.to_string().into_bytes()
+    to_bytes(&ControllerJson {
+        version: 1,
+        brokerid: broker.0,
+        timestamp: now_ms.to_string(),
+        milena: true,
+        kraft_controller_epoch: None,
+    })
 }
 
 /// Whether Milena wrote this controller znode.
 pub fn is_own_controller(data: &[u8]) -> bool {
-    let value: Option<Value> = serde_json::from_slice(data).ok();
-    value.is_some_and(|value| value["milena"] == true)
+    parse::<ControllerJson>(data).is_ok_and(|controller| controller.milena)
 }
 
 /// Whether [`CONTROLLER`] was written during Apache Kafka's own migration, in which a KRaft controller manages the old
 /// brokers.
 pub fn is_kraft_controller(data: &[u8]) -> bool {
-    let value: Option<Value> = serde_json::from_slice(data).ok();
-    let epoch = value.and_then(|value| value["kraftControllerEpoch"].as_i64());
+    let stored: Option<ControllerJson> = parse(data).ok();
+    let epoch = stored.and_then(|controller| controller.kraft_controller_epoch);
     epoch.is_some_and(|epoch| epoch >= 0)
 }
 
 /// The human-readable address of a broker under [`BROKER_IDS`].
 pub fn address(data: &[u8]) -> Option<String> {
-    let value: Value = serde_json::from_slice(data).ok()?;
-    match (value["host"].as_str(), value["port"].as_u64()) {
-        (Some(host), Some(port)) => Some(format!("{host}:{port}")),
-        _ => {
-            let endpoint = value["endpoints"][0].as_str()?;
-            endpoint
-                .split_once("://")
-                .map(|(_, address)| address.to_owned())
-        }
+    let stored: BrokerJson = parse(data).ok()?;
+    if let (Some(host), Some(port @ 0..)) = (&stored.host, stored.port) {
+        return Some(format!("{host}:{port}"));
     }
+
+    let OrDefault(endpoint) = stored.endpoints.first()?;
+    let (_, address) = endpoint.split_once("://")?;
+    Some(address.to_owned())
 }
 
 /// The security protocol and the address of each listener of a broker under [`BROKER_IDS`].
 pub fn endpoints(data: &[u8]) -> Vec<(String, String)> {
-    let value: Value = serde_json::from_slice(data).unwrap_or_default();
-    let endpoint = |endpoint: &Value| {
-        let (name, address) = endpoint.as_str()?.split_once("://")?;
-        let protocol = value["listener_security_protocol_map"][name].as_str();
+    let stored: BrokerJson = parse(data).unwrap_or_default();
+    let endpoints = stored.endpoints.iter().filter_map(|OrDefault(endpoint)| {
+        let (name, address) = endpoint.split_once("://")?;
+        let protocol = stored.listener_security_protocol_map.get(name);
+        let protocol = protocol.and_then(|OrDefault(protocol)| protocol.as_deref());
         Some((protocol.unwrap_or(name).to_owned(), address.to_owned()))
-    };
-    let all = value["endpoints"].as_array().into_iter().flatten();
-    all.filter_map(endpoint).collect()
+    });
+    endpoints.collect()
 }
 
 /// A broker's listener, as published to tools.
@@ -268,24 +246,33 @@ pub struct Listener {
 /// The content of a znode under [`BROKER_IDS`]. Old tools read `host` and `port`, which are those of the first
 /// PLAINTEXT listener.
 pub fn broker(listeners: &[Listener], rack: Option<&str>, now_ms: i64) -> Vec<u8> {
-    let plain = listeners.iter().find(|l| l.protocol == "PLAINTEXT");
-    let endpoints = listeners
-        .iter()
-        .map(|l| format!("{}://{}:{}", l.name, l.host, l.port));
-    let protocols = listeners.iter().map(|l| (l.name.as_str(), l.protocol));
-    let mut text = json!({
-        "version": 4,
-        "host": plain.map(|l| l.host.as_str()),
-        "port": plain.map_or(-1, |l| i32::from(l.port)),
-        "endpoints": endpoints.collect::<Vec<_>>(),
-        "listener_security_protocol_map": protocols.collect::<BTreeMap<_, _>>(),
-        "jmx_port": -1,
-        "timestamp": now_ms.to_string(),
-    });
-    if let Some(rack) = rack {
-        text["rack"] = rack.into();
+    let mut stored = BrokerJson {
+        version: 4,
+        port: Some(-1),
+        jmx_port: -1,
+        rack: rack.map(String::from),
+        timestamp: now_ms.to_string(),
+        ..BrokerJson::default()
+    };
+
+    for listener in listeners {
+        let Listener {
+            name, host, port, ..
+        } = listener;
+        let protocol = OrDefault(Some(listener.protocol.to_owned()));
+        stored
+            .endpoints
+            .push(OrDefault(format!("{name}://{host}:{port}")));
+        stored
+            .listener_security_protocol_map
+            .insert(name.clone(), protocol);
+
+        if listener.protocol == "PLAINTEXT" && stored.host.is_none() {
+            stored.host = Some(host.clone());
+            stored.port = Some(i64::from(*port));
+        }
     }
-    text.to_string().into_bytes()
+    to_bytes(&stored)
 }
 
 /// The replica assignment of a topic, by partition.
@@ -293,14 +280,13 @@ pub type Replicas = BTreeMap<String, Vec<i32>>;
 
 /// A node below [`BROKER_TOPICS`].
 pub fn topic(id: Uuid, replicas: &Replicas, adding: &Replicas, removing: &Replicas) -> Vec<u8> {
-    let text = json!({
-        "version": 3,
-        "topic_id": id.to_string(),
-        "partitions": replicas,
-        "adding_replicas": adding,
-        "removing_replicas": removing,
-    });
-    text.to_string().into_bytes()
+    to_bytes(&TopicJson {
+        version: 3,
+        topic_id: Some(id.to_string()),
+        partitions: replicas.clone(),
+        adding_replicas: Some(adding.clone()),
+        removing_replicas: Some(removing.clone()),
+    })
 }
 
 /// The node `partitions/N/state` of a topic.
@@ -310,30 +296,31 @@ pub fn partition(
     isr: &[BrokerId],
     controller_epoch: i32,
 ) -> Vec<u8> {
-    let text = json!({
-        "version": 1,
-        "controller_epoch": controller_epoch,
-        "leader": leader.0,
-        "leader_epoch": leader_epoch,
-        "isr": BrokerId::to_wire(isr),
-    });
-    text.to_string().into_bytes()
+    to_bytes(&PartitionStateJson {
+        version: 1,
+        controller_epoch,
+        leader: leader.0,
+        leader_epoch,
+        isr: BrokerId::to_wire(isr),
+        leader_recovery_state: 0,
+    })
 }
 
 /// A node below [`TOPIC_CONFIGS`] or [`BROKER_CONFIGS`].
 pub fn config<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
-    let values: BTreeMap<&str, &str> = values.collect();
-    let text = json!({ "version": 1, "config": values });
-    text.to_string().into_bytes()
+    let values = values.map(|(key, value)| (key.to_owned(), Value::from(value)));
+    to_bytes(&ConfigJson {
+        version: 1,
+        config: values.collect(),
+    })
 }
 
 /// Parses the values of a config znode. Numbers may be unquoted.
 pub fn config_values(data: &[u8]) -> Option<BTreeMap<String, String>> {
-    let value: Value = serde_json::from_slice(data).ok()?;
-    let values = value["config"].as_object()?.iter();
-    let text = |value: &Value| match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    };
-    Some(values.map(|(k, v)| (k.clone(), text(v))).collect())
+    let stored: ConfigJson = parse(data).ok()?;
+    let values = stored.config.into_iter().map(|(key, value)| match value {
+        Value::String(text) => (key, text),
+        other => (key, other.to_string()),
+    });
+    Some(values.collect())
 }

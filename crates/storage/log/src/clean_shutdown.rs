@@ -1,14 +1,38 @@
 //! The file of a clean shutdown. If it is there, no log in the directory needs recovery. It holds the broker epoch,
 //! with which the broker shows at its next registration that it has lost no records (KIP-966).
+//!
+//! The readers search the text for their field instead of parsing it as JSON. Otherwise, damage in the long list of log
+//! start offsets would also discard the epoch, and the controller would take the shutdown for an unclean one.
+
+use milena_stored_json::to_text;
+use serde::Serialize;
 
 use crate::error::Malformed;
 
 /// Name of the file, in each log directory.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// The file's text.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CleanShutdownJson<'a> {
+    version: u32,
+    broker_epoch: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    milena_log_starts: Option<&'a str>,
+}
+
+/// The file's text, as Apache Kafka writes it.
 pub fn format(broker_epoch: i64) -> String {
-    format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
+    format_with_starts(broker_epoch, None)
+}
+
+/// The file's text, with the log start offsets from `recorded_starts::format`.
+pub(crate) fn format_with_starts(broker_epoch: i64, starts: Option<&str>) -> String {
+    to_text(&CleanShutdownJson {
+        version: 0,
+        broker_epoch,
+        milena_log_starts: starts,
+    })
 }
 
 /// Parses the broker epoch. Kafka before 3.8 wrote an empty file, which is an error here.

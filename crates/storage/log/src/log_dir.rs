@@ -609,7 +609,8 @@ impl LogDir {
     pub fn write_clean_shutdown(&self, broker_epoch: i64) -> Result<(), Fault> {
         self.check_syncs()?;
         let plain = clean_shutdown::format(broker_epoch);
-        let with_starts = recorded_starts::add_to(&plain, &self.starts());
+        let starts = recorded_starts::format(&self.starts());
+        let with_starts = clean_shutdown::format_with_starts(broker_epoch, Some(&starts));
         match self.write(clean_shutdown::FILE, &with_starts) {
             Err(fault) if fault.is_full() => self.write(clean_shutdown::FILE, &plain),
             written => written,

@@ -27,8 +27,8 @@ pub struct RecordedStart {
 
 pub(crate) type RecordedStarts = BTreeMap<TopicPartition, RecordedStart>;
 
-/// Adds the field to the JSON object of a clean shutdown file. Topic names need no escaping.
-pub(crate) fn add_to(object: &str, starts: &RecordedStarts) -> String {
+/// The value of the field. JSON escapes no character of a topic name, so the file contains exactly this text.
+pub(crate) fn format(starts: &RecordedStarts) -> String {
     let mut value = VERSION.to_owned();
     for (name, start) in starts {
         value += &format!(
@@ -36,11 +36,7 @@ pub(crate) fn add_to(object: &str, starts: &RecordedStarts) -> String {
             name.topic, name.partition, start.log_start, start.local_start
         );
     }
-    let fields = object.strip_suffix('}').unwrap_or(object);
-    format!(
-        "{fields}{FIELD_START}{} {value}\"}}",
-        crc32c(value.as_bytes())
-    )
+    format!("{} {value}", crc32c(value.as_bytes()))
 }
 
 /// The starts in a clean shutdown file. There are none if it lacks the field.

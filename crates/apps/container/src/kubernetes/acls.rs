@@ -6,7 +6,9 @@ use milena_admin::controller;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_client::{Client, Error, acls};
 use milena_protocol::{DeleteAclsRequest, Str};
-use serde_json::{Value, json};
+use milena_stored_json::{or_default, to_text};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::record::{ACLS, Record};
 use super::{error_text, log};
@@ -23,6 +25,25 @@ struct Acl {
 }
 
 type Acls = BTreeSet<Acl>;
+
+/// The ACLs that differ only in their operation. An entry without operations needs no other field.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EntryJson {
+    #[serde(default, deserialize_with = "or_default")]
+    host: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    name: Option<String>,
+    operations: Vec<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    pattern_type: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    permission: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    principal: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
+    resource_type: Option<String>,
+}
 
 pub fn apply(
     client: &dyn Fn() -> Result<Client, String>,
@@ -57,39 +78,37 @@ fn parse(entries: &Value) -> Result<Acls, String> {
     let mut acls = Acls::new();
     for entry in entries.as_array().ok_or("the ACLs are not a list")? {
         let invalid = || format!("this ACL is invalid: {entry}");
-        for operation in entry["operations"].as_array().ok_or_else(invalid)? {
-            acls.insert(parse_one(entry, operation).ok_or_else(invalid)?);
+        let fields = EntryJson::deserialize(entry).map_err(|_| invalid())?;
+        for operation in &fields.operations {
+            acls.insert(parse_one(&fields, operation).ok_or_else(invalid)?);
         }
     }
     Ok(acls)
 }
 
-fn parse_one(entry: &Value, operation: &Value) -> Option<Acl> {
-    let field = |key: &str| entry[key].as_str();
+fn parse_one(entry: &EntryJson, operation: &str) -> Option<Acl> {
     Some(Acl {
-        resource_type: ResourceType::from_name(field("resourceType")?)?,
-        name: field("name")?.into(),
-        pattern_type: PatternType::from_name(field("patternType").unwrap_or("literal"))?,
-        principal: field("principal")?.into(),
-        host: field("host").unwrap_or("*").into(),
-        operation: AclOperation::from_name(operation.as_str()?)?,
-        permission: Permission::from_name(field("permission").unwrap_or("allow"))?,
+        resource_type: ResourceType::from_name(entry.resource_type.as_deref()?)?,
+        name: entry.name.clone()?,
+        pattern_type: PatternType::from_name(entry.pattern_type.as_deref().unwrap_or("literal"))?,
+        principal: entry.principal.clone()?,
+        host: entry.host.as_deref().unwrap_or("*").into(),
+        operation: AclOperation::from_name(operation)?,
+        permission: Permission::from_name(entry.permission.as_deref().unwrap_or("allow"))?,
     })
 }
 
 fn to_json(acls: &Acls) -> String {
-    let entry = |acl: &Acl| {
-        json!({
-            "resourceType": acl.resource_type.name(),
-            "name": acl.name,
-            "patternType": acl.pattern_type.name(),
-            "principal": acl.principal,
-            "host": acl.host,
-            "operations": [acl.operation.name()],
-            "permission": acl.permission.name(),
-        })
+    let entry = |acl: &Acl| EntryJson {
+        resource_type: Some(acl.resource_type.name().into()),
+        name: Some(acl.name.clone()),
+        pattern_type: Some(acl.pattern_type.name().into()),
+        principal: Some(acl.principal.clone()),
+        host: Some(acl.host.clone()),
+        operations: vec![acl.operation.name().into()],
+        permission: Some(acl.permission.name().into()),
     };
-    Value::from_iter(acls.iter().map(entry)).to_string()
+    to_text(&Vec::from_iter(acls.iter().map(entry)))
 }
 
 async fn describe(client: &mut Client) -> Result<Acls, Error> {
@@ -133,6 +152,8 @@ async fn delete(client: &mut Client, obsolete: &Acls) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

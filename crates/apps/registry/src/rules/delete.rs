@@ -123,15 +123,7 @@ impl State {
             last.is_some_and(|last| last.0 == it.schema.id)
         });
         let contexts: BTreeSet<&str> = highest.map(|it| it.context()).collect();
-        let mark = |context: &str| {
-            Record::new(
-                &Key::MaxId(context.into()),
-                [
-                    ("version", 1.into()),
-                    ("maxId", self.max_id(context).into()),
-                ],
-            )
-        };
+        let mark = |context: &str| Record::max_id(context, self.max_id(context));
         let mut versions = versions.to_vec();
         versions.sort_by_key(|it| (it.schema.id, it.number));
         let tombstones = versions

@@ -8,12 +8,23 @@
 //! it as `{"version":1,"maxId":N}`. Other registries skip it.
 
 use milena_schemas::json::Json;
+use milena_stored_json::Integer;
+use serde::{Deserialize, Serialize};
 
 use super::definition::integer;
-use super::error::Error;
+use super::error::{Error, wrong_type};
 use super::subject;
 
 const MAX_ID_SUBJECT: &str = "__milena_max_id";
+
+/// The value of a [`Key::MaxId`].
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct MaxIdJson {
+    #[serde(skip_deserializing)]
+    version: u32,
+    max_id: Option<Integer>,
+}
 
 /// A record to append to `_schemas`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +40,18 @@ impl Record {
         Record {
             key: Key::Noop.encode(),
             value: None,
+        }
+    }
+
+    /// The record that keeps the highest id of a context.
+    pub(super) fn max_id(context: &str, id: i32) -> Record {
+        let value = MaxIdJson {
+            version: 1,
+            max_id: Some(Integer::Plain(id.into())),
+        };
+        Record {
+            key: Key::MaxId(context.into()).encode(),
+            value: Some(milena_stored_json::to_bytes(&value)),
         }
     }
 
@@ -97,6 +120,16 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Json, Skipped> {
         object @ Json::Object(_) => Ok(object),
         _ => Err(Skipped::Malformed("expected a JSON object".into())),
     }
+}
+
+/// The id in the value of a [`Record::max_id`].
+pub(super) fn read_max_id(value: &Json) -> Result<i32, Skipped> {
+    let malformed = || Skipped::from(wrong_type("maxId", "a 32-bit integer"));
+    let stored: MaxIdJson =
+        milena_stored_json::parse(value.to_string().as_bytes()).map_err(|_| malformed())?;
+    let id = stored.max_id.ok_or_else(|| missing("maxId"))?.value();
+    id.and_then(|id| i32::try_from(id).ok())
+        .ok_or_else(malformed)
 }
 
 pub(super) fn missing(key: &str) -> Skipped {

@@ -177,7 +177,7 @@ impl State {
                     .for_each(|it| self.remove_version(&it.subject, it.number));
             }
             Key::Context(context) => self.context_mut(context).is_declared = true,
-            Key::MaxId(context) => self.reserve_id(context, required("maxId")?),
+            Key::MaxId(context) => self.reserve_id(context, record::read_max_id(value)?),
             Key::Noop => {}
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use milena_base::Uuid;
 use milena_records::{Batch, CLOSING_PRODUCER_ID, Limits, increment_sequence};
-use milena_schemas::json::Json;
+use serde::{Deserialize, Serialize};
 
 use super::topic::PRODUCER_ID;
 use crate::rules::{Options, Record, State};
@@ -31,24 +31,33 @@ pub struct Writer {
     pub url: String,
 }
 
+/// The value of the record with [`WRITER_KEY`].
+#[derive(Deserialize, Serialize)]
+struct WriterJson {
+    #[serde(skip_deserializing)]
+    version: u32,
+    writer: String,
+    url: String,
+}
+
 impl Writer {
     pub fn record(&self) -> Record {
-        let value = Json::object([
-            ("version", 1.into()),
-            ("writer", self.id.as_str().into()),
-            ("url", self.url.as_str().into()),
-        ]);
+        let value = WriterJson {
+            version: 1,
+            writer: self.id.clone(),
+            url: self.url.clone(),
+        };
         Record {
             key: WRITER_KEY.into(),
-            value: Some(value.to_string().into_bytes()),
+            value: Some(milena_stored_json::to_bytes(&value)),
         }
     }
 
     fn parse(value: &[u8]) -> Option<Writer> {
-        let json = Json::parse(str::from_utf8(value).ok()?).ok()?;
+        let stored: WriterJson = milena_stored_json::parse(value).ok()?;
         Some(Writer {
-            id: json.text("writer")?.into(),
-            url: json.text("url")?.into(),
+            id: stored.writer,
+            url: stored.url,
         })
     }
 }

@@ -24,8 +24,8 @@ use milena_config::{NodeConfig, Secret, keys};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
 use milena_node_dirs::format::OldMetadata;
 use milena_protocol::{MetadataRecord, ProducerIdsRecord};
+use milena_zookeeper::json::ProducerIdBlockJson;
 use milena_zookeeper::nodes::{self, CLUSTER_ID, CONSUMERS, PRODUCER_IDS};
-use serde_json::Value;
 
 pub use configs::current_key;
 pub use tree::{OldTree, TreeReadError};
@@ -150,15 +150,10 @@ pub fn features() -> Vec<(String, i16)> {
 
 /// The first producer id after all allocated blocks.
 fn producer_ids(tree: &OldTree) -> Result<Option<ProducerIdsRecord>, String> {
-    let value = tree.json(PRODUCER_IDS)?;
-    if value.is_null() {
+    let Some(block) = tree.json::<ProducerIdBlockJson>(PRODUCER_IDS)? else {
         return Ok(None);
-    }
-    let end = match &value["block_end"] {
-        Value::String(text) => text.parse().ok(),
-        number => number.as_i64(),
     };
-    let next = end.and_then(|end: i64| end.checked_add(1));
+    let next = block.block_end.value().and_then(|end| end.checked_add(1));
     Ok(Some(ProducerIdsRecord {
         broker_id: -1,
         broker_epoch: -1,

@@ -10,10 +10,11 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::percent;
 use milena_metadata::Image;
 use milena_protocol::{DelegationTokenRecord, Str};
+use milena_stored_json::{Integer, to_bytes};
+use milena_zookeeper::json::{AclJson, AclsJson, ProducerIdBlockJson, TokenJson};
 use milena_zookeeper::nodes::{
     self, ADDRESSES, CLIENTS, DEFAULT, LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, TOKENS, USERS,
 };
-use serde_json::{Value, json};
 
 /// The size of a producer id block.
 const PRODUCER_IDS_BLOCK: i64 = 1000;
@@ -58,41 +59,41 @@ pub fn nodes_of(image: &Image) -> BTreeMap<String, Vec<u8>> {
         znodes.insert(path, nodes::config(values));
     }
     for (path, acls) in acls(image) {
-        let text = json!({ "version": 1, "acls": acls });
-        znodes.insert(path, text.to_string().into_bytes());
+        znodes.insert(path, to_bytes(&AclsJson { version: 1, acls }));
     }
     for token in image.security.tokens.values() {
         let path = format!("{TOKENS}/{}", token.token_id);
-        znodes.insert(path, token_node(token).to_string().into_bytes());
+        znodes.insert(path, to_bytes(&token_node(token)));
     }
     if let Some(next) = image.next_producer_id {
-        let text = json!({
-            "version": 1,
-            "broker": 0,
-            "block_start": (next - PRODUCER_IDS_BLOCK).max(0).to_string(),
-            "block_end": (next - 1).to_string(),
-        });
-        znodes.insert(PRODUCER_IDS.to_owned(), text.to_string().into_bytes());
+        let block = ProducerIdBlockJson {
+            version: 1,
+            broker: 0,
+            block_start: (next - PRODUCER_IDS_BLOCK).max(0).to_string(),
+            block_end: Integer::Quoted((next - 1).to_string()),
+        };
+        znodes.insert(PRODUCER_IDS.to_owned(), to_bytes(&block));
     }
     znodes
 }
 
 /// Omits the HMAC, which brokers derive from the id and `delegation.token.master.key`.
-fn token_node(token: &DelegationTokenRecord) -> Value {
+fn token_node(token: &DelegationTokenRecord) -> TokenJson {
     let renewers = token.renewers.iter().map(|name| percent::encode(name));
-    let mut node = json!({
-        "version": 1,
-        "owner": percent::encode(&token.owner),
-        "renewers": renewers.collect::<Vec<_>>(),
-        "issueTimestamp": token.issue_timestamp,
-        "maxTimestamp": token.max_timestamp,
-        "expiryTimestamp": token.expiration_timestamp,
-        "tokenId": token.token_id.as_str(),
-    });
+    let mut node = TokenJson {
+        version: 1,
+        owner: percent::encode(&token.owner),
+        renewers: renewers.collect(),
+        issue_timestamp: Integer::Plain(token.issue_timestamp),
+        max_timestamp: Integer::Plain(token.max_timestamp),
+        expiry_timestamp: Integer::Plain(token.expiration_timestamp),
+        token_id: token.token_id.to_string(),
+        token_requester: None,
+    };
     // Since Kafka 3.3, the requester may differ from the owner. Older brokers cannot read such a znode.
     if token.requester != token.owner {
-        node["version"] = 3.into();
-        node["tokenRequester"] = percent::encode(&token.requester).into();
+        node.version = 3;
+        node.token_requester = Some(percent::encode(&token.requester));
     }
     node
 }
@@ -112,8 +113,8 @@ fn quota_path(entity: &[(Str, Option<Str>)]) -> Option<String> {
     }
 }
 
-fn acls(image: &Image) -> BTreeMap<String, Vec<Value>> {
-    let mut znodes: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+fn acls(image: &Image) -> BTreeMap<String, Vec<AclJson>> {
+    let mut znodes: BTreeMap<String, Vec<AclJson>> = BTreeMap::new();
     for acl in image.security.acls.values() {
         let kind = ResourceType::from_code(acl.resource_type);
         let operation = AclOperation::from_code(acl.operation);
@@ -127,12 +128,12 @@ fn acls(image: &Image) -> BTreeMap<String, Vec<Value>> {
             LITERAL_ACLS
         };
         let path = format!("{root}/{}/{}", java_name(kind.name()), acl.resource_name);
-        znodes.entry(path).or_default().push(json!({
-            "principal": acl.principal.as_str(),
-            "permissionType": java_name(permission.name()),
-            "operation": java_name(operation.name()),
-            "host": acl.host.as_str(),
-        }));
+        znodes.entry(path).or_default().push(AclJson {
+            principal: acl.principal.to_string(),
+            permission_type: java_name(permission.name()),
+            operation: java_name(operation.name()),
+            host: acl.host.to_string(),
+        });
     }
     znodes
 }

@@ -2,8 +2,8 @@
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::{AccessControlEntryRecord, DelegationTokenRecord, Str};
+use milena_zookeeper::json::{AclJson, AclsJson, TokenJson};
 use milena_zookeeper::nodes::{LITERAL_ACLS, PREFIXED_ACLS, TOKENS};
-use serde_json::Value;
 
 use super::clients::decode_name;
 use super::topics::uuid_from_hash;
@@ -36,14 +36,12 @@ fn acls(
     resource: &str,
     pattern: PatternType,
 ) -> Result<Vec<AccessControlEntryRecord>, String> {
-    let value = parse(path, node)?;
-    let entries = value["acls"].as_array().into_iter().flatten();
-    let read = |entry: &Value| {
-        let text = |key: &str| entry[key].as_str();
-        let operation = AclOperation::from_name(text("operation")?)?;
-        let permission = Permission::from_name(text("permissionType")?)?;
-        let principal = text("principal")?;
-        let host = text("host")?;
+    let stored: AclsJson = parse(path, node)?;
+    let read = |entry: &AclJson| {
+        let operation = AclOperation::from_name(&entry.operation)?;
+        let permission = Permission::from_name(&entry.permission_type)?;
+        let principal = &entry.principal;
+        let host = &entry.host;
         let kind = kind.code();
         let pattern = pattern.code();
         let operation = operation.code();
@@ -63,15 +61,15 @@ fn acls(
             permission_type: permission,
         })
     };
-    let acls: Option<Vec<_>> = entries.map(read).collect();
+    let acls: Option<Vec<_>> = stored.acls.iter().map(read).collect();
     acls.ok_or_else(|| invalid_znode(path))
 }
 
 pub(super) fn convert_tokens(tree: &OldTree, options: &Options, conversion: &mut Conversion) {
     for (id, node) in tree.children(TOKENS) {
         let path = format!("{TOKENS}/{id}");
-        let token = parse(&path, node).and_then(|value| {
-            let token = token(id, &value);
+        let token = parse(&path, node).and_then(|stored: TokenJson| {
+            let token = token(id, &stored);
             token.ok_or_else(|| invalid_znode(&path))
         });
         let Some(token) = conversion.record_error(token) else {
@@ -91,22 +89,18 @@ pub(super) fn convert_tokens(tree: &OldTree, options: &Options, conversion: &mut
     }
 }
 
-fn token(id: &str, value: &Value) -> Option<DelegationTokenRecord> {
-    let name = |value: &Value| Some(Str::from(decode_name(value.as_str()?)?));
-    let time = |key: &str| match &value[key] {
-        Value::String(text) => text.parse().ok(),
-        number => number.as_i64(),
-    };
-    let owner = name(&value["owner"])?;
-    let renewers = value["renewers"].as_array().into_iter().flatten();
+fn token(id: &str, stored: &TokenJson) -> Option<DelegationTokenRecord> {
+    let name = |encoded: &String| decode_name(encoded).map(Str::from);
+    let owner = name(&stored.owner)?;
+    let requester = stored.token_requester.as_ref().and_then(name);
     Some(DelegationTokenRecord {
         // Before Kafka 3.3, the requester was always the owner.
-        requester: name(&value["tokenRequester"]).unwrap_or_else(|| owner.clone()),
+        requester: requester.unwrap_or_else(|| owner.clone()),
         owner,
-        renewers: renewers.map(name).collect::<Option<_>>()?,
-        issue_timestamp: time("issueTimestamp")?,
-        max_timestamp: time("maxTimestamp")?,
-        expiration_timestamp: time("expiryTimestamp")?,
+        renewers: stored.renewers.iter().map(name).collect::<Option<_>>()?,
+        issue_timestamp: stored.issue_timestamp.value()?,
+        max_timestamp: stored.max_timestamp.value()?,
+        expiration_timestamp: stored.expiry_timestamp.value()?,
         token_id: Str::copy(id),
     })
 }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{ScramMechanism, Uuid};
 use milena_metadata::NO_LEADER;
 use milena_protocol::{PartitionRecord, TopicRecord};
-use milena_zookeeper::nodes::{BROKER_TOPICS, DELETIONS, REASSIGNMENTS};
-use serde_json::Value;
+use milena_zookeeper::json::{PartitionStateJson, ReassignmentsJson, TopicJson};
+use milena_zookeeper::nodes::{self, BROKER_TOPICS, DELETIONS, REASSIGNMENTS};
 
 use super::tree::{OldNode, OldTree, invalid_znode, parse, state_path};
 use super::{Conversion, Options};
@@ -54,15 +54,16 @@ fn topic(
     reassignments: &Reassignments,
 ) -> Result<(TopicRecord, Vec<PartitionRecord>), String> {
     let path = format!("{BROKER_TOPICS}/{name}");
-    let value = parse(&path, node)?;
+    let stored: TopicJson = parse(&path, node)?;
     let invalid = || invalid_znode(&path);
-    let topic_id = match value["topic_id"].as_str() {
+    let topic_id = match &stored.topic_id {
         Some(id) => id.parse().map_err(|_| invalid())?,
         None => id_of(cluster_id, name, node.created_zxid),
     };
-    let replicas = replicas(&value["partitions"]).ok_or_else(invalid)?;
-    let adding = replicas_or_none(&value["adding_replicas"]).ok_or_else(invalid)?;
-    let removing = replicas_or_none(&value["removing_replicas"]).ok_or_else(invalid)?;
+    let replicas = by_index(stored.partitions).ok_or_else(invalid)?;
+    let adding = by_index(stored.adding_replicas.unwrap_or_default()).ok_or_else(invalid)?;
+    let removing = by_index(stored.removing_replicas.unwrap_or_default()).ok_or_else(invalid)?;
+
     let mut partitions = Vec::new();
     for (index, replicas) in replicas {
         let mut record = PartitionRecord {
@@ -116,17 +117,15 @@ fn read_state(
         record.partition_epoch = 0;
         return Ok(());
     };
-    let value = parse(&path, node)?;
+    let stored: PartitionStateJson = parse(&path, node)?;
     let invalid = || invalid_znode(&path);
-    let epoch = value["leader_epoch"].as_i64();
-    let epoch = epoch.and_then(|epoch| i32::try_from(epoch).ok());
-    let next = epoch.and_then(|epoch| epoch.checked_add(1));
-    let mut isr = ids(&value["isr"]).ok_or_else(invalid)?;
+    let next = stored.leader_epoch.checked_add(1);
+    let mut isr = stored.isr;
     isr.retain(|id| replicas.contains(id));
     record.isr = isr;
     record.leader_epoch = next.ok_or_else(invalid)?;
     record.partition_epoch = node.version.checked_add(1).ok_or_else(invalid)?;
-    record.leader_recovery_state = value["leader_recovery_state"].as_i64().unwrap_or(0) as i8;
+    record.leader_recovery_state = stored.leader_recovery_state as i8;
     Ok(())
 }
 
@@ -152,38 +151,17 @@ fn begin_reassignment(record: &mut PartitionRecord, target: &[i32]) {
 }
 
 fn read_reassignments(tree: &OldTree) -> Result<Reassignments, String> {
-    let value = tree.json(REASSIGNMENTS)?;
-    let mut reassignments = Reassignments::new();
-    for entry in value["partitions"].as_array().into_iter().flatten() {
-        let topic = entry["topic"].as_str();
-        let partition = entry["partition"].as_i64();
-        let partition = partition.and_then(|partition| i32::try_from(partition).ok());
-        let entry = topic.zip(partition).zip(ids(&entry["replicas"]));
-        let ((topic, partition), replicas) = entry.ok_or_else(|| invalid_znode(REASSIGNMENTS))?;
-        reassignments.insert((topic.to_owned(), partition), replicas);
-    }
-    Ok(reassignments)
+    let stored: Option<ReassignmentsJson> = tree.json(REASSIGNMENTS)?;
+    let entries = stored.into_iter().flat_map(|stored| stored.partitions);
+    let entries = entries.map(|entry| ((entry.topic, entry.partition), entry.replicas));
+    Ok(entries.collect())
 }
 
-fn replicas_or_none(value: &Value) -> Option<Replicas> {
-    if value.is_null() {
-        Some(Replicas::new())
-    } else {
-        replicas(value)
-    }
-}
-
-fn replicas(value: &Value) -> Option<Replicas> {
-    let entries = value.as_object()?.iter();
-    let entries = entries.map(|(index, replicas)| {
-        let index = index.parse().ok().filter(|index| *index >= 0)?;
-        Some((index, ids(replicas)?))
+/// Returns `None` if a key is not a partition index.
+fn by_index(stored: nodes::Replicas) -> Option<Replicas> {
+    let entries = stored.into_iter().map(|(index, replicas)| {
+        let index: i32 = index.parse().ok()?;
+        (index >= 0).then_some((index, replicas))
     });
     entries.collect()
-}
-
-fn ids(value: &Value) -> Option<Vec<i32>> {
-    let ids = value.as_array()?.iter();
-    let ids = ids.map(|id| id.as_i64()?.try_into().ok());
-    ids.collect()
 }

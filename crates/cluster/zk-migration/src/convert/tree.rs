@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use milena_zookeeper::json::TopicJson;
 use milena_zookeeper::nodes::{
     ADDRESSES, BROKER_CONFIGS, BROKER_TOPICS, CLIENTS, CLUSTER_ID, CONSUMERS, DELETIONS,
     LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, REASSIGNMENTS, TOKENS, TOPIC_CONFIGS, USERS,
 };
 use milena_zookeeper::{Code, Request, Response, Tree};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 /// A znode.
 #[derive(Clone, Default)]
@@ -84,10 +85,9 @@ impl OldTree {
     fn states(&self) -> Vec<String> {
         let mut states = Vec::new();
         for (name, node) in self.children(BROKER_TOPICS) {
-            let topic: Value = serde_json::from_slice(&node.data).unwrap_or_default();
-            let partitions = topic["partitions"].as_object();
-            let partitions = partitions.into_iter().flat_map(|all| all.keys());
-            states.extend(partitions.map(|index| state_path(name, index)));
+            if let Ok(topic) = milena_stored_json::parse::<TopicJson>(&node.data) {
+                states.extend(topic.partitions.keys().map(|index| state_path(name, index)));
+            }
         }
         states
     }
@@ -107,22 +107,23 @@ impl OldTree {
             .filter(|(name, _)| !name.contains('/'))
     }
 
-    /// The JSON of a znode, or null if the znode is missing or empty.
-    pub(super) fn json(&self, path: &str) -> Result<Value, String> {
-        match self.0.get(path) {
-            Some(node) => parse(path, node),
-            None => Ok(Value::Null),
-        }
+    /// The JSON of a znode, or `None` if the znode is missing, empty or null.
+    pub(super) fn json<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
+        let has_value =
+            |node: &&OldNode| !node.data.is_empty() && node.data.trim_ascii() != b"null";
+        let node = self.0.get(path).filter(has_value);
+        node.map(|node| parse(path, node)).transpose()
     }
 }
 
-/// Parses the JSON of a znode. An empty znode yields null.
-pub(super) fn parse(path: &str, node: &OldNode) -> Result<Value, String> {
-    if node.data.is_empty() {
-        Ok(Value::Null)
+/// Parses the JSON of a znode. An empty znode counts as an object without fields.
+pub(super) fn parse<T: DeserializeOwned>(path: &str, node: &OldNode) -> Result<T, String> {
+    let data: &[u8] = if node.data.is_empty() {
+        b"{}"
     } else {
-        serde_json::from_slice(&node.data).map_err(|_| invalid_znode(path))
-    }
+        &node.data
+    };
+    milena_stored_json::parse(data).map_err(|_| invalid_znode(path))
 }
 
 pub(super) fn invalid_znode(path: &str) -> String {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::json::ChunkIndexJson;
 use super::{Invalid, invalid};
 
 /// Enough for a segment of 2 GiB in chunks of 1 KiB.
@@ -78,21 +79,29 @@ impl ChunkIndex {
     }
 
     /// The manifest's `chunkIndex`.
-    pub fn to_json(&self) -> io::Result<String> {
-        let chunk = self.chunk_bytes;
-        let file = self.file_bytes;
-        let original = format!(r#""originalChunkSize":{chunk},"originalFileSize":{file}"#);
+    pub(super) fn to_json(&self) -> io::Result<ChunkIndexJson> {
+        let original = ChunkIndexJson {
+            original_chunk_size: Some(self.chunk_bytes),
+            original_file_size: Some(self.file_bytes),
+            ..ChunkIndexJson::default()
+        };
         if let Stored::Fixed { regular, last } = self.stored {
-            return Ok(format!(
-                r#"{{"type":"fixed",{original},"transformedChunkSize":{regular},"finalTransformedChunkSize":{last}}}"#
-            ));
+            return Ok(ChunkIndexJson {
+                kind: "fixed".into(),
+                transformed_chunk_size: Some(regular),
+                final_transformed_chunk_size: Some(last),
+                ..original
+            });
         }
+
         let size = |chunk| (self.stored_start(chunk + 1) - self.stored_start(chunk)) as u32;
         let sizes: Vec<u32> = (0..self.count()).map(size).collect();
         let text = STANDARD.encode(compress(&encode_sizes(&sizes))?);
-        Ok(format!(
-            r#"{{"type":"variable",{original},"transformedChunks":"{text}"}}"#
-        ))
+        Ok(ChunkIndexJson {
+            kind: "variable".into(),
+            transformed_chunks: Some(text),
+            ..original
+        })
     }
 
     pub fn count(&self) -> u32 {

@@ -6,13 +6,14 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use milena_stored_json::OrDefault;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
 use rsa::rand_core::{TryCryptoRng, TryRng};
 use rsa::{PrivateKey, PublicKey};
-use serde_json::{Value, json};
 use sha3::Sha3_512;
 
+use super::json::{EncryptionJson, KeyJson};
 use super::{Invalid, invalid};
 use crate::store::Runtime;
 
@@ -151,23 +152,29 @@ impl WrappedKey {
         self.pair.escape_debug().take(100).collect()
     }
 
-    pub fn to_json(&self) -> Value {
-        let key = format!("{}:{}", self.pair, STANDARD.encode(&self.key));
-        json!({"dataKey": key, "aad": STANDARD.encode(&self.aad)})
+    pub fn to_json(&self) -> OrDefault<KeyJson> {
+        OrDefault(KeyJson {
+            aad: STANDARD.encode(&self.aad),
+            data_key: format!("{}:{}", self.pair, STANDARD.encode(&self.key)),
+        })
     }
 
     /// Parses the value of `encryption`, which is null or absent for objects that are not encrypted.
-    pub fn from_json(json: &Value) -> Result<Option<WrappedKey>, Invalid> {
+    pub fn from_json(json: &EncryptionJson) -> Result<Option<WrappedKey>, Invalid> {
+        let Some(OrDefault(json)) = json else {
+            return Ok(None);
+        };
+
         let parse = || {
-            let (pair, key) = json["dataKey"].as_str()?.rsplit_once(':')?;
+            let (pair, key) = json.data_key.rsplit_once(':')?;
             Some(WrappedKey {
                 pair: pair.to_owned(),
                 key: STANDARD.decode(key).ok()?,
-                aad: STANDARD.decode(json["aad"].as_str()?).ok()?,
+                aad: STANDARD.decode(&json.aad).ok()?,
             })
         };
         match parse() {
-            None if !json.is_null() => invalid("its data key is malformed"),
+            None => invalid("its data key is malformed"),
             key => Ok(key),
         }
     }

@@ -4,8 +4,12 @@ use std::io;
 
 use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition};
 use milena_log::EpochEntry;
-use serde_json::{Map, Value, json};
+use milena_stored_json::{OrDefault, to_text};
 
+use super::json::{
+    ChunkIndexJson, LocationJson, ManifestJson, MetadataJson, SegmentIdJson, TopicIdPartitionJson,
+    TopicPartitionJson,
+};
 use super::{CHUNK_BYTES_MAX, ChunkIndex, Invalid, SEAL_BYTES, WrappedKey, invalid};
 use crate::{SegmentId, SegmentMetadata, SegmentState};
 
@@ -13,9 +17,7 @@ pub(crate) const MANIFEST_BYTES_MAX: u64 = 8 << 20;
 /// Parsed JSON takes about a hundred bytes for each value, however short the value is.
 const VALUES_MAX: usize = 100_000;
 const INDEX_BYTES_MAX: u32 = 256 << 20;
-/// Milena's addition: the CRC-32C of each stored index. The plugin rejects unknown fields everywhere but in
-/// `remoteLogSegmentMetadata`, which it never reads.
-const CHECKSUMS: &str = "indexChecksumsV1";
+const VERSION: &str = "1";
 
 /// A file that is stored with a segment's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,26 +57,23 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
-        let location =
-            |location: IndexLocation| json!({"position": location.position, "size": location.size});
-        let locations = self.indexes.map(|it| it.map_or(Value::Null, location));
-        let indexes: Map<_, _> = INDEX_NAMES
-            .map(String::from)
-            .into_iter()
-            .zip(locations)
-            .collect();
-        let encryption = self.encryption.as_ref();
-        let encryption = encryption.map(|key| format!(r#""encryption":{},"#, key.to_json()));
-        let mut metadata = metadata_to_json(segment);
-        metadata[CHECKSUMS] = json!(self.indexes.map(|it| it.and_then(|it| it.checksum)));
-        // The version and the type of the chunk index come first, as the plugin writes them.
-        Ok(format!(
-            r#"{{"version":"1","chunkIndex":{},"segmentIndexes":{},"compression":{},{}"remoteLogSegmentMetadata":{metadata}}}"#,
-            self.chunks.to_json()?,
-            Value::Object(indexes),
-            self.is_compressed,
-            encryption.unwrap_or_default(),
-        ))
+        let location = |index: IndexLocation| {
+            OrDefault(LocationJson {
+                position: Some(index.position),
+                size: Some(index.size),
+            })
+        };
+        let locations = self.indexes.map(|index| index.map(location));
+        let names = INDEX_NAMES.map(String::from);
+
+        Ok(to_text(&ManifestJson {
+            version: VERSION.into(),
+            chunk_index: self.chunks.to_json()?,
+            segment_indexes: names.into_iter().zip(locations).collect(),
+            compression: Some(self.is_compressed),
+            encryption: self.encryption.as_ref().map(WrappedKey::to_json),
+            remote_log_segment_metadata: metadata_to_json(segment, self),
+        }))
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Manifest, Invalid> {
@@ -96,21 +95,21 @@ impl Manifest {
     pub fn parse_with_segment(bytes: &[u8]) -> Result<(Manifest, SegmentMetadata), Invalid> {
         let json = parse_json(bytes)?;
         let manifest = Manifest::from_json(&json)?;
-        match metadata_from_json(&json["remoteLogSegmentMetadata"], &manifest) {
+        match metadata_from_json(&json.remote_log_segment_metadata, &manifest) {
             Some(segment) => Ok((manifest, segment)),
             None => invalid("its segment metadata is missing or malformed"),
         }
     }
 
-    fn from_json(json: &Value) -> Result<Manifest, Invalid> {
-        if json["version"] != "1" {
+    fn from_json(json: &ManifestJson) -> Result<Manifest, Invalid> {
+        if json.version != VERSION {
             return invalid("its version is not 1");
         }
-        let Some(is_compressed) = json["compression"].as_bool() else {
+        let Some(is_compressed) = json.compression else {
             return invalid("it does not state whether the segment is compressed");
         };
-        let encryption = WrappedKey::from_json(&json["encryption"])?;
-        let chunks = parse_chunks(&json["chunkIndex"], is_compressed, encryption.is_some())?;
+        let encryption = WrappedKey::from_json(&json.encryption)?;
+        let chunks = parse_chunks(&json.chunk_index, is_compressed, encryption.is_some())?;
         Ok(Manifest {
             chunks,
             indexes: parse_indexes(json)?,
@@ -120,42 +119,43 @@ impl Manifest {
     }
 }
 
-fn parse_json(bytes: &[u8]) -> Result<Value, Invalid> {
+fn parse_json(bytes: &[u8]) -> Result<ManifestJson, Invalid> {
     let separators = bytes.iter().filter(|byte| b",[{".contains(byte));
     if separators.count() > VALUES_MAX {
         return invalid("it has too many values");
     }
-    serde_json::from_slice(bytes).or_else(|error| invalid(format!("it is not JSON: {error}")))
+    milena_stored_json::parse(bytes).or_else(|error| invalid(format!("it is not JSON: {error}")))
 }
 
 /// A field that is a Java `int` and not negative.
-fn size(json: &Value, name: &str) -> Result<u32, Invalid> {
-    match json[name].as_u64() {
-        Some(value) if value <= i32::MAX as u64 => Ok(value as u32),
+fn size(field: Option<u32>, name: &str) -> Result<u32, Invalid> {
+    match field {
+        Some(value) if value <= i32::MAX as u32 => Ok(value),
         _ => invalid(format!("its field {name} is missing or out of range")),
     }
 }
 
 fn parse_chunks(
-    json: &Value,
+    json: &ChunkIndexJson,
     is_compressed: bool,
     is_encrypted: bool,
 ) -> Result<ChunkIndex, Invalid> {
-    let chunk_bytes = size(json, "originalChunkSize")?;
-    let file_bytes = size(json, "originalFileSize")?;
+    let chunk_bytes = size(json.original_chunk_size, "originalChunkSize")?;
+    let file_bytes = size(json.original_file_size, "originalFileSize")?;
     let is_read_whole = is_compressed || is_encrypted;
     if chunk_bytes == 0 || (is_read_whole && chunk_bytes.min(file_bytes) > CHUNK_BYTES_MAX) {
         return invalid(format!("its chunks have {chunk_bytes} bytes"));
     }
-    match (json["type"].as_str(), json["transformedChunks"].as_str()) {
-        (Some("variable"), Some(sizes)) if is_compressed => {
+    match (json.kind.as_str(), &json.transformed_chunks) {
+        ("variable", Some(sizes)) if is_compressed => {
             ChunkIndex::decode(chunk_bytes, file_bytes, sizes)
         }
-        (Some("fixed"), None) if !is_compressed => {
+        ("fixed", None) if !is_compressed => {
             // The stored sizes follow from the original ones.
             let overhead = if is_encrypted { SEAL_BYTES } else { 0 };
             if file_bytes > chunk_bytes
-                && size(json, "transformedChunkSize")? != chunk_bytes + overhead
+                && size(json.transformed_chunk_size, "transformedChunkSize")?
+                    != chunk_bytes + overhead
             {
                 return invalid("its chunk sizes contradict each other");
             }
@@ -165,24 +165,27 @@ fn parse_chunks(
     }
 }
 
-fn parse_indexes(json: &Value) -> Result<[Option<IndexLocation>; 5], Invalid> {
-    let checksums = &json["remoteLogSegmentMetadata"][CHECKSUMS];
+fn parse_indexes(json: &ManifestJson) -> Result<[Option<IndexLocation>; 5], Invalid> {
+    let checksums = &json.remote_log_segment_metadata.index_checksums_v1;
     let mut locations = [None; 5];
     let mut end = 0;
     for (at, name) in INDEX_NAMES.into_iter().enumerate() {
-        let Some(location) = json["segmentIndexes"].get(name) else {
+        let Some(location) = json.segment_indexes.get(name) else {
             return invalid(format!("it lacks the {name} index"));
         };
-        if location.is_null() && at == IndexKind::Transaction as usize {
+        if location.is_none() && at == IndexKind::Transaction as usize {
             continue;
         }
-        let position = size(location, "position")?;
-        let size = size(location, "size")?;
+
+        let OrDefault(location) = location.unwrap_or_default();
+        let position = size(location.position, "position")?;
+        let size = size(location.size, "size")?;
         if position != end || size > INDEX_BYTES_MAX {
             return invalid(format!("the place of its {name} index is wrong"));
         }
         end += size;
-        let checksum = checksums[at].as_u64().map(|checksum| checksum as u32);
+
+        let checksum = checksums.get(at).and_then(|stored| Some(stored.0? as u32));
         locations[at] = Some(IndexLocation {
             position,
             size,
@@ -192,55 +195,61 @@ fn parse_indexes(json: &Value) -> Result<[Option<IndexLocation>; 5], Invalid> {
     Ok(locations)
 }
 
-fn metadata_to_json(segment: &SegmentMetadata) -> Value {
-    let id = &segment.id;
-    let epoch = |entry: &EpochEntry| (entry.epoch.0.to_string(), json!(entry.start_offset.0));
-    let epochs: Map<_, _> = segment.epochs.iter().map(epoch).collect();
-    json!({
-        "remoteLogSegmentId": {
-            "topicIdPartition": {
-                "topicId": id.partition.topic_id.to_string(),
-                "topicPartition": {"topic": &*id.topic, "partition": id.partition.partition},
+fn metadata_to_json(segment: &SegmentMetadata, manifest: &Manifest) -> MetadataJson {
+    let id = SegmentIdJson {
+        id: segment.id.id.to_string(),
+        topic_id_partition: TopicIdPartitionJson {
+            topic_id: segment.id.partition.topic_id.to_string(),
+            topic_partition: TopicPartitionJson {
+                partition: segment.id.partition.partition,
+                topic: segment.id.topic.to_string(),
             },
-            "id": id.id.to_string(),
         },
-        "startOffset": segment.start_offset.0,
-        "endOffset": segment.end_offset.0,
-        "maxTimestampMs": segment.max_timestamp.0,
-        "brokerId": segment.broker.0,
-        "eventTimestampMs": segment.event_timestamp.0,
-        "segmentLeaderEpochs": epochs,
-        "txnIdxEmpty": segment.is_txn_index_empty,
-    })
+    };
+    let epoch = |entry: &EpochEntry| (entry.epoch.0.to_string(), entry.start_offset.0);
+    let checksums = manifest.indexes.map(|index| index?.checksum.map(u64::from));
+
+    MetadataJson {
+        remote_log_segment_id: Some(id),
+        start_offset: Some(segment.start_offset.0),
+        end_offset: Some(segment.end_offset.0),
+        max_timestamp_ms: Some(segment.max_timestamp.0),
+        broker_id: Some(segment.broker.0),
+        event_timestamp_ms: Some(segment.event_timestamp.0),
+        segment_leader_epochs: segment.epochs.iter().map(epoch).collect(),
+        txn_idx_empty: segment.is_txn_index_empty,
+        index_checksums_v1: checksums.map(OrDefault).into(),
+    }
 }
 
-fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetadata> {
-    let int = |json: &Value| i32::try_from(json.as_i64()?).ok();
-    let id = &json["remoteLogSegmentId"];
-    let partition = &id["topicIdPartition"]["topicPartition"];
-    let topic_id = id["topicIdPartition"]["topicId"].as_str()?.parse().ok()?;
+fn metadata_from_json(json: &MetadataJson, manifest: &Manifest) -> Option<SegmentMetadata> {
+    let id = json.remote_log_segment_id.as_ref()?;
+    let partition = &id.topic_id_partition.topic_partition;
+    let topic_id = id.topic_id_partition.topic_id.parse().ok()?;
+
     let mut epochs = Vec::new();
-    for (epoch, offset) in json["segmentLeaderEpochs"].as_object()? {
+    for (epoch, offset) in &json.segment_leader_epochs {
         epochs.push(EpochEntry {
             epoch: Epoch(epoch.parse().ok()?),
-            start_offset: Offset(offset.as_i64()?),
+            start_offset: Offset(*offset),
         });
     }
     epochs.sort_by_key(|entry| entry.epoch);
-    let start = json["startOffset"].as_i64()?;
-    let end = json["endOffset"].as_i64()?;
+
+    let start = json.start_offset?;
+    let end = json.end_offset?;
     let transactions = manifest.indexes[IndexKind::Transaction as usize];
     let segment = SegmentMetadata {
         id: SegmentId {
-            topic: partition["topic"].as_str()?.into(),
-            partition: TopicIdPartition::new(topic_id, int(&partition["partition"])?),
-            id: id["id"].as_str()?.parse().ok()?,
+            topic: partition.topic.as_str().into(),
+            partition: TopicIdPartition::new(topic_id, partition.partition),
+            id: id.id.parse().ok()?,
         },
         start_offset: Offset(start),
         end_offset: Offset(end),
-        broker: BrokerId(int(&json["brokerId"])?),
-        max_timestamp: Timestamp(json["maxTimestampMs"].as_i64()?),
-        event_timestamp: Timestamp(json["eventTimestampMs"].as_i64()?),
+        broker: BrokerId(json.broker_id?),
+        max_timestamp: Timestamp(json.max_timestamp_ms?),
+        event_timestamp: Timestamp(json.event_timestamp_ms?),
         epochs,
         size: manifest.chunks.file_bytes,
         custom_metadata: None,

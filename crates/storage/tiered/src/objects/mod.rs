@@ -3,12 +3,14 @@
 
 mod chunks;
 mod encryption;
+mod json;
 mod keys;
 mod manifest;
 
 pub(crate) use chunks::{ChunkIndex, compress, decompress, decompress_into};
 pub(crate) use encryption::{DataKey, SEAL_BYTES, WrappedKey};
 pub use encryption::{KeyPairPem, KeyRing, KeyRingError};
+pub(crate) use json::EncryptionJson;
 pub use keys::CustomField;
 pub(crate) use keys::{MANIFEST_SUFFIX, ObjectKeys, custom_metadata, partition_directory};
 pub use manifest::IndexKind;

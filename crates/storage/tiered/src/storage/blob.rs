@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use milena_records::{crc32c, crc32c_append};
-use serde_json::{Value, json};
+use milena_stored_json::{parse, to_text};
+use serde::{Deserialize, Serialize};
 
 use super::upload::local;
 use super::{RemoteError, Shared};
-use crate::objects::{DataKey, Invalid, WrappedKey, compress, decompress, invalid};
+use crate::objects::{DataKey, EncryptionJson, Invalid, WrappedKey, compress, decompress, invalid};
 use crate::store::{Store, Upload};
 
 const MAGIC: &[u8] = b"MLNB";
@@ -24,6 +25,12 @@ const HEADER_JSON_BYTES_MAX: usize = 16 << 10;
 const DOWNLOAD_BYTES: u64 = 4 << 20;
 /// Enough for the magic bytes, the version and the first frame.
 const HEADER_DOWNLOAD_BYTES: u64 = HEADER_JSON_BYTES_MAX as u64 + 16;
+
+/// The first frame of a blob.
+#[derive(Deserialize, Serialize)]
+struct HeaderJson {
+    encryption: EncryptionJson,
+}
 const LAST: u32 = 1 << 31;
 
 fn context(number: u64, is_last: bool) -> Vec<u8> {
@@ -54,8 +61,10 @@ impl BlobWriter {
             pending: Vec::new(),
             frames: 0,
         };
-        let header = json!({"encryption": wrapped.map(|key| key.to_json())});
-        writer.write_frame(header.to_string().into(), false).await?;
+        let header = HeaderJson {
+            encryption: wrapped.map(|key| key.to_json()),
+        };
+        writer.write_frame(to_text(&header).into(), false).await?;
         Ok(writer)
     }
 
@@ -166,10 +175,9 @@ impl BlobReader {
             _ => invalid("it is not one of Milena's blobs"),
         })?;
         let (header, _) = reader.next_frame(HEADER_JSON_BYTES_MAX).await?;
-        let header =
-            serde_json::from_slice::<Value>(&header).or_else(|_| invalid("its header is not JSON"));
+        let header = parse::<HeaderJson>(&header).or_else(|_| invalid("its header is not JSON"));
         let wrapped =
-            reader.checked(header.and_then(|it| WrappedKey::from_json(&it["encryption"])))?;
+            reader.checked(header.and_then(|header| WrappedKey::from_json(&header.encryption)))?;
         Ok((reader, wrapped))
     }
 

@@ -2,26 +2,23 @@
 //! that one left out, so its options and losses are the member `undo` of the topic's `mirror.configs`.
 
 use milena_config::MIRROR_CONFIGS;
-use serde_json::{Value, json};
+use milena_mirror::UndoSummary;
 
 use super::cluster::{Cluster, Existing};
 use super::contents::Contents;
 use super::flags::Command;
 
-pub(super) fn describe(command: &Command, contents: &Contents) -> Value {
-    json!({
-        "options": command.result_flags(),
-        "as_of": command.as_of.map(|it| it.0),
-        "loss": !contents.losses.is_empty(),
-        "lacks_records": contents.lacks_records,
-    })
+pub(super) fn describe(command: &Command, contents: &Contents) -> UndoSummary {
+    UndoSummary {
+        options: command.result_flags(),
+        as_of: command.as_of.map(|time| time.0),
+        has_loss: !contents.losses.is_empty(),
+        lacks_records: contents.lacks_records,
+    }
 }
 
-/// Release 0.4.0 stores nothing, which is read as no options and no loss.
-fn read(cluster: &Cluster) -> Value {
-    let text = cluster.config(MIRROR_CONFIGS).unwrap_or_default();
-    let stored: Value = serde_json::from_str(text).unwrap_or_default();
-    stored["undo"].clone()
+fn read(cluster: &Cluster) -> UndoSummary {
+    UndoSummary::from_mirror_configs(cluster.config(MIRROR_CONFIGS).unwrap_or_default())
 }
 
 /// A copy continues at the end of each log, so it never adds what an interrupted command has left out.
@@ -30,9 +27,9 @@ pub(super) fn add_earlier_loss(command: &Command, cluster: &Cluster, contents: &
         return;
     }
     let stored = read(cluster);
-    let difference = if stored["as_of"].as_i64() != command.as_of.map(|it| it.0) {
+    let difference = if stored.as_of != command.as_of.map(|time| time.0) {
         "had another --as-of"
-    } else if stored["lacks_records"] == true && !contents.lacks_records {
+    } else if stored.lacks_records && !contents.lacks_records {
         "left out records"
     } else {
         return;
@@ -47,13 +44,13 @@ pub(super) fn add_earlier_loss(command: &Command, cluster: &Cluster, contents: &
 
 pub(super) fn require_same(command: &Command, cluster: &Cluster) -> Result<(), String> {
     let stored = read(cluster);
-    let earlier = stored["options"].as_str().unwrap_or_default();
+    let earlier = stored.options.as_str();
     let requested = command.result_flags();
     let difference = if earlier != requested {
         let [earlier, requested] =
             [earlier, &requested].map(|it| if it.is_empty() { "the defaults" } else { it });
         format!("with {earlier}, and not with {requested}")
-    } else if stored["loss"] == true && !command.accepts_loss {
+    } else if stored.has_loss && !command.accepts_loss {
         "with a loss, which --accept-loss allowed".into()
     } else {
         return Ok(());
