@@ -64,7 +64,16 @@ record Finding(Exchange exchange, Mismatch mismatch, JsonNode kafka, JsonNode mi
 
     /** The exchanges about {@link #group}, including this one. */
     Stream<Exchange> inGroup(ApiKeys api) {
-        return history.stream().filter(other -> other.api == api && other.shownRequest.path("groupId").equals(group()));
+        return history.stream().filter(other -> other.api == api && isAboutGroup(other));
+    }
+
+    /** The exchanges of all APIs about {@link #group}, without this one. */
+    List<Exchange> earlierInGroup() {
+        return history.stream().filter(other -> other != exchange && isAboutGroup(other)).toList();
+    }
+
+    private boolean isAboutGroup(Exchange other) {
+        return other.shownRequest.path("groupId").equals(group());
     }
 
     /** The offset to which DeleteRecords has last moved the partition's log start, or 0. */

@@ -41,8 +41,7 @@ final class GroupConditions {
     /** This is the first join to show a leader since the group was a consumer group. Only a leader's join rebalances. */
     static boolean hasOtherLeaderAfterDowngrade(Finding finding) {
         boolean isLeaderUnknown = false;
-        for (Exchange earlier : finding.history()) {
-            if (earlier == finding.exchange() || !earlier.shownRequest.path("groupId").equals(finding.group())) continue;
+        for (Exchange earlier : finding.earlierInGroup()) {
             isLeaderUnknown |= earlier.api == CONSUMER_GROUP_HEARTBEAT && ok(earlier.response);
             if (!earlier.response.path("leader").asText().isEmpty()) isLeaderUnknown = false;
         }
@@ -56,8 +55,7 @@ final class GroupConditions {
     /** Apache Kafka has no group or a new one, and has accepted no heartbeat since it rejected a classic member. */
     static boolean isForgottenAfterRejectedJoin(Finding finding) {
         boolean wasConsumerGroup = false, isForgotten = false;
-        for (Exchange earlier : finding.history()) {
-            if (earlier == finding.exchange() || !earlier.shownRequest.path("groupId").equals(finding.group())) continue;
+        for (Exchange earlier : finding.earlierInGroup()) {
             if (earlier.api == CONSUMER_GROUP_HEARTBEAT && ok(earlier.response)) {
                 wasConsumerGroup = true;
                 isForgotten = false;
