@@ -18,6 +18,9 @@ import java.util.stream.Stream;
 
 /** The conditions of the {@link KnownDifferences} in share groups. */
 final class ShareConditions {
+    private static final String DELIVERY_LIMIT = "share.delivery.count.limit";
+    private static final int DEFAULT_DELIVERY_LIMIT = 5;
+
     private ShareConditions() {}
 
     /** Since the member's previous heartbeat, a subscription, a topic or the group's offsets may have changed. */
@@ -41,7 +44,7 @@ final class ShareConditions {
                         .allMatch(delivery -> delivery.asText().matches("\\d+x([3-9]|\\d\\d)"));
     }
 
-    /** Apache Kafka delivers records too, and lacks only some that directly precede one with more deliveries. */
+    /** Apache Kafka delivers records too, and lacks only some that directly precede an isolated record. */
     static boolean deliversUpToIsolatedRecord(Finding finding) {
         long last = stream(finding.mismatch().milena())
                 .mapToLong(delivery -> Long.parseLong(delivery.asText().split("x")[0]))
@@ -50,7 +53,17 @@ final class ShareConditions {
         return finding.mismatch().kafka().isEmpty()
                 && !ShareSteps.acquiredRanges(finding.exchange().response).isEmpty()
                 && deliveries(finding, last) > 0
-                && deliveries(finding, last + 1) > deliveries(finding, last);
+                && deliveries(finding, last + 1) > deliveries(finding, last)
+                && deliveries(finding, last + 1) >= isolatedFrom(finding);
+    }
+
+    /** The deliveries after which a record is isolated: half of the group's limit, rounded up, and at least two. */
+    private static int isolatedFrom(Finding finding) {
+        int limit = finding.configs(finding.group().asText(), DELIVERY_LIMIT)
+                .filter(value -> value.matches("\\d{1,2}"))
+                .mapToInt(Integer::parseInt)
+                .reduce(DEFAULT_DELIVERY_LIMIT, (older, newer) -> newer);
+        return Math.max(2, (limit + 1) / 2);
     }
 
     static boolean acknowledgesAcrossDeliveries(Finding finding) {
@@ -62,7 +75,7 @@ final class ShareConditions {
     static boolean advancesStartOffset(Finding finding) {
         long theirs = finding.theirEntry().get("startOffset").asLong();
         long ours = finding.ourEntry().get("startOffset").asLong();
-        List<String> limit = finding.configs(finding.group().asText(), "share.delivery.count.limit").toList();
+        List<String> limit = finding.configs(finding.group().asText(), DELIVERY_LIMIT).toList();
         return theirs < ours
                 && finding.inGroup(SHARE_FETCH).findAny().isPresent()
                 && LongStream.range(Math.max(theirs, finding.logStart(finding.partition())), ours)
