@@ -8,10 +8,12 @@ use std::fmt;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use milena_xtask::files;
 use milena_xtask::release::without_package_variables;
+
+use crate::program::{git_command, output_of};
 
 /// The crates that decide commitment, election, truncation and fencing.
 const DEFAULT_CRATES: [&str; 4] = ["replica", "raft", "controller", "txn"];
@@ -34,7 +36,7 @@ enum Selection {
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (selection, crates) = parse(arguments)?;
-    let copy = SourceCopy::restore(&files::root())?;
+    let copy = SourceCopy::restore()?;
     match &selection {
         Selection::Change { against } => {
             let base = copy.write_diff(against)?;
@@ -135,7 +137,6 @@ fn shuffled(lines: &str, seed: u64) -> Vec<&str> {
 
 /// The files of a checkout that git does not ignore, with their uncommitted changes.
 struct SourceCopy {
-    checkout: PathBuf,
     dir: PathBuf,
     /// The id of git's tree object with these files.
     tree: String,
@@ -144,8 +145,8 @@ struct SourceCopy {
 
 impl SourceCopy {
     /// Rewrites only the files that differ, so that cargo rebuilds only those.
-    fn restore(checkout: &Path) -> Result<SourceCopy, String> {
-        let dir = checkout.join("target/mutants");
+    fn restore() -> Result<SourceCopy, String> {
+        let dir = files::root().join("target/mutants");
         let sources = dir.join("sources");
         fs::create_dir_all(&sources).map_err(at(&sources))?;
         let lock = File::create(dir.join("lock")).map_err(at(&dir))?;
@@ -153,7 +154,7 @@ impl SourceCopy {
             .map_err(|error| format!("another run uses {}: {error}", dir.display()))?;
         // Separate index files leave the user's staged changes alone.
         let with_index = |name: &str| {
-            let mut git = git(checkout);
+            let mut git = git_command();
             git.env("GIT_INDEX_FILE", dir.join(name));
             git
         };
@@ -164,7 +165,6 @@ impl SourceCopy {
         update.arg("--work-tree").arg(&sources);
         output_of(update.args(["read-tree", "--reset", "-u", &tree]))?;
         Ok(SourceCopy {
-            checkout: checkout.into(),
             dir,
             tree,
             _lock: lock,
@@ -177,14 +177,14 @@ impl SourceCopy {
 
     /// Returns the id and the subject of the commit with which the files were compared.
     fn write_diff(&self, against: &str) -> Result<String, String> {
-        let base = output_of(git(&self.checkout).args(["merge-base", "HEAD", against]))?;
-        let mut diff = git(&self.checkout);
+        let base = output_of(git_command().args(["merge-base", "HEAD", against]))?;
+        let mut diff = git_command();
         diff.args(["diff-tree", "--patch", "--find-renames", "--output"]);
         output_of(
             diff.arg(self.diff_file())
                 .args([&base, &self.tree, "--", "*.rs"]),
         )?;
-        output_of(git(&self.checkout).args(["log", "-1", "--format=%h (%s)", &base]))
+        output_of(git_command().args(["log", "-1", "--format=%h (%s)", &base]))
     }
 
     fn cargo_mutants(&self, krate: &str) -> Command {
@@ -268,26 +268,6 @@ impl fmt::Display for Tally {
             self.timed_out,
             self.unviable
         )
-    }
-}
-
-fn git(checkout: &Path) -> Command {
-    let mut git = Command::new("git");
-    git.current_dir(checkout);
-    git
-}
-
-fn output_of(command: &mut Command) -> Result<String, String> {
-    match command.stderr(Stdio::inherit()).output() {
-        Ok(output) if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).trim().into())
-        }
-        Ok(output) => Err(format!(
-            "{}: {}",
-            command.get_program().display(),
-            output.status
-        )),
-        Err(error) => Err(format!("{}: {error}", command.get_program().display())),
     }
 }
 

@@ -22,19 +22,43 @@ pub fn run(package: &str, options: &[&str], arguments: &[String]) -> Result<(), 
     }
 }
 
+/// Runs git, and returns the nonempty lines of its output.
 pub fn git(arguments: &[&str]) -> Result<Vec<String>, String> {
-    let mut git = Command::new("git");
-    output_lines(git.args(["-c", "core.quotePath=false"]).args(arguments))
+    output_lines(git_command().args(arguments))
 }
 
-/// Returns the nonempty lines of a command that has to succeed.
+/// For callers that need more than arguments, such as an environment variable.
+pub fn git_command() -> Command {
+    let mut git = Command::new("git");
+    git.args(["-c", "core.quotePath=false"]);
+    git
+}
+
+/// Like [`output_of`], but returns the nonempty lines.
 pub fn output_lines(command: &mut Command) -> Result<Vec<String>, String> {
-    let output = command.current_dir(files::root()).output();
-    let output = output.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
+    let text = output_of(command)?;
     let lines = text.lines().filter(|line| !line.is_empty());
     Ok(lines.map(str::to_owned).collect())
+}
+
+/// Returns the output of a command that has to succeed, without the last line break. The command runs in the project's
+/// folder, unless it has a working directory of its own.
+pub fn output_of(command: &mut Command) -> Result<String, String> {
+    if command.get_current_dir().is_none() {
+        command.current_dir(files::root());
+    }
+    let program = command.get_program().display().to_string();
+    let output = command
+        .output()
+        .map_err(|error| format!("{program}: {error}"))?;
+
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout)
+            .trim_end_matches('\n')
+            .to_owned())
+    } else if output.stderr.is_empty() {
+        Err(format!("{program}: {}", output.status))
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
 }
