@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, TopicPartition};
-use milena_client::configs::{BROKER, DESCRIBED_TOPICS_MAX, Detail, TOPIC, describe_request};
+use milena_client::configs::{BROKER, Detail, describe_request, describe_topics_requests};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
@@ -334,8 +334,7 @@ async fn topic_configs(
     deadline: Instant,
 ) -> TopicConfigs {
     let mut described = BTreeMap::new();
-    for names in names.chunks(DESCRIBED_TOPICS_MAX) {
-        let request = describe_request(TOPIC, names, Some(&TOPIC_KEYS), Detail::Synonyms);
+    for request in describe_topics_requests(&names, Some(&TOPIC_KEYS), Detail::Synonyms) {
         for result in call(connection, &request, deadline).await?.results {
             described.insert(result.resource_name.clone(), configs(result));
         }

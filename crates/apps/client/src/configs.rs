@@ -17,7 +17,7 @@ pub const TOPIC: i8 = 2;
 /// The resource type of brokers. The empty name stands for the cluster-wide defaults.
 pub const BROKER: i8 = 4;
 /// A broker limits the size of a DescribeConfigs request and of its response. So many topics fit with any memory budget.
-pub const DESCRIBED_TOPICS_MAX: usize = 5_000;
+const DESCRIBED_TOPICS_MAX: usize = 5_000;
 
 /// What a description has for each key. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +46,18 @@ pub fn describe_request(
     }
 }
 
+/// Divides any number of topics into requests that a broker accepts.
+pub fn describe_topics_requests(
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+    detail: Detail,
+) -> Vec<DescribeConfigsRequest> {
+    let chunks = names.chunks(DESCRIBED_TOPICS_MAX);
+    chunks
+        .map(|names| describe_request(TOPIC, names, keys, detail))
+        .collect()
+}
+
 /// Describes any number of topics. Their errors are left in the results.
 pub async fn describe_topics(
     client: &mut Client,
@@ -54,8 +66,7 @@ pub async fn describe_topics(
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResult>, Error> {
     let mut results = Vec::new();
-    for names in names.chunks(DESCRIBED_TOPICS_MAX) {
-        let request = describe_request(TOPIC, names, keys, detail);
+    for request in describe_topics_requests(names, keys, detail) {
         let response = client.call("describeConfigs", Target::Any, &request).await;
         results.extend(response?.results);
     }
