@@ -83,11 +83,20 @@ fn test_name(file: &TextFile, below: &[&str]) -> Option<String> {
     let (_, signature) = item[0].split_once("fn ")?;
     let (name, rest) = signature.split_once('(')?;
     let is_test = header.contains(&"#[test]") || header.contains(&"#[tokio::test]");
-    let is_ignored = header.iter().any(|line| line.starts_with("#[ignore"));
+    let is_ignored = header.iter().any(|line| may_ignore(line));
     let is_part = path.starts_with(INTEROP_PARTS)
         && name.starts_with("run")
         && rest == ") -> Result<(), String> {";
     ((is_test && !is_ignored) || is_part).then(|| format!("`{path}` {name}"))
+}
+
+/// Whether an attribute skips its test, always or in some builds. An attribute of several lines needs no check, because
+/// its second line already ends the search for the test.
+fn may_ignore(line: &str) -> bool {
+    let mut arguments = line.split(',').map(str::trim_start);
+    let is_conditional =
+        line.starts_with("#[cfg_attr(") && arguments.any(|argument| argument.starts_with("ignore"));
+    is_conditional || line.starts_with("#[ignore")
 }
 
 #[cfg(test)]
@@ -148,6 +157,14 @@ mod tests {
             ("p.rs", "fn helper() {}"),
             ("p.rs", "\n#[test]\nfn a() {}"),
             ("p.rs", "#[test]\n#[ignore = \"slow\"]\nfn a() {}"),
+            (
+                "p.rs",
+                "#[test]\n#[cfg_attr(unix, ignore = \"slow\")]\nfn a() {}",
+            ),
+            (
+                "p.rs",
+                "#[test]\n#[cfg_attr(\nunix,\nignore = \"slow\"\n)]\nfn a() {}",
+            ),
             ("p.rs", "pub fn run() -> Result<(), String> {"),
             ("p.rs", ""),
             ("notes.txt", "> start"),
