@@ -9,6 +9,7 @@ use milena_records::{
     check_mirrored, check_replicated, crc32c, encode_messages, marker_batch, retain_records,
     split_first, write_mirrored,
 };
+use milena_testkit::layout;
 
 pub const NOW: Timestamp = Timestamp(1_700_000_000_000);
 const LIMITS: Limits = Limits {
@@ -54,11 +55,11 @@ pub fn repair_checksums(mut bytes: &mut [u8]) {
         let (batch, rest) = bytes.split_at_mut(size);
         if magic < 2 {
             let mut crc = OldCrc::new();
-            crc.update(&batch[16..]);
-            batch[12..16].copy_from_slice(&crc.sum().to_be_bytes());
+            crc.update(&batch[layout::old_message::CRC.end..]);
+            batch[layout::old_message::CRC].copy_from_slice(&crc.sum().to_be_bytes());
         } else if size >= HEADER_BYTES {
-            let crc = crc32c(&batch[21..]);
-            batch[17..21].copy_from_slice(&crc.to_be_bytes());
+            let crc = crc32c(&batch[layout::CRC.end..]);
+            batch[layout::CRC].copy_from_slice(&crc.to_be_bytes());
         }
         bytes = rest;
     }
@@ -84,7 +85,7 @@ pub fn read(input: &[u8]) -> bool {
         return false;
     };
     let mut bytes = batch.to_vec();
-    bytes[8..LOG_OVERHEAD_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
+    bytes[layout::LENGTH].copy_from_slice(&(length as u32).to_be_bytes());
     repair_checksums(&mut bytes);
 
     let bytes = Bytes::from(bytes);

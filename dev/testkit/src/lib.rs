@@ -1,13 +1,14 @@
 //! Shared test utilities: transcript tests of state machines ([`check`]), seeded cases ([`for_each_seed`]), temporary
-//! directories, memory measurement ([`peak_memory`]), child processes ([`Process`]), and a checker of client histories
-//! ([`history`]).
+//! directories, memory measurement ([`peak_memory`]), child processes ([`Process`]), a checker of client histories
+//! ([`history`]), and the positions of fields in batches and indexes ([`layout`]).
 //!
-//! This crate is independent of Kafka and is only a dev-dependency. A crate's transcripts are in its
-//! `tests/transcripts`.
+//! This crate does not use the code that it helps to test, and is only a dev-dependency. A crate's transcripts are in
+//! its `tests/transcripts`.
 #![forbid(unsafe_code)]
 
 mod command;
 pub mod history;
+pub mod layout;
 mod memory;
 mod ports;
 mod process;

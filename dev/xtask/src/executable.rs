@@ -11,6 +11,8 @@ use crate::release::GLIBC_MINOR;
 /// The load commands of a Mach-O file end within this many bytes.
 const HEADER_BYTES_MAX: u64 = 64 * 1024;
 const ELF_64: &[u8] = b"\x7fELF\x02\x01";
+/// The position of `e_machine` in the header.
+const ELF_MACHINE_FIELD: std::ops::Range<usize> = 18..20;
 const ELF_MACHINES: [(&str, [u8; 2]); 2] = [("linux/amd64", [62, 0]), ("linux/arm64", [183, 0])];
 /// `MH_MAGIC_64` and `CPU_TYPE_ARM64`.
 const MACH_O_ARM64: &[u8] = b"\xcf\xfa\xed\xfe\x0c\0\0\x01";
@@ -62,7 +64,9 @@ fn platform_of(header: &[u8]) -> Option<&'static str> {
     if header.starts_with(MACH_O_ARM64) {
         return Some(macos::PLATFORM);
     }
-    let machine = header.get(18..20).filter(|_| header.starts_with(ELF_64))?;
+    let machine = header
+        .get(ELF_MACHINE_FIELD)
+        .filter(|_| header.starts_with(ELF_64))?;
     let found = ELF_MACHINES.iter().find(|(_, known)| known == machine);
     found.map(|(platform, _)| *platform)
 }
@@ -87,7 +91,8 @@ mod tests {
     #[test]
     fn a_program_belongs_to_one_platform() {
         let mut elf = [ELF_64, &[0; 14]].concat();
-        elf[18] = 183;
+        let em_aarch64 = 183u16;
+        elf[ELF_MACHINE_FIELD].copy_from_slice(&em_aarch64.to_le_bytes());
         assert_eq!(check_header(&elf, "linux/arm64"), Ok(()));
         assert!(check_header(&elf, "linux/amd64").is_err());
         assert!(check_header(&elf, macos::PLATFORM).is_err());

@@ -3,17 +3,11 @@
 use bytes::Bytes;
 use milena_base::{ErrorCode, Prng};
 use milena_records::{BatchHeader, Codec, Compression, HEADER_BYTES};
+use milena_testkit::layout;
 
 use crate::node::NodeDir;
 use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, batch, produce};
 
-const LENGTH: usize = 8;
-const MAGIC: usize = 16;
-const CRC: usize = 17;
-const ATTRIBUTES: usize = 21;
-const LAST_DELTA: usize = 23;
-const BASE_TIMESTAMP: usize = 27;
-const COUNT: usize = 57;
 const NOW: i64 = 1_700_000_000_000;
 
 fn valid_batch() -> Vec<u8> {
@@ -29,7 +23,7 @@ fn patched(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Bytes {
 fn with_valid_crc(mut batch: Vec<u8>) -> Bytes {
     let header = BatchHeader::parse(&batch).expect("a whole header");
     let crc = header.computed_crc(&batch[HEADER_BYTES..]);
-    batch[CRC..CRC + 4].copy_from_slice(&crc.to_be_bytes());
+    batch[layout::CRC].copy_from_slice(&crc.to_be_bytes());
     batch.into()
 }
 
@@ -44,7 +38,7 @@ const TOO_LATE: &[ErrorCode] = &[ErrorCode::InvalidTimestamp];
 
 fn bad_frames() -> Vec<Case> {
     let mut wrong_crc = valid_batch();
-    wrong_crc[CRC] ^= 1;
+    wrong_crc[layout::CRC.start] ^= 1;
     let mut flipped = valid_batch();
     *flipped.last_mut().expect("bytes") ^= 0x10;
     let two_gib = [0x7f, 0xff, 0xff, 0xff];
@@ -57,19 +51,39 @@ fn bad_frames() -> Vec<Case> {
         ("two batches", valid_batch().repeat(2).into(), INVALID),
         ("wrong CRC", wrong_crc.into(), CORRUPT),
         ("a bit flipped in a record", flipped.into(), CORRUPT),
-        ("magic 0", patched(valid_batch(), MAGIC, &[0]), EITHER),
-        ("magic 1", patched(valid_batch(), MAGIC, &[1]), EITHER),
-        ("magic 3", patched(valid_batch(), MAGIC, &[3]), EITHER),
-        ("magic -1", patched(valid_batch(), MAGIC, &[0xff]), EITHER),
-        ("length 0", patched(valid_batch(), LENGTH, &[0; 4]), EITHER),
+        (
+            "magic 0",
+            patched(valid_batch(), layout::MAGIC, &[0]),
+            EITHER,
+        ),
+        (
+            "magic 1",
+            patched(valid_batch(), layout::MAGIC, &[1]),
+            EITHER,
+        ),
+        (
+            "magic 3",
+            patched(valid_batch(), layout::MAGIC, &[3]),
+            EITHER,
+        ),
+        (
+            "magic -1",
+            patched(valid_batch(), layout::MAGIC, &[0xff]),
+            EITHER,
+        ),
+        (
+            "length 0",
+            patched(valid_batch(), layout::LENGTH.start, &[0; 4]),
+            EITHER,
+        ),
         (
             "length -1",
-            patched(valid_batch(), LENGTH, &[0xff; 4]),
+            patched(valid_batch(), layout::LENGTH.start, &[0xff; 4]),
             EITHER,
         ),
         (
             "length 2 GiB",
-            patched(valid_batch(), LENGTH, &two_gib),
+            patched(valid_batch(), layout::LENGTH.start, &two_gib),
             EITHER,
         ),
     ]
@@ -81,16 +95,20 @@ fn bad_contents() -> Vec<Case> {
     let large = batch(&[&vec![b'x'; 1_100_000]], NOW, Codec::NONE);
     let late = patched(
         valid_batch(),
-        BASE_TIMESTAMP,
+        layout::BASE_TIMESTAMP.start,
         &(NOW + 1_000_000_000_000).to_be_bytes(),
     );
     let max = [0x7f, 0xff, 0xff, 0xff];
-    let with_codec = |codec| patched(valid_batch(), ATTRIBUTES, &[0, codec]);
-    let with_count = |count: &[u8; 4]| patched(valid_batch(), COUNT, count);
+    let with_codec = |codec| patched(valid_batch(), layout::ATTRIBUTES.start, &[0, codec]);
+    let with_count = |count: &[u8; 4]| patched(valid_batch(), layout::RECORD_COUNT.start, count);
     vec![
         (
             "control",
-            patched(valid_batch(), ATTRIBUTES, &[0, 0x20]),
+            patched(
+                valid_batch(),
+                layout::ATTRIBUTES.start,
+                &[0, layout::CONTROL_FLAG],
+            ),
             INVALID,
         ),
         ("gzip that is none", with_codec(1), EITHER),
@@ -109,12 +127,16 @@ fn bad_contents() -> Vec<Case> {
         ("count 2^31", with_count(&max), INVALID),
         (
             "last delta",
-            patched(valid_batch(), LAST_DELTA, &[0, 0, 0, 9]),
+            patched(
+                valid_batch(),
+                layout::LAST_OFFSET_DELTA.start,
+                &[0, 0, 0, 9],
+            ),
             INVALID,
         ),
         (
             "last delta -1",
-            patched(valid_batch(), LAST_DELTA, &[0xff; 4]),
+            patched(valid_batch(), layout::LAST_OFFSET_DELTA.start, &[0xff; 4]),
             INVALID,
         ),
         (
@@ -185,7 +207,8 @@ fn batches_with_random_bits_break_nothing() {
             let values: [&[u8]; 2] = [&[b'a'; 100], b"0123456789"];
             let mut bytes = batch(&values, NOW, Codec::of(compression)).to_vec();
             // Skip the length and magic, without which the bytes would not be a batch.
-            let at = ATTRIBUTES + prng.below((bytes.len() - ATTRIBUTES) as u64) as usize;
+            let at = layout::ATTRIBUTES.start
+                + prng.below((bytes.len() - layout::ATTRIBUTES.start) as u64) as usize;
             bytes[at] ^= 1 << prng.below(8);
             match wire.produce("bits", with_valid_crc(bytes), 1).error_code {
                 0 => accepted += 1,

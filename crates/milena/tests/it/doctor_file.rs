@@ -12,6 +12,7 @@ use milena_protocol::{
     ZkMigrationStateRecord,
 };
 use milena_records::Codec;
+use milena_testkit::layout;
 
 use crate::doctor::{doctor, single_node};
 use crate::node::NodeDir;
@@ -199,8 +200,8 @@ fn with_metadata(records: &[MetadataRecord]) -> NodeDir {
         .collect();
     let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
     let mut bytes = batch(&values, 0, Codec::NONE).to_vec();
-    // The leader epoch, which the checksum does not cover.
-    bytes[12..16].copy_from_slice(&1i32.to_be_bytes());
+    // The checksum does not cover this field.
+    bytes[layout::LEADER_EPOCH].copy_from_slice(&1i32.to_be_bytes());
 
     let segment = metadata_partition_dir(&node_dir.data()).join("00000000000000000000.log");
     fs::write(segment, bytes).unwrap();

@@ -8,6 +8,7 @@ use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::{DescribeConfigsRequest, ProduceRequest};
 use milena_records::{Codec, Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, crc32c};
 use milena_testkit::free_ports;
+use milena_testkit::layout;
 
 use crate::console::request;
 use crate::node::{Node, NodeDir};
@@ -69,9 +70,9 @@ fn batch_with_largest_window() -> Bytes {
     bytes.extend(block_header(0, LAST));
 
     let length = (bytes.len() - LOG_OVERHEAD_BYTES) as i32;
-    bytes[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = crc32c(&bytes[21..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes[layout::LENGTH].copy_from_slice(&length.to_be_bytes());
+    let crc = crc32c(&bytes[layout::CRC.end..]);
+    bytes[layout::CRC].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use milena_protocol::MetadataRequest;
 use milena_records::Codec;
+use milena_testkit::layout;
 
 use crate::node::{NodeDir, TIMEOUT};
 use crate::wire::{Wire, batch};
@@ -40,7 +41,8 @@ fn assert_intact(wire: &mut Wire) {
 fn a_torn_segment_is_cut_back_to_what_was_acknowledged() {
     let torn = batch(&[&[b't'; 3000]], NOW, Codec::NONE);
     let mut flipped = torn.to_vec();
-    flipped[100] ^= 1;
+    let inside_value = layout::RECORDS + 39;
+    flipped[inside_value] ^= 1;
     // A batch's first bytes, a batch without its last byte, one with a flipped bit, a page of zeros.
     let tails = [
         torn[..30].to_vec(),

@@ -9,6 +9,7 @@ use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{DeleteRecordsRequest, DescribeProducersRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
+use milena_testkit::layout;
 
 use crate::cluster::until;
 use crate::node::{Node, NodeDir};
@@ -407,7 +408,8 @@ fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
     write_offloaded(&mut wire);
     let objects = objects(&node_dir.path().join("store"), ".log");
     let mut bytes = fs::read(&objects[0]).unwrap();
-    bytes[100] ^= 1;
+    let inside_first_batch = layout::RECORDS + 39;
+    bytes[inside_first_batch] ^= 1;
     fs::write(&objects[0], bytes).unwrap();
     fs::remove_file(&objects[3]).unwrap();
     let missing: i64 = objects[3].file_name().unwrap().to_str().unwrap()[..20]

@@ -10,6 +10,7 @@ use milena_base::ErrorCode;
 use milena_connection::call;
 use milena_records::Codec;
 use milena_testkit::free_ports;
+use milena_testkit::layout;
 use milena_tls::{Certificate, ClientTls};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
@@ -159,9 +160,9 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
     assert_eq!(partitions.len(), sizes.len());
     for data in partitions {
         let expected = &sent[data.partition_index as usize];
-        // The broker sets the leader epoch, which ends at byte 16.
+        // The broker sets the leader epoch.
         assert!(
-            bytes(data)[16..] == expected[16..],
+            bytes(data)[layout::LEADER_EPOCH.end..] == expected[layout::LEADER_EPOCH.end..],
             "{}",
             data.partition_index
         );

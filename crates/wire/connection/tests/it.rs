@@ -14,6 +14,9 @@ use milena_protocol::{
     MetadataResponse, ProduceRequest, Records, Request,
 };
 
+/// A request begins with four bytes of length, two of the API key, and two of the version.
+const VERSION_LOW_BYTE: usize = 7;
+
 fn supports(api: ApiKey, version: i16) -> bool {
     api.has_version(version)
 }
@@ -98,7 +101,7 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
     let mut bytes = call::encode(&ApiVersionsRequest::default(), 0, 9, None)
         .unwrap()
         .to_vec();
-    bytes[7] = 99; // version 99
+    bytes[VERSION_LOW_BYTE] = 99;
     connection.read_buffer().put_slice(&bytes);
     let incoming = next_request(&mut connection).unwrap();
     assert!(incoming.unsupported_version);
@@ -271,7 +274,7 @@ fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
         let mut unsupported = call::encode(&MetadataRequest::default(), 12, 3, None)
             .unwrap()
             .to_vec();
-        unsupported[7] = 99; // version 99
+        unsupported[VERSION_LOW_BYTE] = 99;
         connection.read_buffer().put_slice(&unsupported);
         assert!(next_request(connection).is_none());
     });

@@ -287,7 +287,8 @@ mod tests {
             ErrorCode::InvalidRecord
         );
         let mut flipped = good.to_vec();
-        flipped[65] ^= 1;
+        let inside_records = HEADER_BYTES + 4;
+        flipped[inside_records] ^= 1;
         assert_eq!(code(flipped.into(), 0), ErrorCode::CorruptMessage);
         let mut short = BatchHeader::parse(&good).unwrap();
         short.set_last_offset_delta(2);

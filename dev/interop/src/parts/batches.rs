@@ -11,6 +11,7 @@ use milena_records::{
     Batch, BatchBuilder, BatchHeader, CheckOptions, Codec, Compression, HEADER_BYTES, Limits,
     NewRecord, Record, TimestampType, check, compress, decompress,
 };
+use milena_testkit::layout;
 
 use super::java;
 
@@ -254,11 +255,11 @@ fn mutate(bytes: &mut Vec<u8>, prng: &mut Prng) {
 
 /// Fixes the length and the CRC.
 fn with_valid_crc(mut bytes: Vec<u8>) -> Bytes {
-    let length = (bytes.len() - 12) as i32;
-    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    let length = (bytes.len() - layout::LENGTH.end) as i32;
+    bytes[layout::LENGTH].copy_from_slice(&length.to_be_bytes());
     let header = BatchHeader::parse(&bytes).expect("a header");
     let crc = header.computed_crc(&bytes[HEADER_BYTES..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes[layout::CRC].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }
 

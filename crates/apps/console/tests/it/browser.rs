@@ -105,7 +105,7 @@ impl Browser {
         stream.read_to_end(&mut received).expect("a whole answer");
         let received = String::from_utf8(received).expect("text");
         let (head, text) = received.split_once("\r\n\r\n").expect("a head");
-        let status = head[9..12].parse().expect("a status");
+        let status = head["HTTP/1.1 ".len()..][..3].parse().expect("a status");
         let is_chunked = head.to_lowercase().contains("transfer-encoding: chunked");
         let text = if is_chunked {
             decode_chunked(text)

@@ -12,6 +12,7 @@ use milena_coordinator::{
     Response, build_batch,
 };
 use milena_records::{Codec, Compression};
+use milena_testkit::layout;
 use toy::{Toy, ToyOperation, ToyResponse};
 
 const SHARD: i32 = 3;
@@ -580,7 +581,7 @@ fn records_round_trip_through_batches() {
         assert!(read.iter().all(|record| record.producer_id == -1));
         assert!(read_all(bytes.slice(..70)).is_ok_and(|r| r.is_empty()));
         let mut corrupted = bytes.to_vec();
-        corrupted[16] = 1;
+        corrupted[layout::MAGIC] = 1;
         assert!(read_all(corrupted.into()).is_err());
     }
 }

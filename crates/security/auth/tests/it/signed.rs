@@ -55,8 +55,9 @@ impl Issuer {
     }
 
     fn keys(&self, id: &str) -> Vec<u8> {
-        let point = self.0.der_bytes();
-        let [x, y] = [&point[1..33], &point[33..]].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
+        let (_point_format, coordinates) = self.0.der_bytes().split_first().unwrap();
+        let (x, y) = coordinates.split_at(coordinates.len() / 2);
+        let [x, y] = [x, y].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
         let key = json!({"kty": "EC", "crv": "P-256", "kid": id, "use": "sig", "x": x, "y": y});
         let shared = json!({"kty": "oct", "kid": "shared", "k": "c2VjcmV0"});
         json!({"keys": [shared, key]}).to_string().into_bytes()

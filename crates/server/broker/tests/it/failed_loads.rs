@@ -8,6 +8,7 @@ use std::sync::Arc;
 use milena_base::ErrorCode;
 use milena_disk::OsDisk;
 use milena_protocol::*;
+use milena_testkit::layout::{self, low_byte};
 use milena_testkit::temp_dir;
 
 use crate::keys::{create_topic_on, set_config, timed_request};
@@ -143,15 +144,17 @@ fn a_flipped_bit_costs_only_its_batch() {
 
 #[test]
 fn a_wrong_length_costs_only_its_batch() {
-    check_repair(|batches| batches[0][9] ^= 1, &[0]);
-    check_repair(|batches| batches[5][9] ^= 1, &[5]);
+    const HIGH_BYTE: usize = layout::LENGTH.start + 1;
+    check_repair(|batches| batches[0][HIGH_BYTE] ^= 1, &[0]);
+    check_repair(|batches| batches[5][HIGH_BYTE] ^= 1, &[5]);
 }
 
 #[test]
 fn a_wrong_base_offset_costs_only_its_batch() {
-    check_repair(|batches| batches[1][7] = 5, &[1]);
-    check_repair(|batches| batches[3][7] = 1, &[3]);
-    check_repair(|batches| batches[5][5] = 1, &[5]);
+    const LOW_BYTE: usize = low_byte(layout::BASE_OFFSET);
+    check_repair(|batches| batches[1][LOW_BYTE] = 5, &[1]);
+    check_repair(|batches| batches[3][LOW_BYTE] = 1, &[3]);
+    check_repair(|batches| batches[5][LOW_BYTE - 2] = 1, &[5]);
 }
 
 #[test]

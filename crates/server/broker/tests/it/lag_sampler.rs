@@ -12,6 +12,7 @@ use milena_protocol::offset_commit_request::{
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
+use milena_testkit::layout;
 
 use crate::keys::{create_topic_on, decode_call, register_other_broker};
 use crate::memory::{Producer, TOPIC, begin_transaction, create_coordinators, create_topic};
@@ -369,7 +370,7 @@ fn respond_with_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     }
     let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIMESTAMP));
     let mut bytes = marker.unwrap().to_bytes().to_vec();
-    bytes[..8].copy_from_slice(&(REMOTE_END_OFFSET - 1).to_be_bytes());
+    bytes[layout::BASE_OFFSET].copy_from_slice(&(REMOTE_END_OFFSET - 1).to_be_bytes());
     remote_fetch_response(Records::Bytes(bytes.into()), 0)
 }
 

@@ -1,11 +1,14 @@
 //! The rules for a produce request, one by one.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Offset, Prng, Timestamp};
 use milena_records::{
     Batch, BatchBuilder, CheckOptions, Codec, Compression, Limits, NewRecord, Rejected,
     TimestampType, ValidBatch, check,
 };
+use milena_testkit::layout::{self, low_byte};
 
 use crate::{NOW, patched, plain, resealed, sample};
 
@@ -34,15 +37,15 @@ fn a_produce_request_needs_exactly_one_batch_of_format_2() {
         ErrorCode::InvalidRecord
     );
     for magic in [0, 1] {
-        let old = patched(&two_records(), |bytes| bytes[16] = magic);
+        let old = patched(&two_records(), |bytes| bytes[layout::MAGIC] = magic);
         assert_eq!(code(old), ErrorCode::InvalidRecord);
     }
     assert_eq!(
-        code(patched(&two_records(), |bytes| bytes[16] = 3)),
+        code(patched(&two_records(), |bytes| bytes[layout::MAGIC] = 3)),
         ErrorCode::CorruptMessage
     );
     let mut tiny = good.to_vec();
-    tiny[8..12].copy_from_slice(&13i32.to_be_bytes());
+    tiny[layout::LENGTH].copy_from_slice(&13i32.to_be_bytes());
     assert_eq!(code(tiny), ErrorCode::CorruptMessage);
 }
 
@@ -57,7 +60,8 @@ fn an_incomplete_batch_after_the_first_one_is_ignored() {
 #[test]
 fn a_changed_byte_in_a_batch_is_refused() {
     let good = two_records().to_bytes();
-    for at in (17..good.len()).filter(|at| !(53..61).contains(at)) {
+    let sequence_and_count = layout::BASE_SEQUENCE.start..layout::RECORD_COUNT.end;
+    for at in (layout::CRC.start..good.len()).filter(|at| !sequence_and_count.contains(at)) {
         let mut bytes = good.to_vec();
         bytes[at] ^= 0x10;
         assert_eq!(code(bytes), ErrorCode::CorruptMessage, "byte {at}");
@@ -66,33 +70,49 @@ fn a_changed_byte_in_a_batch_is_refused() {
 
 #[test]
 fn invalid_batch_headers_of_clients_are_refused() {
-    let set = |at: usize, value: i32| {
+    let set = |field: Range<usize>, value: i32| {
         patched(&two_records(), |bytes| {
-            bytes[at..at + 4].copy_from_slice(&value.to_be_bytes())
+            bytes[field].copy_from_slice(&value.to_be_bytes())
         })
     };
-    assert_eq!(code(set(57, 0)), ErrorCode::InvalidRecord, "no records");
-    assert_eq!(code(set(57, -1)), ErrorCode::InvalidRecord);
     assert_eq!(
-        code(set(57, 3)),
+        code(set(layout::RECORD_COUNT, 0)),
+        ErrorCode::InvalidRecord,
+        "no records"
+    );
+    assert_eq!(
+        code(set(layout::RECORD_COUNT, -1)),
+        ErrorCode::InvalidRecord
+    );
+    assert_eq!(
+        code(set(layout::RECORD_COUNT, 3)),
         ErrorCode::InvalidRecord,
         "count and offsets differ"
     );
     assert_eq!(
-        code(set(23, 5)),
+        code(set(layout::LAST_OFFSET_DELTA, 5)),
         ErrorCode::InvalidRecord,
         "offsets and count differ"
     );
-    assert_eq!(code(set(23, -3)), ErrorCode::InvalidRecord);
-    let control = patched(&two_records(), |bytes| bytes[22] |= 0x20);
+    assert_eq!(
+        code(set(layout::LAST_OFFSET_DELTA, -3)),
+        ErrorCode::InvalidRecord
+    );
+    let control = patched(&two_records(), |bytes| {
+        bytes[low_byte(layout::ATTRIBUTES)] |= layout::CONTROL_FLAG
+    });
     assert_eq!(code(control), ErrorCode::InvalidRecord);
-    let moved = patched(&two_records(), |bytes| bytes[7] = 1);
+    let moved = patched(&two_records(), |bytes| {
+        bytes[low_byte(layout::BASE_OFFSET)] = 1
+    });
     assert_eq!(code(moved), ErrorCode::InvalidRecord, "base offset 1");
     let unsequenced = patched(&two_records(), |bytes| {
-        bytes[43..51].copy_from_slice(&9i64.to_be_bytes())
+        bytes[layout::PRODUCER_ID].copy_from_slice(&9i64.to_be_bytes())
     });
     assert_eq!(code(unsequenced), ErrorCode::InvalidRecord);
-    let unknown_codec = patched(&two_records(), |bytes| bytes[22] = 5);
+    let unknown_codec = patched(&two_records(), |bytes| {
+        bytes[low_byte(layout::ATTRIBUTES)] = 5
+    });
     assert_eq!(code(unknown_codec), ErrorCode::InvalidRecord);
 }
 
@@ -100,8 +120,8 @@ fn invalid_batch_headers_of_clients_are_refused() {
 fn too_small_and_too_large_record_counts_are_refused() {
     let with_count = |count: i32| {
         patched(&two_records(), |bytes| {
-            bytes[57..61].copy_from_slice(&count.to_be_bytes());
-            bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
+            bytes[layout::RECORD_COUNT].copy_from_slice(&count.to_be_bytes());
+            bytes[layout::LAST_OFFSET_DELTA].copy_from_slice(&(count - 1).to_be_bytes());
         })
     };
     assert_eq!(
@@ -226,7 +246,7 @@ fn timestamps_outside_of_the_bounds_are_refused() {
 #[test]
 fn a_wrong_largest_timestamp_is_corrected() {
     let wrong_max = patched(&two_records(), |bytes| {
-        bytes[35..43].copy_from_slice(&7i64.to_be_bytes())
+        bytes[layout::MAX_TIMESTAMP].copy_from_slice(&7i64.to_be_bytes())
     });
     let valid = check(wrong_max, &CheckOptions::default(), NOW).unwrap();
     assert_eq!(valid.max_timestamp(), NOW);
@@ -300,7 +320,7 @@ fn offsets_in_a_batch_increase_by_one_or_are_corrected() {
         builder.append_at(1, plain(b"a")).unwrap();
         builder.append_at(2, plain(b"b")).unwrap();
         let odd = patched(&builder.build(), |bytes| {
-            bytes[23..27].copy_from_slice(&1i32.to_be_bytes());
+            bytes[layout::LAST_OFFSET_DELTA].copy_from_slice(&1i32.to_be_bytes());
         });
         assert_eq!(code(odd.clone()), ErrorCode::InvalidRecord);
         let to = Compression::ALL[(compression.id() as usize + 1) % 5];
@@ -322,7 +342,7 @@ fn offsets_in_a_batch_increase_by_one_or_are_corrected() {
 fn a_batch_that_cannot_be_decompressed_is_refused() {
     for compression in &Compression::ALL[1..] {
         let mut bytes = two_records().to_bytes().to_vec();
-        bytes[22] = compression.id() as u8;
+        bytes[low_byte(layout::ATTRIBUTES)] = compression.id() as u8;
         let rejected = refused(resealed(bytes), &CheckOptions::default());
         assert_eq!(rejected.code, ErrorCode::InvalidRecord, "{compression}");
     }

@@ -6,6 +6,7 @@ use milena_records::{
     Batch, BatchBuilder, CheckOptions, Compression, HEADER_BYTES, Limits, check, check_replicated,
     compress, retain_records,
 };
+use milena_testkit::layout::{self, low_byte};
 use xxhash_rust::xxh32::xxh32;
 
 use crate::{NOW, plain, resealed};
@@ -23,7 +24,7 @@ fn content() -> Bytes {
 
 fn batch_of(compression: Compression, frame: &[u8]) -> Bytes {
     let mut bytes = [&original()[..HEADER_BYTES], frame].concat();
-    bytes[22] = compression.id() as u8;
+    bytes[low_byte(layout::ATTRIBUTES)] = compression.id() as u8;
     resealed(bytes)
 }
 

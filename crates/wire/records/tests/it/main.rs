@@ -14,6 +14,7 @@ mod scan;
 use bytes::Bytes;
 use milena_base::{Prng, Timestamp};
 use milena_records::{BatchBuilder, Compression, HEADER_BYTES, NewRecord, ValidBatch};
+use milena_testkit::layout;
 
 pub const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
@@ -57,10 +58,10 @@ pub fn patched(batch: &ValidBatch, change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
 /// Corrects the length and the CRC.
 pub fn resealed(mut bytes: Vec<u8>) -> Bytes {
     assert!(bytes.len() >= HEADER_BYTES);
-    let length = (bytes.len() - 12) as i32;
-    bytes[8..12].copy_from_slice(&length.to_be_bytes());
+    let length = (bytes.len() - layout::LENGTH.end) as i32;
+    bytes[layout::LENGTH].copy_from_slice(&length.to_be_bytes());
     let header = milena_records::BatchHeader::parse(&bytes).unwrap();
     let crc = header.computed_crc(&bytes[HEADER_BYTES..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes[layout::CRC].copy_from_slice(&crc.to_be_bytes());
     bytes.into()
 }

@@ -6,6 +6,7 @@ use milena_records::{
     Batch, BatchError, Codec, Compression, Limits, Record, TimestampType, batches,
     check_replicated, encode_messages, retain_records,
 };
+use milena_testkit::layout;
 
 /// zstd is younger than these formats.
 const CODECS: [Compression; 4] = [
@@ -108,7 +109,7 @@ fn messages_that_compaction_keeps_become_a_batch_of_format_2() {
 fn a_wrapper_with_offset_0_has_absolute_inner_offsets() {
     let (_, bytes) = sample(1, Compression::Gzip, TimestampType::CreateTime);
     let mut bytes = bytes.to_vec();
-    bytes[..8].fill(0);
+    bytes[layout::BASE_OFFSET].fill(0);
     let found: Vec<i64> = read(&bytes.into()).iter().map(|r| r.offset.0).collect();
     assert_eq!(found, [0, 1, 2, 3, 4, 5, 6, 7]);
 }
@@ -133,14 +134,15 @@ fn damaged_messages_are_refused_and_cause_no_panic() {
             let _ = batch.records(limits).count();
         }
         // The offset and the length are outside of the checksum.
-        let covered = at % bytes.len() >= 16 && compression != Compression::None;
+        let covered =
+            at % bytes.len() >= layout::old_message::CRC.end && compression != Compression::None;
         if let (true, Ok(copied)) = (covered, check_replicated(bytes)) {
             assert!(copied.is_empty(), "byte {at}");
         }
     }
     let (_, bytes) = sample(1, Compression::None, TimestampType::CreateTime);
     let mut bytes = bytes.to_vec();
-    bytes[30] ^= 1;
+    bytes[layout::old_message::KEY] ^= 1;
     let refused = check_replicated(bytes.into());
     assert!(matches!(refused, Err(BatchError::Crc { .. })));
 }

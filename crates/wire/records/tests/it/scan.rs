@@ -6,6 +6,7 @@ use milena_records::{
     Batch, BatchBuilder, Compression, Limits, NewRecord, Record, RecordError, TimestampType,
     encode_messages, retain_records,
 };
+use milena_testkit::layout;
 
 use crate::{patched, plain, sample};
 
@@ -47,7 +48,8 @@ fn a_scan_fails_on_the_same_damaged_batches() {
     let batch = sample(Compression::None, 4, &mut prng);
     for _ in 0..3000 {
         let damaged = patched(&batch, |bytes| {
-            let at = 57 + prng.below(bytes.len() as u64 - 57) as usize;
+            let first = layout::RECORD_COUNT.start;
+            let at = first + prng.below((bytes.len() - first) as u64) as usize;
             bytes[at] = prng.next_u64() as u8;
         });
         let damaged = Batch::parse(damaged).unwrap();

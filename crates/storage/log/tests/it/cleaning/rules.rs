@@ -9,6 +9,7 @@ use milena_records::{
     Batch, BatchBuilder, Compression, HEADER_BYTES, Limits, NewRecord, ValidBatch, batches,
     check_replicated,
 };
+use milena_testkit::layout;
 
 use super::{clean, clean_holding, cleaner, compacted};
 use crate::harness::*;
@@ -373,7 +374,7 @@ fn a_record_stays_if_it_shares_its_offset_with_a_superseded_one() {
     // Each record has nine bytes, of which the fourth is its offset delta.
     bytes[HEADER_BYTES + 9 + 3] = 0;
     let crc = batch.header().computed_crc(&bytes[HEADER_BYTES..]);
-    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    bytes[layout::CRC].copy_from_slice(&crc.to_be_bytes());
     let replicated = check_replicated(bytes.into()).expect("the checksum is valid");
     log.append_as_follower(&replicated, at(1_000))
         .expect("it is appended");

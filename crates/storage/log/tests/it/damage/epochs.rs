@@ -1,6 +1,7 @@
 //! A leader epoch checkpoint that contradicts the batches.
 
 use milena_base::Epoch;
+use milena_testkit::layout::{self, low_byte};
 
 use super::*;
 
@@ -24,7 +25,8 @@ fn an_epoch_that_begins_too_early_is_removed() {
 #[test]
 fn one_batch_does_not_overrule_the_checkpoint() {
     let stopped = five_batches();
-    stopped.edit(FileKind::Log, 0, |file| file[4 * batch_bytes() + 15] = 1);
+    let last_epoch = 4 * batch_bytes() + low_byte(layout::LEADER_EPOCH);
+    stopped.edit(FileKind::Log, 0, |file| file[last_epoch] = 1);
 
     assert_eq!(stopped.open().reader().epoch_for(Offset(9)), Some(Epoch(0)));
 }

@@ -1,6 +1,7 @@
 //! What the verifier finds in a segment and its indexes.
 
 use milena_log::AppendOrigin;
+use milena_testkit::layout::{self, low_byte, offset_index, time_index, txn_index};
 
 use super::*;
 
@@ -44,11 +45,11 @@ fn a_flipped_bit_in_any_byte_of_a_segment_is_found_in_steps_of_any_size() {
 #[test]
 fn each_field_of_a_header_has_its_kind_of_finding() {
     for (position, kind) in [
-        (7, DamageKind::OffsetOrder),
-        (8, DamageKind::PartialBatch),
-        (15, DamageKind::LeaderEpoch),
-        (16, DamageKind::InvalidHeader),
-        (70, DamageKind::Checksum),
+        (low_byte(layout::BASE_OFFSET), DamageKind::OffsetOrder),
+        (layout::LENGTH.start, DamageKind::PartialBatch),
+        (low_byte(layout::LEADER_EPOCH), DamageKind::LeaderEpoch),
+        (layout::MAGIC, DamageKind::InvalidHeader),
+        (layout::RECORDS + 9, DamageKind::Checksum),
     ] {
         let stopped = Stopped::new();
         stopped.edit(FileKind::Log, 10, |file| file[position] ^= 4);
@@ -101,9 +102,15 @@ fn the_index_shows_an_emptied_segment_although_gaps_are_allowed() {
 #[test]
 fn wrong_offset_and_time_indexes_are_found() {
     let stopped = Stopped::new();
-    stopped.edit(FileKind::OffsetIndex, 0, |index| index[7] ^= 1);
-    stopped.edit(FileKind::TimeIndex, 10, |index| index.truncate(12));
-    stopped.edit(FileKind::TimeIndex, 20, |index| index[5] ^= 8);
+    stopped.edit(FileKind::OffsetIndex, 0, |index| {
+        index[low_byte(offset_index::POSITION)] ^= 1
+    });
+    stopped.edit(FileKind::TimeIndex, 10, |index| {
+        index.truncate(time_index::ENTRY_BYTES)
+    });
+    stopped.edit(FileKind::TimeIndex, 20, |index| {
+        index[low_byte(time_index::TIMESTAMP) - 2] ^= 8
+    });
     let expected = [
         (DamageKind::OffsetIndex, 0..10),
         (DamageKind::TimeIndex, 10..20),
@@ -150,8 +157,15 @@ fn each_aborted_transaction_needs_its_entry() {
         assert_eq!(summaries(&stopped), []);
     }
 
-    // The version, the producer id, the first offset in both directions, and the last offset.
-    for (position, bit) in [(1, 1), (9, 1), (17, 1), (17, 2), (25, 1)] {
+    // The first offset changes in both directions.
+    for (field, bit) in [
+        (txn_index::VERSION, 1),
+        (txn_index::PRODUCER_ID, 1),
+        (txn_index::FIRST_OFFSET, 1),
+        (txn_index::FIRST_OFFSET, 2),
+        (txn_index::LAST_OFFSET, 1),
+    ] {
+        let position = low_byte(field);
         let stopped = with_transactions();
         stopped.edit(FileKind::TxnIndex, 0, |index| index[position] ^= bit);
         assert_eq!(summaries(&stopped), [(DamageKind::TxnIndex, 2..5)]);

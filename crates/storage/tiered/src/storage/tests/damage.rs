@@ -4,6 +4,7 @@ use milena_base::TopicPartition;
 use milena_disk::{read_all, replace};
 use milena_log::names::FileKind;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
+use milena_testkit::layout::{self, low_byte};
 
 use super::*;
 
@@ -67,9 +68,9 @@ fn upload(fixture: &Fixture, log: &mut Log) -> Result<SegmentMetadata, RemoteErr
 fn an_empty_segment_or_a_wrong_header_leaves_no_object() {
     let faults: [fn(&mut Vec<u8>); 4] = [
         Vec::clear,
-        |file| file[7] ^= 4,
-        |file| file[15] ^= 4,
-        |file| file[16] ^= 4,
+        |file| file[low_byte(layout::BASE_OFFSET)] ^= 4,
+        |file| file[low_byte(layout::LEADER_EPOCH)] ^= 4,
+        |file| file[layout::MAGIC] ^= 4,
     ];
     for fault in faults {
         let fixture = Fixture::new(settings(0, MIB));
