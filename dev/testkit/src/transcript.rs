@@ -12,6 +12,9 @@
 //! A line that starts with `>` is a command to the state machine, and the following lines are its expected output.
 //! Lines that start with `#` are comments. `UPDATE=1 cargo test` rewrites the output; review the diff before
 //! committing.
+//!
+//! Most commands have the form `name word … key=value …` ([`crate::Command`]). The module that executes a transcript's
+//! commands explains their notation and that of their output.
 
 use std::fmt::Write as _;
 use std::fs;

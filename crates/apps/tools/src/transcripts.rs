@@ -1,4 +1,7 @@
 //! Tests of parsers and tables, with text files in `tests/transcripts`.
+//!
+//! Each test describes its own commands. Lines of a table are enclosed in `|`, so that trailing spaces are visible.
+//! `taken` means that a tool accepts its flags.
 
 use std::collections::{BTreeMap, BTreeSet};
 

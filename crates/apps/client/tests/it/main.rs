@@ -1,4 +1,7 @@
 //! Transcript tests of the assignors, and tests of clients against a scripted broker.
+//!
+//! In a transcript, `topic`, `member` and `gone` change the group. An assignor's name runs it, and prints the
+//! partitions that each member then owns. `t:0` is partition 0 of the topic `t`.
 
 mod configs;
 mod consuming;

@@ -1,4 +1,22 @@
 //! The commands of a transcript, one on each line, and the text of their results.
+//!
+//! A command prints its response, and then the records that the controller has decided on. If a command has a syntax of
+//! its own, its function describes it.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `t-0` | Partition 0 of the topic `t` |
+//! | `assign=1:2,2:3` | Two partitions, with the replicas 1 and 2, and 2 and 3 |
+//! | `@t`, `@acl1`, `@token0` | The generated id of a topic, an ACL or a delegation token |
+//! | `dirs=A`, `incarnation=i2` | Names that stand for ids, also in the output |
+//! | `brief …`, `logged …`, `response …` | Shows a command without records, as log lines, or with all fields |
+//! | `+ TOPIC_RECORD v0 {…}` | A metadata record, with its version |
+//! | `! …` | A notice for the operator |
+//! | `2.5s: …` | A log line, with its time during `run` |
+//! | `epoch=2/3` | The leader epoch and the partition epoch |
+//! | `elr`, `last_elr` | The eligible leader replicas, and the last known ones (KIP-966) |
+//! | `1 partition(s) × 2 key=value (3)` | A new topic's replication factor, and a config with its source's code |
+//! | `2:t NONE`, `4:1 NONE` | The error code for the configs of the topic `t`, or of broker 1 |
 
 mod acls;
 mod context;

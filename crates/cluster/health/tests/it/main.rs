@@ -1,4 +1,8 @@
 //! Runs the transcripts. Those of the diagnosis are the controller's, because they need its metadata.
+//!
+//! The node under test is broker 1. `@1000` before a command sets the clock to 1,000 ms. `dir append appended` starts
+//! and completes an append, and then checks the log directory; `sync` and `synced` do the same for a sync. The numbers
+//! after `writable` and `is-successor` stand for log directories of broker 2.
 
 mod new_addresses;
 mod peers;
@@ -58,7 +62,6 @@ impl Script {
         }
     }
 
-    /// A line may begin with `@` and the time in milliseconds.
     fn run(&mut self, line: &str) -> String {
         let mut words: Vec<&str> = line.split_whitespace().collect();
         if let Some(time) = words[0].strip_prefix('@') {

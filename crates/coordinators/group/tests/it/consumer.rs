@@ -1,4 +1,13 @@
 //! Transcript support for consumer groups (KIP-848): parses commands and formats records and responses.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `beat` | A ConsumerGroupHeartbeat request |
+//! | `1-0`, `1-0@2` | Partition 0 of the topic with the id 1, and the epoch in which it was assigned |
+//! | `write target g a […]` | The target assignment of the member `a` |
+//! | `write current g a 3 before=2` | Its current assignment, with its member epoch and the previous one |
+//! | `state=0`, `1`, `2` | The member is stable, has to revoke partitions, or waits for others to release some |
+//! | `has=[…] revoked=[…]` | Its assigned partitions, and those that it still has to revoke |
 
 use std::fmt::Write as _;
 
@@ -23,7 +32,7 @@ fn consumer_group_transcripts() {
     check_each("consumer", new_runner);
 }
 
-/// Parses `beat member=a epoch=0 topics=t,u`. In `owns=t-0,t-1`, topics are given by the number of their id;
+/// Parses `beat member=a epoch=0 topics=t,u`. In `owns=1-0,1-1`, topics are given by the number of their id;
 /// `owns=none` is the empty set. A joining member gets all required fields.
 pub fn heartbeat_request(
     command: &Command,

@@ -1,5 +1,8 @@
 //! Runs the share group transcripts in `tests/transcripts/share`. `store` completes the last request to the share
 //! coordinator.
+//!
+//! `t[0, 1]+u[0]` lists partitions by topic, and a number instead of a name is a topic id. `2<0` is a member epoch and
+//! the previous one.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

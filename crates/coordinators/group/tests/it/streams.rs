@@ -5,6 +5,11 @@
 //! together. A `~` after it reverses their order in that group.
 //!
 //! Without `epoch=` a member sends the epoch that it received last, or joins if it sends a topology.
+//!
+//! In the output, `0-1` is the task for partition 1 of subtopology 0, and `0-1@5` adds the epoch in which it was
+//! assigned. `[0-0|0-1]` lists active and then standby tasks. `make=log/3` is a missing internal topic with three
+//! partitions. `explain!` means that the coordinator requests the topology's description. An indented line below a
+//! heartbeat is a status, beginning with its code.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

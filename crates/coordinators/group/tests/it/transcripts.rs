@@ -1,4 +1,19 @@
 //! Plays `tests/transcripts`: each file is a conversation with one coordinator.
+//!
+//! The group is `g` unless a command names another. `consumer.rs`, `shares.rs` and `streams.rs` explain the notations
+//! that only their kind of group uses.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `elect`, `load 0` | The coordinator becomes the leader, and loads partition 0 of `__consumer_offsets` |
+//! | `hold`, `release` | Stops the high watermark, so that responses wait, or lets it advance again |
+//! | `v=7` | The version of a request |
+//! | `[2] JoinGroup …` | The response to the second request. It can follow a later command |
+//! | `write group g v3 …` | An appended record: its type, its key, for some types its version, and its value |
+//! | `m1`, `m2(s)` | Aliases of generated member ids. The second has the instance id `s` |
+//! | `a/127.0.0.1` | A client id and its host |
+//! | `t-0`, `#1-0` | Partition 0 of the topic `t`, or of the topic with the id 1 |
+//! | `t-0=7@3"text"(ERROR)` | A committed offset, with its leader epoch, metadata and error if it has them |
 
 use milena_base::Uuid;
 use milena_group::{

@@ -1,6 +1,9 @@
 //! Plays `tests/transcripts`: each file is a conversation with one share coordinator about the group `g`.
 //!
 //! `t-0` is a partition; `5-9:2x1` are the records from 5 to 9, in state 2, delivered once.
+//!
+//! The states are Kafka's: 0 is available, 2 acknowledged, and 4 archived. The keys `state`, `leader` and `snapshot`
+//! are epochs, `start` is the start offset, and `done` is the number of records whose delivery is complete.
 
 use std::time::Duration;
 

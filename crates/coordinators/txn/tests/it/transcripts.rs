@@ -1,6 +1,18 @@
 //! Plays `tests/transcripts`: each file is a conversation with one coordinator.
 //!
 //! `t-0` after a request is a partition; `p=1000:0` a producer's id and epoch.
+//!
+//! The transactional id is `x` unless a command names another.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `[2] AddPartitionsToTxn …` | The response to the second request. It can follow a later command |
+//! | `write x v1 …` | A record of `__transaction_state`, with its version |
+//! | `status=0` to `5` | Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit and CompleteAbort |
+//! | `previous`, `next`, `tv` | The previous and the next producer id, and the client's transaction version |
+//! | `markers …`, `written` | The coordinator requests transaction markers, and the partitions confirm them |
+//! | `hold`, `release` | Stops the high watermark, so that responses wait, or lets it advance again |
+//! | `spin 32766` | Raises the producer's epoch to this value |
 
 use std::fmt::Write;
 

@@ -1,4 +1,8 @@
 //! Transcripts of a node that is controller and broker. Each line changes or describes a configuration.
+//!
+//! The name `-` is the empty one, which stands for the cluster-wide defaults. `KEY := VALUE` is a stored change.
+//! `KEY = VALUE from SOURCE` describes a key, and its synonyms follow after semicolons. `node` starts again with
+//! additional properties, and `elr` enables eligible leader replicas.
 
 use std::collections::BTreeMap;
 

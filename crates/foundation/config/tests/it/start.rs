@@ -1,3 +1,6 @@
+//! Tests the configuration with which a node starts. Each command of `start.txt` is a whole properties file, with
+//! spaces instead of line breaks.
+
 use milena_config::{NodeConfig, Properties, SystemProperties};
 
 use milena_testkit::check;

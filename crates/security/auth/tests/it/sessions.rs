@@ -1,3 +1,16 @@
+//! Tests the SASL session of one connection. Its transcripts are in `tests/transcripts/sessions`.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `connect` | Begins a new connection |
+//! | `handshake MECHANISM [VERSION]` | Sends SaslHandshake |
+//! | `say BYTES` | Sends one SASL message, and prints the response with the lifetime of the session |
+//! | `login MECHANISM OPTIONS` | Performs a whole login with these JAAS options |
+//! | `TOKEN`, `TOKEN_PASSWORD` | The id and the password of the test's delegation token |
+//! | `pass 500` | Advances the clock by 500 ms |
+//! | `takes API` | Prints whether the session accepts such a request now |
+//! | `expects`, `who` | Prints the kind of frame that has to come next, or the principal |
+
 use std::time::Duration;
 
 use base64::Engine;

@@ -1,4 +1,18 @@
 //! Transcripts of a fetcher's plans (`tests/transcripts/fetcher`).
+//!
+//! Partitions are named by their index, as in `follow 0`.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `next` | Prints the fetcher's next request |
+//! | `answered`, `refused CODE`, `lost` | The whole fetch gets a response, an error code, or no response |
+//! | `told 0 …` | The leader's response for partition 0. It prints the action that the follower has to take |
+//! | `done 0`, `again 0`, `failed 0` | That action has succeeded, has to be retried, or has failed |
+//! | `session=9/1` | The id and the epoch of the fetch session |
+//! | `0@5` | Partition 0 is fetched from offset 5 |
+//! | `(start=0 epoch=2 last=1)` | Its log start offset, its leader epoch, and the epoch of its last batch |
+//! | `forget 0` | The partition is removed from the session |
+//! | `truncate by 1:6` | The logs diverge: epoch 1 ends at offset 6 in the leader's log |
 
 use std::collections::BTreeMap;
 use std::time::Duration;

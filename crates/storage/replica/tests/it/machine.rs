@@ -1,4 +1,13 @@
 //! A partition on a simulated disk, driven by the lines of a transcript. Broker 1 has the replica under test.
+//!
+//! | Notation | Meaning |
+//! |---|---|
+//! | `0..2` | A batch with the offsets 0 and 1 |
+//! | `epoch=3` | A leader epoch |
+//! | `propose`, `answer` | Prints the next AlterPartition request, or delivers the controller's response |
+//! | `isr=[1@-1,3@7]` | Each proposed replica with its broker epoch, or -1 for none |
+//! | `told` | The leader reports a diverging epoch, and this replica truncates its log |
+//! | `aborted=[(9, Offset(1))]` | The producer id and the first offset of an aborted transaction |
 
 mod producers;
 

@@ -1,5 +1,8 @@
 //! One replica, node 1, whose peers are played by a transcript (`tests/transcripts/scripted`). Unlike real replicas,
 //! they can send any message at any time. A position in a log is written `OFFSET/EPOCH`.
+//!
+//! `to n2: …` is a request of the replica to node 2, which `reply n2` or `fail n2` completes. Commands such as `vote`
+//! and `fetch` are requests to the replica, and print its response. `hw` is the high watermark.
 
 mod requests;
 mod responses;
