@@ -51,15 +51,26 @@ impl BackedUpLogs {
         cluster_id: &str,
         generation: &Generation,
     ) -> Result<BackedUpLogs, Error> {
-        let current = Layout::new(storage, cluster_id, &generation.id);
-        let mut announced = Vec::new();
-        if is_continuation(generation) {
-            announced = list_generations(storage, &current).await?;
-        }
-        let earlier = predecessors(generation, &announced).into_iter().rev();
-        let mut layouts = vec![current];
-        layouts.extend(earlier.map(|id| Layout::new(storage, cluster_id, id)));
+        let mut layouts = vec![Layout::new(storage, cluster_id, &generation.id)];
+        layouts.extend(earlier_layouts(storage, cluster_id, generation).await?);
+        BackedUpLogs::read_layouts(storage, layouts).await
+    }
 
+    /// The last high watermark of each partition in the generations that this one continues.
+    pub(crate) async fn inherited_high_watermarks(
+        storage: &RemoteStorage,
+        cluster_id: &str,
+        generation: &Generation,
+    ) -> Result<BTreeMap<TopicIdPartition, Offset>, Error> {
+        let layouts = earlier_layouts(storage, cluster_id, generation).await?;
+        let earlier = BackedUpLogs::read_layouts(storage, layouts).await?;
+        Ok(earlier.high_watermarks())
+    }
+
+    async fn read_layouts(
+        storage: &RemoteStorage,
+        layouts: Vec<Layout>,
+    ) -> Result<BackedUpLogs, Error> {
         let mut positions = BTreeMap::new();
         let mut missing_key = None;
         for chunk in layouts.rchunks(CONCURRENT_GENERATIONS) {
@@ -137,6 +148,24 @@ pub(crate) fn successors<'a>(id: &str, all: &'a [Generation]) -> Vec<&'a Generat
             None => return found,
         }
     }
+}
+
+/// The layouts of the generations that a generation continues, latest first.
+async fn earlier_layouts(
+    storage: &RemoteStorage,
+    cluster_id: &str,
+    generation: &Generation,
+) -> Result<Vec<Layout>, Error> {
+    if !is_continuation(generation) {
+        return Ok(Vec::new());
+    }
+
+    let current = Layout::new(storage, cluster_id, &generation.id);
+    let announced = list_generations(storage, &current).await?;
+    let earlier = predecessors(generation, &announced).into_iter().rev();
+    Ok(earlier
+        .map(|id| Layout::new(storage, cluster_id, id))
+        .collect())
 }
 
 /// The ids of the generations that a generation continues, earliest first. A quorum can be recovered from metadata that

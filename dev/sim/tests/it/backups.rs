@@ -3,10 +3,13 @@
 use milena_sim::plan::{Mistake, Plan};
 use milena_sim::{Transcript, run};
 
+/// Three nodes recover from old disks, and write a backup before their partitions have leaders.
+const BACKUP_BEFORE_ELECTIONS: [u64; 2] = [13, 33];
+
 #[test]
 #[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn no_mistake_loses_a_restorable_record() {
-    for seed in 0..Mistake::ALL.len() as u64 {
+    for seed in (0..Mistake::ALL.len() as u64).chain(BACKUP_BEFORE_ELECTIONS) {
         let outcome = run(&Plan::with_backups(seed), Transcript::default());
         let command = format!("cargo xtask sim --backups --seed {seed}");
         assert_eq!(outcome.failure, None, "{command}");

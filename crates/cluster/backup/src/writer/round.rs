@@ -5,23 +5,31 @@
 //! marks it as partial. Only then are the replaced objects passed to `cleanup.rs`. One broker's round also includes the
 //! metadata.
 
-use milena_base::{BrokerId, Plant, Timestamp, TopicIdPartition, planted};
+use std::collections::BTreeMap;
+
+use milena_base::{BrokerId, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_metadata::Image;
-use milena_node_dirs::recovery::Generation;
-use milena_tiered::RemoteStorage;
+use milena_node_dirs::recovery::{Generation, Origin};
+use milena_tiered::{RemoteStorage, catalog};
 
 use super::cleanup::Outdated;
 use super::logs::Outcome;
 use super::{Host, Progress, Settings, SoleWriter, Writer, is_backed_up, leader_partitions};
-use crate::Error;
 use crate::blobs::{self, Position, Positions, Stored};
 use crate::dating::is_future;
 use crate::end_offsets::{BackedUpLogs, RECENT_PARTS};
 use crate::layout::{Layout, Part, list};
 use crate::positions::StoredPositions;
 use crate::proof::Superseded;
+use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 const METADATA_BACKUPS_RETAINED: usize = 10;
+const INTERNAL_TOPICS: [&str; 4] = [
+    GROUP_OFFSETS_TOPIC,
+    SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC,
+    catalog::TOPIC,
+];
 
 pub(super) struct Round<'a, H> {
     pub writer: &'a Writer<H>,
@@ -130,6 +138,7 @@ impl<H: Host> Round<'_, H> {
         progress: &mut Progress,
     ) -> Result<Option<String>, Error> {
         let mut stored = None;
+        let mut inherited = None;
         for (id, topic) in partitions {
             let Some(leader) = self.host.leader_partition(*id) else {
                 continue;
@@ -143,15 +152,48 @@ impl<H: Host> Round<'_, H> {
                 stored =
                     Some(StoredPositions::read_recent(self.storage, &earlier, RECENT_PARTS).await?);
             }
-            let position = stored.as_ref().and_then(|it| it.latest.get(id));
-            if position.is_some_and(|(_, it)| it.high_watermark > leader.reader.log_end())
+
+            let position = stored.as_ref().and_then(|stored| stored.latest.get(id));
+            let end = position.map_or(Offset::ZERO, |(_, position)| position.high_watermark);
+            if end > leader.reader.log_end()
                 && !planted(Plant::UnnoticedSecondWriter)
+                && !self
+                    .precedes_recovery(*id, topic, end, &mut inherited)
+                    .await?
             {
                 return Ok(Some(name(topic, *id)));
             }
             progress.compared.insert(*id, leader.leader_epoch.0);
         }
         Ok(None)
+    }
+
+    /// Whether an internal log had reached its backed-up `end` before the quorum recovery that began this generation.
+    /// `inherited` caches the offsets of the earlier generations.
+    ///
+    /// A round that runs before the first elections repeats those offsets in this generation. If the surviving disks are
+    /// older, the logs of users' topics continue after them, but internal logs do not. Their lost records are in the
+    /// earlier generations, so ending this one would protect nothing, and would leave it without a complete backup. If
+    /// such a log loses records that this generation holds, `back_up_log` detects that.
+    async fn precedes_recovery(
+        &self,
+        id: TopicIdPartition,
+        topic: &str,
+        end: Offset,
+        inherited: &mut Option<BTreeMap<TopicIdPartition, Offset>>,
+    ) -> Result<bool, Error> {
+        if self.generation.origin != Origin::Recovered || !INTERNAL_TOPICS.contains(&topic) {
+            return Ok(false);
+        }
+
+        if inherited.is_none() {
+            let cluster_id = &self.writer.identity.cluster_id;
+            let read =
+                BackedUpLogs::inherited_high_watermarks(self.storage, cluster_id, self.generation);
+            *inherited = Some(read.await?);
+        }
+        let earlier_end = inherited.as_ref().and_then(|offsets| offsets.get(&id));
+        Ok(earlier_end.is_some_and(|earlier_end| end <= *earlier_end))
     }
 
     /// The backed-up offsets of this broker's partitions that have no leader. They are repeated, because the next
