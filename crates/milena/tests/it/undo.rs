@@ -122,7 +122,7 @@ fn the_manuals_procedure_returns_a_deleted_topic() {
     let file = properties_file(&copy_dir);
     let mut replacements = vec![
         ("copy.properties", &*file),
-        ("2026-01-31T12:00:00Z", &time),
+        ("2026-12-31T14:54:28Z", &time),
         ("production:9092", &node.address),
         ("orders", "tiered"),
     ];
