@@ -32,10 +32,7 @@ const BINARY: Binary = Binary {
 };
 
 fn main() -> ExitCode {
-    milena_node::exit_on_signals_as_first_process();
-    if !milena_node::is_hangup_ignored() {
-        milena_tools::signals::stop_on_hangup();
-    }
+    milena_signals::exit_on_signals_as_first_process();
     if let Err(error) = milena_kerberos::configure(&milena_client::system_properties()) {
         err(format_args!(
             "milena: cannot apply java.security.krb5.conf: {error}\n"

@@ -45,7 +45,11 @@ const GROUPS: &[Group] = &[
     group(
         "server",
         5,
-        &["object-store telemetry web", "broker jmx-exporter", "node"],
+        &[
+            "object-store signals telemetry web",
+            "broker jmx-exporter",
+            "node",
+        ],
     ),
     group(
         "apps",
@@ -88,6 +92,7 @@ const EDGE_CRATES: &[&str] = &[
     "object-store",
     "record-tools",
     "registry",
+    "signals",
     "tools",
     "web",
 ];

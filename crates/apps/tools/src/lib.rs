@@ -16,12 +16,12 @@ mod transcripts;
 
 use std::ffi::OsString;
 
-use milena_cli::output;
+use milena_cli::{output, signals};
 use milena_record_tools::commands as record_tools;
 use milena_zk_migration::FindOldCluster;
 
 pub use milena_cli::output::{err, out, shell_word, version};
-pub use milena_cli::{settings, signals};
+pub use milena_cli::settings;
 pub use shared::hints::command;
 pub use shared::jaas::apply_jaas_file;
 use shared::old_flags;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use milena_base::{Prng, Uuid};
 use milena_config::Properties;
+use milena_signals::StopSignals;
 use milena_tools::shell_word;
-use milena_tools::signals::StopSignals;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -126,11 +126,11 @@ fn forward_signals(events: &UnboundedSender<Event>) -> Result<(), String> {
     Ok(())
 }
 
-/// A second signal kills the nodes. SIGHUP does not count as one, because a closing terminal sends it twice.
+/// A second signal kills the nodes, so copies of the first one are not forwarded.
 async fn forward_stops(mut signals: StopSignals, events: UnboundedSender<Event>) {
     signals.next().await;
     while events.send(Event::Signal).is_ok() {
-        while signals.next().await == SignalKind::hangup().as_raw_value() {}
+        signals.next_deliberate().await;
     }
 }
 

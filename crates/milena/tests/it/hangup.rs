@@ -82,6 +82,26 @@ fn servers_shut_down_cleanly_when_their_terminal_is_closed() {
     }
 }
 
+/// `timeout` signals both its child and its process group.
+#[test]
+fn a_copy_of_a_signal_does_not_kill_a_local_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let (port, _claim) = claim_ports();
+    let mut command = Command::new(MILENA);
+    command.args(["--nodes", "3", "--data", "d", "--port", &port.to_string()]);
+    let mut cluster = Process::spawn(command.current_dir(dir.path()));
+    cluster.wait_for("Console: ");
+
+    for _ in 0..3 {
+        kill_process(cluster.pid(), Signal::TERM).unwrap();
+        // The kernel merges signals that are pending at the same time.
+        std::thread::sleep(std::time::Duration::from_millis(5));
+    }
+
+    assert_eq!(cluster.status(), Some(0));
+    assert_eq!(clean_shutdowns(dir.path()), 3);
+}
+
 #[test]
 fn clients_finish_their_work_when_their_terminal_is_closed() {
     let node_dir = NodeDir::new();

@@ -18,7 +18,6 @@ pub use observe::audit::{AuditSettings, AuditWriter};
 pub use os::clock::Clock;
 pub use os::host::name as host_name;
 pub use os::limits::seed;
-pub use os::signals::{exit_on_signals_as_first_process, is_hangup_ignored};
 pub use server::{LocalView, ReadyNode, ServerError, dry_run, run, run_with};
 pub use threads::dump::log_threads_on_sigquit;
 pub use tls::error::{ListenerTlsError, TlsConfigError};

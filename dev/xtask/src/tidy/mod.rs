@@ -39,7 +39,7 @@ const UNAUTHORIZED_ACCESS: &[&str] = &[
     ".append_mirrored(",
 ];
 /// Crates that may use unsafe code for system calls or C libraries.
-const MAY_BE_UNSAFE: &[&str] = &["disk", "kerberos", "node"];
+const MAY_BE_UNSAFE: &[&str] = &["disk", "kerberos", "node", "signals"];
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let files = files::all()?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop};
-use milena_cli::signals::StopSignals;
+use milena_cli::signals::{StopSignals, listen_with_timeout};
 use milena_client::Error;
 use tokio::time::Instant;
 
@@ -167,7 +167,7 @@ pub(crate) struct Events {
 impl Events {
     pub fn new() -> Events {
         Events {
-            signals: StopSignals::listen(),
+            signals: listen_with_timeout(),
             stdout: output::StdoutWatcher::start(),
         }
     }

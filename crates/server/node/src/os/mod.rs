@@ -5,6 +5,5 @@ pub mod host;
 pub mod limits;
 pub mod memory;
 pub mod platform;
-pub mod signals;
 pub mod socket;
 pub mod thread;

@@ -24,6 +24,7 @@ use milena_broker::start::{HostInfo, Parts, StartError, start};
 use milena_config::{NodeConfig, Properties, keys};
 use milena_connection::Limits;
 use milena_disk::{OsDisk, ReadLimit};
+use milena_signals::StopSignals;
 use milena_web::Sockets;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::info;
@@ -34,7 +35,6 @@ use crate::observe::strimzi_agent::StrimziAgent;
 use crate::observe::{jmx_exporter, metrics, otlp};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFileBudget;
-use crate::os::signals::listen_for_stop;
 use crate::os::socket::SocketOptions;
 use crate::os::{limits, memory, thread};
 use crate::peers::{self, CallSender};
@@ -454,5 +454,6 @@ fn stop_signal(
             "told so"
         }));
     }
-    Ok(Box::pin(listen_for_stop().map_err(ServerError::Signals)?))
+    let mut signals = StopSignals::register().map_err(ServerError::Signals)?;
+    Ok(Box::pin(async move { signals.next_name().await }))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use milena_base::{Instant, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
+use milena_signals::StopSignals;
 use milena_web::Sockets;
 use milena_zk_migration::{
     AccessError, Addresses, ConnectError, Member, MembershipError, NodeStorage, ZooKeeperStart,
@@ -21,7 +22,7 @@ use super::probe::controller_probe;
 use super::wait_log::WaitLog;
 use super::{Membership, SignalGuard};
 use crate::os::clock::Clock;
-use crate::os::{host, limits, signals, thread};
+use crate::os::{host, limits, thread};
 
 /// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,12 +38,12 @@ const CONNECT_STEP: Duration = Duration::from_millis(500);
 fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
     let listen = async move {
-        let Ok(stop) = signals::listen_for_stop() else {
+        let Ok(mut signals) = StopSignals::register() else {
             return;
         };
         tokio::select! {
             _ = dropped => return,
-            _ = stop => {}
+            _ = signals.next() => {}
         }
         info!("stopped before joining a cluster");
         std::process::exit(0);

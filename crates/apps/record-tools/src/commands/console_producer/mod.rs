@@ -11,7 +11,7 @@ use milena_cli::connect;
 use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_cli::schemas::{self, Encoder};
-use milena_cli::signals::StopSignals;
+use milena_cli::signals::listen_with_timeout;
 use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
 use milena_client::{Error, Producer};
 use tokio::sync::mpsc;
@@ -70,7 +70,7 @@ async fn until_signal(
     producing: impl Future<Output = Result<i32, Stop>>,
     input: mpsc::WeakSender<Line>,
 ) -> Result<i32, Stop> {
-    let mut signals = StopSignals::listen();
+    let mut signals = listen_with_timeout();
     let mut producing = std::pin::pin!(producing);
     let status = tokio::select! {
         result = &mut producing => return result,

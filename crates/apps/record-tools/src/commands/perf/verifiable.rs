@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use milena_cli::output::{StdoutWatcher, Stop, out};
-use milena_cli::signals::StopSignals;
+use milena_cli::signals::{StopSignals, listen_with_timeout};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::{Error, now_millis};
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ pub struct Shutdown {
 impl Shutdown {
     pub fn listen() -> Shutdown {
         Shutdown {
-            signals: StopSignals::listen(),
+            signals: listen_with_timeout(),
             stdout: StdoutWatcher::start(),
             is_requested: false,
         }

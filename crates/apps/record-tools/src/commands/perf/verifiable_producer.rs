@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use milena_cli::exceptions::exception;
 use milena_cli::output::{self, Stop};
-use milena_cli::signals::StopSignals;
+use milena_cli::signals::listen_with_timeout;
 use milena_cli::subcommands::{BOOTSTRAP_SERVER, Command, Parsed, Tool, flag};
 use milena_cli::{connect, flat};
 use milena_client::producer::{ProducerConfig, Record};
@@ -168,7 +168,7 @@ fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
 }
 
 async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
-    let mut signals = StopSignals::listen();
+    let mut signals = listen_with_timeout();
     let start = Instant::now();
     print_event("startup_complete", &[]);
     let mut sent = 0_u64;
