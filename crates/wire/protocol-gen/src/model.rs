@@ -116,6 +116,8 @@ pub struct Field {
     pub key: bool,
     /// Must not be printed.
     pub secret: bool,
+    /// The field is not nullable, but a received null is read as empty.
+    pub reads_null_as_empty: bool,
 }
 
 /// A field's default value.

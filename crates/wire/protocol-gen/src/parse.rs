@@ -268,6 +268,7 @@ fn field(message: &Message, line: &Line<'_>) -> Result<Field> {
         ignorable: false,
         key: false,
         secret: false,
+        reads_null_as_empty: false,
     };
     for part in parts {
         attribute(&mut field, part).ok_or_else(|| error(part))?;
@@ -297,6 +298,7 @@ fn attribute(field: &mut Field, part: &str) -> Option<()> {
         ("ignorable", "") => field.ignorable = true,
         ("key", "") => field.key = true,
         ("secret", "") => field.secret = true,
+        ("null", "as empty") if field.ty == Type::Bytes => field.reads_null_as_empty = true,
         ("entity", _) | ("zerocopy", "") => {}
         _ => return None,
     }

@@ -104,6 +104,9 @@ fn read_expr(field: &Field, versions: Versions, tag: bool) -> String {
         Type::Struct(name) => format!("{name}::read(r, version, {flex})?"),
         Type::Array(_) if option => format!("r.nullable_array(version, {flex}, {null})?"),
         Type::Array(_) => format!("r.array(version, {flex})?"),
+        Type::Bytes if field.reads_null_as_empty => {
+            format!("r.nullable_bytes({flex}, true)?.unwrap_or_default()")
+        }
         Type::String | Type::Bytes | Type::Records => {
             let method = kind(&field.ty);
             if option {

@@ -221,3 +221,19 @@ fn a_tagged_field_must_have_its_declared_size() {
         Err(DecodeError::TagSize { tag: 0, .. })
     ));
 }
+
+/// librdkafka 2.6 to 2.10.0 pushes null if none of its metrics matches the subscription.
+#[test]
+fn null_client_metrics_are_read_as_empty() {
+    const COMPACT_NULL: u8 = 0;
+    const COMPACT_EMPTY: u8 = 1;
+    let empty = PushTelemetryRequest::default();
+    let mut bytes = empty.to_bytes(0).unwrap().to_vec();
+
+    // Only the number of tagged fields follows the metrics.
+    let metrics_position = bytes.len() - 2;
+    assert_eq!(bytes[metrics_position], COMPACT_EMPTY);
+    bytes[metrics_position] = COMPACT_NULL;
+
+    assert_eq!(PushTelemetryRequest::from_bytes(bytes.into(), 0), Ok(empty));
+}
