@@ -282,12 +282,8 @@ impl StreamsGroups {
         }
         let interval = state.settings.assignment_interval_ms;
         if !is_assignment_due(group.assignment_timestamp, interval, context.now) {
-            let current = current();
-            let reason = "Assignment delayed due to the configured assignment interval.";
-            state
-                .status
-                .push(StatusCode::AssignmentDelayed.with_detail(reason));
-            return current;
+            // ASSIGNMENT_DELAYED is not sent here, because it makes a member pause its running tasks (KAFKA-21389).
+            return current();
         }
         let builder = TargetAssignmentBuilder {
             group: &group,

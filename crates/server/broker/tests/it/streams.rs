@@ -288,16 +288,14 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     let assigned = heartbeat(&mut node, delayed.member_epoch, "in");
     assert!(assigned.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
     let second = heartbeat_as(&mut node, "n", 0, "in");
-    assert!(
-        statuses(&second).contains(&ASSIGNMENT_DELAYED),
-        "{second:?}"
-    );
+    assert_eq!(second.member_epoch, assigned.member_epoch);
+    // The status would make the first member pause its tasks.
+    let running = heartbeat(&mut node, assigned.member_epoch, "in");
+    assert_eq!(running.member_epoch, assigned.member_epoch);
+    assert!(!statuses(&running).contains(&ASSIGNMENT_DELAYED));
     node.advance_ms(9000);
     let second = heartbeat_as(&mut node, "n", second.member_epoch, "in");
-    assert!(
-        !statuses(&second).contains(&ASSIGNMENT_DELAYED),
-        "{second:?}"
-    );
+    assert!(second.member_epoch > assigned.member_epoch, "{second:?}");
 }
 
 // Sees: group.streams.assignment.interval.ms, group:streams.num.standby.replicas
@@ -309,7 +307,7 @@ fn standby_tasks_are_assigned_after_the_brokers_assignment_interval() {
     heartbeat(&mut node, 0, "in");
     node.advance_ms(8000);
     let delayed = heartbeat_as(&mut node, "n", 0, "in");
-    assert!(statuses(&delayed).contains(&ASSIGNMENT_DELAYED));
+    assert_eq!(delayed.standby_tasks, Some(Vec::new()));
     node.advance_ms(1100);
     let assigned = heartbeat_as(&mut node, "n", delayed.member_epoch, "in");
     let standby = assigned.standby_tasks.unwrap_or_default();
