@@ -66,6 +66,13 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
     }
 
     fn reject(self, error: ErrorCode) -> SyncGroupResponse {
-        self.error_response(error)
+        match error {
+            // A rebalance does not survive a change of the coordinator, so the member must join again. Clients do not
+            // expect the loading error in this response (KAFKA-21468).
+            ErrorCode::CoordinatorLoadInProgress => {
+                self.error_response(ErrorCode::RebalanceInProgress)
+            }
+            error => self.error_response(error),
+        }
     }
 }
