@@ -13,6 +13,7 @@ use milena_quota::Allowance;
 use crate::controller::charge_quota;
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::error_text::error_fields;
+use crate::fixed_partitions::check_fixed_partitions;
 
 impl Controller {
     pub(crate) fn create_partitions(
@@ -98,13 +99,7 @@ impl Controller {
                 requested.name, requested.count
             )));
         }
-        if requested.name == "__remote_log_metadata" {
-            return Err(invalid(format!(
-                "The number of partitions of {} cannot be changed, because it determines where the records of a \
-                 remote segment are found.",
-                requested.name
-            )));
-        }
+        check_fixed_partitions(requested, &self.state.image, self.layers.fixed())?;
         let key = TopicIdPartition::new(topic.id, 0);
         let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
         let added = (requested.count - current) as usize;

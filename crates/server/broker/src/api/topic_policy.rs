@@ -40,7 +40,7 @@ fn at_broker(
 }
 
 /// Removes the entries for which `reject` returns a result, and returns those results.
-fn extract<I, A>(entries: &mut Vec<I>, reject: impl Fn(&I) -> Option<A>) -> Vec<A> {
+pub(super) fn extract<I, A>(entries: &mut Vec<I>, reject: impl Fn(&I) -> Option<A>) -> Vec<A> {
     let mut results = Vec::new();
     entries.retain(|entry| {
         let result = reject(entry);

@@ -199,6 +199,32 @@ fn on_both_listeners(rules: &str, test: impl Fn(&mut TestNode)) {
     }
 }
 
+#[test]
+fn internal_topics_keep_their_number_of_partitions_without_any_rule() {
+    for listener in [BROKER_LISTENER, CONTROLLER_LISTENER] {
+        let node = &mut TestNode::start("schema.registry.topic=schemas\n");
+        node.listener = listener;
+        for (name, reason) in [
+            ("__consumer_offsets", "the offsets of a group"),
+            ("__transaction_state", "a transactional id"),
+            ("__share_group_state", "a share group"),
+            ("schemas", "the schema registry"),
+        ] {
+            create(node, topic(name, 1, "")).unwrap();
+            let error = add_partitions(node, name, 2).unwrap_err();
+            assert!(
+                error.starts_with("INVALID_PARTITIONS") && error.contains(reason),
+                "{error}"
+            );
+            let unchanged = add_partitions(node, name, 1).unwrap_err();
+            assert!(unchanged.contains("already has 1 partition"), "{unchanged}");
+        }
+
+        create(node, topic("__other", 1, "")).unwrap();
+        add_partitions(node, "__other", 2).unwrap();
+    }
+}
+
 // Sees: topic.policy.name.pattern, topic.policy.exempt.pattern, topic.policy.partitions.min
 // Sees: topic.policy.partitions.max
 #[test]
