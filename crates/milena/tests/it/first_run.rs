@@ -225,7 +225,13 @@ fn a_refused_offsets_file_fails_a_dry_run() {
     let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     let file = node_dir.path().join("offsets.csv");
-    for (text, expected) in [("t,0,0", 0), ("t;0;0", 1), ("missing,0,0", 1), ("", 1)] {
+    for (text, expected) in [
+        ("t,0,0", 0),
+        ("t;0;0", 0),
+        ("t;0", 1),
+        ("missing,0,0", 1),
+        ("", 1),
+    ] {
         fs::write(&file, text).unwrap();
         let args = [
             "--reset-offsets",

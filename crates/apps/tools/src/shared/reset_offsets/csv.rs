@@ -1,14 +1,33 @@
 //! Reset plans as CSV: `topic,partition,offset` for a single group, `group,topic,partition,offset` for several.
+//!
+//! Operators edit an exported plan in a spreadsheet, which saves it with another separator, a header or empty cells.
+//! Such files are accepted if they have only one meaning. Any other row is an error and is never skipped, because a
+//! skipped row would leave a partition at its old offset. A topic's name cannot contain spaces, so it is trimmed. A
+//! group's name can contain any character, so it is not.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use milena_client::consumer::TopicPartition;
 use milena_protocol::Str;
 
 use super::Plan;
+use super::csv_rows::{self, Row};
 
 /// Longer values are quoted, as in Kafka.
 const UNQUOTED_CHARS_MAX: usize = 24;
+/// It would be removed from the beginning of a file, so a name that contains it is quoted.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+/// A valid row has two numbers between separators, so a file cannot have different meanings with two of them.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
+/// As in Kafka, `--export` prints the messages that begin like this to standard output, so they end up in the file.
+const EXPORT_NOTICES: [&str; 5] = [
+    "Warn: Partition ",
+    "Error: Assignments can only be reset if the group ",
+    "Error: No reset plan for group ",
+    "Error: One or more topics are not part of the group ",
+    "Error: The internal topic ",
+];
 
 /// The CSV of plans. The group is left out if there is only one.
 pub fn text(plans: &BTreeMap<String, Plan>, single: bool) -> String {
@@ -21,12 +40,17 @@ pub fn text(plans: &BTreeMap<String, Plan>, single: bool) -> String {
             let _ = writeln!(text, "{},{partition},{offset}", quoted(topic));
         }
     }
+
+    // A zero in the first two bytes of a file would be taken as a sign of UTF-16.
+    if text.bytes().take(2).any(|byte| byte == 0) {
+        text.insert_str(0, "\n\n");
+    }
     text
 }
 
 fn quoted(value: &str) -> String {
-    let needs_quotes =
-        value.chars().count() > UNQUOTED_CHARS_MAX || value.contains([',', '"', '\n', '\r']);
+    let needs_quotes = value.chars().count() > UNQUOTED_CHARS_MAX
+        || value.contains([',', '"', '\n', '\r', BYTE_ORDER_MARK]);
     if needs_quotes {
         format!("\"{}\"", value.replace('"', "\"\""))
     } else {
@@ -34,45 +58,192 @@ fn quoted(value: &str) -> String {
     }
 }
 
-/// Parses plans by group. Lines with three values belong to `single`.
+/// Parses plans by group. Rows without a group belong to `single`.
 pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>, String> {
+    let mut invalid_rows = Vec::new();
+    for separator in SEPARATORS {
+        match parse_rows(csv_rows::split(text, separator), single) {
+            Ok(plans) => return Ok(plans),
+            Err(row) => invalid_rows.push(row),
+        }
+    }
+
+    // The file's own separator is the one with which most of it could be read.
+    let furthest = invalid_rows.iter().max_by_key(|row| row.position);
+    let line = furthest.map_or("", |row| row.text);
+    let columns = match single {
+        Some(_) => "topic,partition,offset or group,topic,partition,offset",
+        None => "group,topic,partition,offset",
+    };
+    Err(format!("The line {line:?} is not of the form {columns}"))
+}
+
+/// The error is the first invalid row.
+fn parse_rows<'a>(
+    rows: Vec<Row<'a>>,
+    single: Option<&str>,
+) -> Result<BTreeMap<String, Plan>, Row<'a>> {
+    let has_groups = rows
+        .iter()
+        .any(|row| row.values.len() == Columns::WITH_GROUP.count());
+    let mut header = None;
     let mut plans: BTreeMap<String, Plan> = BTreeMap::new();
-    for line in text.lines().filter(|line| !line.trim().is_empty()) {
-        let invalid = || {
-            let columns = match single {
-                Some(_) => "topic,partition,offset or group,topic,partition,offset",
-                None => "group,topic,partition,offset",
-            };
-            format!("The line {line:?} is not of the form {columns}")
-        };
-        let values = values(line).ok_or_else(invalid)?;
-        let (group, rest) = match (&values[..], single) {
-            ([group, rest @ ..], _) if values.len() == 4 => (group.as_str(), rest),
-            (rest, Some(group)) if values.len() == 3 => (group, rest),
-            _ => return Err(invalid()),
-        };
-        let partition: i32 = rest[1].trim().parse().map_err(|_| invalid())?;
-        let offset: i64 = rest[2].trim().parse().map_err(|_| invalid())?;
-        let plan = plans.entry(group.to_string()).or_default();
-        plan.insert((Str::copy(&rest[0]), partition), offset);
+    for row in rows {
+        if let Some(named) = Columns::from_header(&row) {
+            header = Some(named);
+            continue;
+        }
+
+        let columns = header.unwrap_or_else(|| Columns::without_header(&row, has_groups));
+        match columns.read(&row, single) {
+            Some((group, partition, offset)) => {
+                plans.entry(group).or_default().insert(partition, offset);
+            }
+            None if EXPORT_NOTICES
+                .iter()
+                .any(|notice| row.values[0].starts_with(notice)) => {}
+            None => return Err(row),
+        }
     }
     Ok(plans)
 }
 
-/// The values of a line; `None` if a quote is not closed.
-fn values(line: &str) -> Option<Vec<String>> {
-    let mut values = Vec::new();
-    let mut value = String::new();
-    let mut in_quotes = false;
-    let mut chars = line.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '"' if in_quotes && chars.next_if_eq(&'"').is_some() => value.push('"'),
-            '"' => in_quotes = !in_quotes,
-            ',' if !in_quotes => values.push(std::mem::take(&mut value)),
-            c => value.push(c),
+/// The index of each column.
+#[derive(Clone, Copy)]
+struct Columns {
+    group: Option<usize>,
+    topic: usize,
+    partition: usize,
+    offset: usize,
+}
+
+impl Columns {
+    const WITH_GROUP: Columns = Columns {
+        group: Some(0),
+        topic: 1,
+        partition: 2,
+        offset: 3,
+    };
+    const WITHOUT_GROUP: Columns = Columns {
+        group: None,
+        topic: 0,
+        partition: 1,
+        offset: 2,
+    };
+
+    fn count(self) -> usize {
+        if self.group.is_some() { 4 } else { 3 }
+    }
+
+    /// `None` unless the row names every column once, and nothing else. Case and punctuation are ignored.
+    fn from_header(row: &Row<'_>) -> Option<Columns> {
+        let find = |names: &[&str]| {
+            row.values.iter().position(|value| {
+                let mut name = value.to_lowercase();
+                name.retain(char::is_alphanumeric);
+                names.contains(&name.as_str())
+            })
+        };
+        let columns = Columns {
+            topic: find(&["topic", "topicname"])?,
+            partition: find(&["partition"])?,
+            offset: find(&["offset", "newoffset"])?,
+            group: find(&["group", "groupid", "consumergroup"]),
+        };
+        (columns.count() == row.values.len()).then_some(columns)
+    }
+
+    /// If other rows have a group, a trailing separator after three values can mean that the offset is missing.
+    fn without_header(row: &Row<'_>, file_has_groups: bool) -> Columns {
+        let may_lack_offset = file_has_groups && row.has_trailing_separator;
+        if row.values.len() == Columns::WITHOUT_GROUP.count() && !may_lack_offset {
+            Columns::WITHOUT_GROUP
+        } else {
+            Columns::WITH_GROUP
         }
     }
-    values.push(value);
-    (!in_quotes).then_some(values)
+
+    /// Returns the row's group, partition and offset, or `None` if it is invalid.
+    fn read(self, row: &Row<'_>, single: Option<&str>) -> Option<(String, TopicPartition, i64)> {
+        let values = &row.values;
+        if values.len() != self.count() || values[self.topic].trim().is_empty() {
+            return None;
+        }
+
+        let group = self.group.map(|index| values[index].as_str()).or(single)?;
+        let topic = Str::copy(values[self.topic].trim());
+        let partition = values[self.partition].trim().parse().ok()?;
+        let offset = values[self.offset].trim().parse().ok()?;
+        Some((group.to_owned(), (topic, partition), offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plans(group: &str) -> BTreeMap<String, Plan> {
+        let plan = Plan::from([(("a".into(), 0), 5), (("b".into(), 12), 7)]);
+        BTreeMap::from([(group.to_owned(), plan)])
+    }
+
+    #[test]
+    fn files_are_read_as_spreadsheets_save_them() {
+        for file in [
+            "a;0;5\r\nb;12;7\r\n",
+            "a\t0\t5\rb\t12\t7\r",
+            "a,0,5,\n,,,\nb,12,7,,\n , ,\n",
+            ";;\n a ; 0 ; 5\n \"b\" ;\"12\";7",
+            "topic,partition,offset\na,0,5\nb,12,7",
+            "GROUP;TOPIC;PARTITION;NEW-OFFSET;\ng;a;0;5;\ng;b;12;7;",
+            "Topic,Offset,Partition\na,5,0\nb,7,12",
+            "\nWarn: Partition 0 from topic a is empty. Falling back to latest known offset.\na,0,5\nb,12,7\n\n",
+        ] {
+            assert_eq!(parse(file, Some("g")), Ok(plans("g")), "{file:?}");
+        }
+    }
+
+    #[test]
+    fn a_doubtful_row_is_named_and_never_skipped() {
+        for (before, row) in [
+            ("", "a,zero,five"),
+            ("", "team,topic,partition,offset"),
+            ("", "\"g,a,0,5"),
+            ("a;0;5\n", "b;1;1.234"),
+            ("a;0;5\n", "b;1;1,23E+11"),
+            ("a;0;5\n", ";1;5"),
+            ("a;0;5\n", "b,1,5"),
+            ("g,7,0,5\n", "g,7,1,"),
+            ("group,topic,partition,offset\n", "a,0,5"),
+        ] {
+            let error = parse(&format!("{before}{row}\n"), Some("g")).unwrap_err();
+            assert!(error.starts_with(&format!("The line {row:?} ")), "{error}");
+        }
+    }
+
+    #[test]
+    fn every_export_is_imported_with_the_exact_group() {
+        let parts = [
+            "",
+            " ",
+            ",",
+            ";",
+            "\t",
+            "\"",
+            "\r",
+            "\n",
+            "\u{feff}",
+            "ä",
+            "\0",
+            "group",
+            EXPORT_NOTICES[0],
+        ];
+        for first in parts {
+            for second in parts {
+                let exported = plans(&format!("{first}{second}"));
+                let file = milena_config::settings_text(text(&exported, false).as_bytes()).unwrap();
+                assert_eq!(parse(&file, None), Ok(exported), "{file:?}");
+            }
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! New offsets for a group: the strategies of `--reset-offsets`, and the table of the result.
 
 pub mod csv;
+mod csv_rows;
 pub mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
