@@ -39,7 +39,7 @@ pub fn start(node_dirs: &[NodeDir]) -> Vec<Node> {
 }
 
 /// Runs a command line, and returns its exit status, standard output and standard error.
-fn try_run(node: &Node, line: &str) -> (i32, String, String) {
+pub fn try_run(node: &Node, line: &str) -> (i32, String, String) {
     let args: Vec<&str> = line.split(' ').collect();
     tool(node, args[0], &args[1..])
 }

@@ -8,7 +8,7 @@ use milena_node_dirs::format::InitialControllers;
 use milena_records::Codec;
 use milena_testkit::free_ports;
 
-use crate::balance::{fill, format_nodes, run, spawn, start};
+use crate::balance::{fill, format_nodes, run, spawn, start, try_run};
 use crate::cluster::until;
 use crate::doctor::{doctor, expect, expect_among, single_node};
 use crate::node::NodeDir;
@@ -229,4 +229,52 @@ fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
         node_dir.properties = correct.clone();
         assert!(doctor(&[&properties_file(&node_dir)]).0.is_empty());
     }
+}
+
+/// Returns the command that moves the first partition of the topic `t` to one broker, without its action.
+fn reassignment_to(broker: i32, node_dir: &NodeDir) -> String {
+    let file = node_dir.path().join("plan.json");
+    let partition = format!(r#"{{"topic":"t","partition":0,"replicas":[{broker}]}}"#);
+    fs::write(
+        &file,
+        format!(r#"{{"version":1,"partitions":[{partition}]}}"#),
+    )
+    .unwrap();
+    format!(
+        "kafka-reassign-partitions --reassignment-json-file {}",
+        file.display()
+    )
+}
+
+#[test]
+fn a_reassignment_to_a_dead_broker_is_cancelled_with_its_throttles() {
+    let node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&node_dirs);
+    let second = nodes.pop().unwrap();
+    let first = &nodes[0];
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 1",
+    );
+    fill(first, "t", 8);
+    let reassign = reassignment_to(2, &node_dirs[0]);
+    let wait_for_throttles = |are_set: bool| {
+        for entity in ["--topic t", "--broker 1"] {
+            until("the throttles have changed", || {
+                let configs = run(first, &format!("kafka-configs --describe {entity}"));
+                (configs.contains("throttled") == are_set).then_some(())
+            });
+        }
+    };
+    run(first, &format!("{reassign} --execute --throttle 1000"));
+    wait_for_throttles(true);
+
+    // The broker is not fenced yet when the command begins.
+    second.kill();
+    let (status, output, errors) = try_run(first, &format!("{reassign} --cancel"));
+
+    assert_eq!(status, 0, "{output}{errors}");
+    assert!(output.contains("Successfully cancelled"), "{output}");
+    assert!(errors.contains("Broker 2 is offline"), "{errors}");
+    wait_for_throttles(false);
 }

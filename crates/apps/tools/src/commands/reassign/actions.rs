@@ -171,14 +171,12 @@ impl Reassigner {
                     (LEADER_REPLICAS, leaders.as_str()),
                     (FOLLOWER_REPLICAS, followers),
                 ];
-                self.set_configs(ConfigResource::TOPIC, topic, &set).await?;
-            }
-            let rate = inter_broker.to_string();
-            let set = [(LEADER_RATE, rate.as_str()), (FOLLOWER_RATE, rate.as_str())];
-            for broker in throttles::brokers(&moves) {
-                let broker = broker.to_string();
-                self.set_configs(ConfigResource::BROKER, &broker, &set)
+                config_resources::alter(&mut self.client, ConfigResource::TOPIC, topic, set, [])
                     .await?;
+            }
+            let keys = [LEADER_RATE, FOLLOWER_RATE];
+            for broker in throttles::brokers(&moves) {
+                cluster::alter_rates(&mut self.client, broker, &keys, Some(inter_broker)).await?;
             }
             out(format_args!(
                 "The inter-broker throttle limit was set to {inter_broker} B/s\n"
@@ -187,11 +185,8 @@ impl Reassigner {
         if intra_broker >= 0 {
             let brokers: BTreeSet<BrokerId> =
                 plan.dirs.keys().map(|(broker, ..)| *broker).collect();
-            let rate = intra_broker.to_string();
             for broker in brokers {
-                let broker = broker.to_string();
-                let set = [(DIR_RATE, rate.as_str())];
-                self.set_configs(ConfigResource::BROKER, &broker, &set)
+                cluster::alter_rates(&mut self.client, broker, &[DIR_RATE], Some(intra_broker))
                     .await?;
             }
             out(format_args!(
@@ -199,21 +194,6 @@ impl Reassigner {
             ));
         }
         Ok(())
-    }
-
-    async fn set_configs(
-        &mut self,
-        kind: i8,
-        name: &str,
-        set: &[(&str, &str)],
-    ) -> Result<(), Error> {
-        let set = set.iter().copied();
-        config_resources::alter(&mut self.client, kind, name, set, []).await
-    }
-
-    async fn delete_configs(&mut self, kind: i8, name: &str, keys: &[&str]) -> Result<(), Error> {
-        let keys = keys.iter().copied();
-        config_resources::alter(&mut self.client, kind, name, [], keys).await
     }
 
     /// Retries until every move has begun, or until the timeout.
@@ -311,7 +291,8 @@ impl Reassigner {
         Ok(())
     }
 
-    /// Removes all throttles, because it is no longer known which brokers had them.
+    /// Removes all throttles, because it is no longer known which brokers had them. One failure must not leave the
+    /// other throttles behind, so the first error is returned at the end.
     async fn clear_throttles(&mut self, plan: &Plan) -> Result<(), Error> {
         let live = cluster::brokers(&mut self.client).await?;
         let mut brokers: BTreeSet<BrokerId> = live.into_iter().map(|(id, _)| id).collect();
@@ -322,11 +303,11 @@ impl Reassigner {
             joined(&brokers)
         ));
         let keys = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
+        let mut result = Ok(());
         for broker in brokers {
-            let broker = broker.to_string();
-            self.delete_configs(ConfigResource::BROKER, &broker, &keys)
-                .await?;
+            result = result.and(cluster::alter_rates(&mut self.client, broker, &keys, None).await);
         }
+
         let topics: BTreeSet<&str> = plan
             .targets
             .iter()
@@ -339,10 +320,11 @@ impl Reassigner {
         ));
         let keys = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
         for topic in topics {
-            self.delete_configs(ConfigResource::TOPIC, topic, &keys)
-                .await?;
+            let cleared =
+                config_resources::alter(&mut self.client, ConfigResource::TOPIC, topic, [], keys);
+            result = result.and(cleared.await);
         }
-        Ok(())
+        result
     }
 }
 

@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use milena_admin::reassignments::describe_dirs;
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
-use milena_client::{Client, Error};
+use milena_cli::output::err;
+use milena_client::configs::{self, BROKER, set_or_delete};
+use milena_client::{Client, Error, Target};
 use milena_protocol::Str;
 
+use super::offline::unless_offline;
 use super::placement::Candidate;
 use super::plan::Assignment;
 use super::states::Dirs;
@@ -54,11 +57,20 @@ pub async fn brokers(client: &mut Client) -> Result<Vec<Candidate>, Error> {
         .collect())
 }
 
-/// The log directories of all replicas on these brokers.
+/// The log directories of all replicas on these brokers. An offline broker is omitted with a warning.
 pub async fn dirs(client: &mut Client, brokers: &BTreeSet<BrokerId>) -> Result<Dirs, Error> {
     let mut all = Dirs::new();
     for broker in brokers {
-        let found = describe_dirs(client, "describeReplicaLogDirs", *broker).await?;
+        let describe = async |client: &mut Client| {
+            describe_dirs(client, "describeReplicaLogDirs", *broker).await
+        };
+        let Some(found) = unless_offline(client, *broker, describe).await? else {
+            err(format_args!(
+                "Warning: Broker {broker} is offline, so the moves between its log directories cannot be checked or \
+                 cancelled.\n"
+            ));
+            continue;
+        };
         for dir in found.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
                 for partition in &topic.partitions {
@@ -75,6 +87,43 @@ pub async fn dirs(client: &mut Client, brokers: &BTreeSet<BrokerId>) -> Result<D
         }
     }
     Ok(all)
+}
+
+/// Sets a broker's throttle rates, or deletes them if `rate` is `None`. An offline broker is skipped with a warning.
+pub async fn alter_rates(
+    client: &mut Client,
+    broker: BrokerId,
+    keys: &[&str],
+    rate: Option<i64>,
+) -> Result<(), Error> {
+    let rate = rate.map(|rate| rate.to_string());
+    let changes = keys.iter().map(|key| set_or_delete(key, rate.as_deref()));
+    let resources = vec![configs::resource(
+        BROKER,
+        &broker.to_string(),
+        changes.collect(),
+    )];
+    // Unlike a broker, the active controller accepts changes for any broker.
+    let target = if client.config().controllers {
+        Target::Controller
+    } else {
+        Target::Node(broker)
+    };
+
+    let alter =
+        async |client: &mut Client| configs::alter_each(client, target, resources, false).await;
+    if let Some(failures) = unless_offline(client, broker, alter).await? {
+        return failures.into_iter().try_for_each(|(_, error)| Err(error));
+    }
+
+    let consequence = match rate {
+        Some(_) => "its throttle was not set. If it returns, repeat this command with --additional",
+        None => "its throttles were not cleared. If it returns, run --verify with this file",
+    };
+    err(format_args!(
+        "Warning: Broker {broker} is offline, so {consequence}.\n"
+    ));
+    Ok(())
 }
 
 /// Kafka's message for partitions that do not exist.

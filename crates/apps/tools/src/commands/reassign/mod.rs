@@ -3,6 +3,7 @@
 
 mod actions;
 mod cluster;
+mod offline;
 pub(crate) mod placement;
 pub(crate) mod plan;
 mod states;
