@@ -88,8 +88,12 @@ fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
         run(first, &format!("kafka-topics --create --topic {topic}"));
     }
     second.stop();
-    for finding in [
+    let leaderless = expect_among(
+        &first.address,
         "problem 1 partition (alone-0) has no leader",
+    );
+    assert!(leaderless.remedy.starts_with("Start broker 2. If "));
+    for finding in [
         "problem 1 partition (strict-0) has fewer in-sync replicas than min.insync.replicas",
         "problem 1 partition (lax-0) has only one in-sync replica",
     ] {
@@ -277,4 +281,27 @@ fn a_reassignment_to_a_dead_broker_is_cancelled_with_its_throttles() {
     assert!(output.contains("Successfully cancelled"), "{output}");
     assert!(errors.contains("Broker 2 is offline"), "{errors}");
     wait_for_throttles(false);
+}
+
+#[test]
+fn a_partition_that_lost_all_replicas_gets_a_leader_by_the_remedy() {
+    let node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&node_dirs);
+    let second = nodes.pop().unwrap();
+    let first = &nodes[0];
+    run(
+        first,
+        "kafka-topics --create --topic t --replica-assignment 2",
+    );
+    second.kill();
+    let finding = expect_among(&first.address, "problem 1 partition (t-0) has no leader");
+
+    let reassign = reassignment_to(1, &node_dirs[0]);
+    run(first, &format!("{reassign} --execute --throttle 1000"));
+    finding.apply(&node_dirs[0]);
+
+    until("the reassignment is complete", || {
+        run(first, &format!("{reassign} --verify")).find("is completed")
+    });
+    Wire::connect(&first.address).wait_for_leaders("t", 1);
 }

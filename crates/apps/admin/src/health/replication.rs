@@ -47,7 +47,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     incomplete_topics(snapshot, report);
     factors(snapshot, report);
     lowered_factors(snapshot, report);
-    partitions(snapshot, report);
+    partitions(snapshot, command, report);
     single_replicas(snapshot, command, report);
     leader_imbalance(snapshot, command, report);
 }
@@ -155,11 +155,12 @@ fn lowered_factors(snapshot: &Snapshot, report: &mut Report) {
 }
 
 /// Reports each partition once, under its most severe state.
-fn partitions(snapshot: &Snapshot, report: &mut Report) {
-    let [mut leaderless, mut under_min_isr, mut single, mut lagging] = [const { Vec::new() }; 4];
+fn partitions(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    let mut leaderless = Vec::new();
+    let [mut under_min_isr, mut single, mut lagging] = [const { Vec::new() }; 3];
     for (topic, index, partition) in snapshot.partitions() {
         if partition.leader.is_none() {
-            leaderless.push(format!("{topic}-{index}"));
+            leaderless.push(TopicPartition::new(topic, index));
         } else if partition.isr.len() < partition.replicas.len() {
             let required = required_isr(snapshot, topic, partition).unwrap_or_else(|error| {
                 report.not_checked(CHECK, format!("min.insync.replicas: {error}"));
@@ -185,8 +186,8 @@ fn partitions(snapshot: &Snapshot, report: &mut Report) {
     } else {
         format!("Start broker {}.", abbreviated(offline))
     };
+    report_leaderless(&leaderless, &remedy, command, report);
     for (names, state) in [
-        (leaderless, "no leader: reads and writes fail"),
         (
             under_min_isr,
             "fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected",
@@ -205,6 +206,33 @@ fn partitions(snapshot: &Snapshot, report: &mut Report) {
             );
         }
     }
+}
+
+/// A reassignment cannot complete without a leader, so only an unclean election helps once the replicas are lost. The
+/// command names one partition, because the replicas of others may still return.
+fn report_leaderless(
+    leaderless: &[TopicPartition],
+    first_remedy: &str,
+    command: CommandLine<'_>,
+    report: &mut Report,
+) {
+    let Some(TopicPartition { topic, partition }) = leaderless.first() else {
+        return;
+    };
+    let names = Vec::from_iter(leaderless.iter().map(ToString::to_string));
+    let elect = command(
+        "kafka-leader-election",
+        &format!("--election-type unclean --topic {topic} --partition {partition}"),
+    );
+    report.problem(
+        CHECK,
+        format!("{} no leader: reads and writes fail.", partitions_have(&names)),
+        format!(
+            "{first_remedy} If the in-sync replicas of a partition are permanently lost, it needs an unclean election, \
+             which loses the records that the new leader lacks. If no replica is left, first reassign the partition to \
+             a running broker. Then elect a leader, as in `{elect}`."
+        ),
+    );
 }
 
 fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
