@@ -19,7 +19,7 @@ use crate::reassignments::Reassignments;
 pub type Fetched<T> = Result<T, Error>;
 
 /// The topic configs that a snapshot contains. All of them would be too large for a cluster with many topics.
-pub const TOPIC_KEYS: [&str; 12] = [
+pub const TOPIC_KEYS: [&str; 15] = [
     "min.insync.replicas",
     "cleanup.policy",
     "retention.bytes",
@@ -30,6 +30,9 @@ pub const TOPIC_KEYS: [&str; 12] = [
     "remote.storage.enable",
     "remote.log.copy.disable",
     "remote.copy.lag.ms",
+    milena_config::MIRROR_SOURCE,
+    milena_config::MIRROR_STARTED,
+    milena_config::MIRROR_PROMOTED,
     crate::throttles::LEADER_REPLICAS,
     crate::throttles::FOLLOWER_REPLICAS,
 ];

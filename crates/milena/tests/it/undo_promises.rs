@@ -15,6 +15,7 @@ use milena_testkit::{Process, free_ports};
 use tempfile::TempDir;
 
 use crate::cluster::until;
+use crate::doctor::{doctor, expect_among};
 use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::recover_quorum::properties_file;
 use crate::replication::cluster::Cluster;
@@ -392,10 +393,18 @@ fn a_continued_copy_reports_what_the_interrupted_one_may_have_left_out() {
     });
     drop(running);
     fs::write(&note, description).unwrap();
+    let unfinished = "problem The undo of topic large is not finished";
+    expect_among(&site.node.address, unfinished);
 
     site.assert_refuses("--topic large", "The interrupted command left out records");
     site.assert_refuses(&format!("--topic large {as_of}"), "had another --as-of");
     run(&site.node, "kafka-topics", "--delete --topic large");
     site.assert_returns(&format!("--topic large --topic-id {id}"), "is returned.");
     assert_eq!(site.wire.log_end("large"), 48);
+    let (findings, _) = doctor(&["--bootstrap-server", &site.node.address]);
+    assert!(
+        !findings
+            .iter()
+            .any(|finding| finding.text.starts_with(unfinished))
+    );
 }

@@ -22,6 +22,7 @@ pub mod stored_metadata;
 pub mod stuck_transactions;
 mod timestamps;
 pub mod transactions;
+mod undo;
 
 use std::collections::BTreeMap;
 
@@ -42,6 +43,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
     transactions::check(cluster, command, report);
     long_transactions::check(cluster, command, report);
     stuck_transactions::check(cluster, command, report);
+    undo::check(cluster, report);
     timestamps::check(cluster, report);
     cluster.unread_deletions.report(report);
     files::check(cluster, report);
