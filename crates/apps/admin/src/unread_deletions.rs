@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::EARLIEST;
 use milena_client::consumer::list_offsets;
 use milena_client::group_batches::{Coordinators, committed_offsets};
-use milena_client::groups::{self, GroupListing};
+use milena_client::groups::GroupListing;
 use milena_client::{Client, Error};
 use milena_protocol::TopicPartition;
 use tokio::time::{Instant, timeout_at};
@@ -53,13 +53,17 @@ pub struct UnreadDeletions {
 }
 
 impl UnreadDeletions {
-    /// Checks all groups that the client may list.
-    pub async fn find(client: &mut Client, deadline: Instant) -> UnreadDeletions {
-        match timeout_at(deadline, groups_to_check(client)).await {
+    /// Checks a cluster's groups, unless a sample shows that the client may not read them.
+    pub async fn find(
+        client: &mut Client,
+        groups: Vec<GroupListing>,
+        deadline: Instant,
+    ) -> UnreadDeletions {
+        match timeout_at(deadline, groups_to_check(client, groups)).await {
             Ok(Ok(Some(all))) => UnreadDeletions::find_among(client, &all, deadline).await,
             Ok(Ok(None)) => UnreadDeletions::unknown(SAMPLE_FAILED),
             Ok(Err(error)) => UnreadDeletions::unknown(&error.to_string()),
-            Err(_) => UnreadDeletions::unknown("the brokers did not list their groups in time"),
+            Err(_) => UnreadDeletions::unknown("the brokers did not return the offsets in time"),
         }
     }
 
@@ -154,8 +158,10 @@ impl UnreadDeletions {
 }
 
 /// `None` if no group of a sample can be read. Brokers log each denial, so trying all groups would flood their logs.
-async fn groups_to_check(client: &mut Client) -> Result<Option<Vec<GroupListing>>, Error> {
-    let mut all = groups::list_all(client).await?;
+async fn groups_to_check(
+    client: &mut Client,
+    mut all: Vec<GroupListing>,
+) -> Result<Option<Vec<GroupListing>>, Error> {
     all.retain(|group| group.group_type != "Share");
     if all.len() <= SAMPLE_GROUPS_MAX {
         return Ok(Some(all));

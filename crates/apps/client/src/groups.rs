@@ -6,6 +6,7 @@ use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::consumer_group_describe_response::{self, Assignment};
 use milena_protocol::describe_groups_response;
 use milena_protocol::leave_group_request::MemberIdentity;
+use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
@@ -86,16 +87,22 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
         for broker in client.node_ids() {
             let response = client.call_once(Target::Node(broker), &request).await?;
             Error::check(response.error_code, None)?;
-            groups.extend(response.groups.iter().map(|group| GroupListing {
-                id: group.group_id.to_string(),
-                group_type: capitalised(&group.group_type),
-                protocol: group.protocol_type.to_string(),
-                state: group.group_state.to_string(),
-            }));
+            groups.extend(response.groups.iter().map(GroupListing::from));
         }
         Ok(groups)
     });
     Ok(groups.await?.into_iter().collect())
+}
+
+impl From<&ListedGroup> for GroupListing {
+    fn from(group: &ListedGroup) -> GroupListing {
+        GroupListing {
+            id: group.group_id.to_string(),
+            group_type: capitalised(&group.group_type),
+            protocol: group.protocol_type.to_string(),
+            state: group.group_state.to_string(),
+        }
+    }
 }
 
 fn capitalised(name: &str) -> String {

@@ -5,6 +5,8 @@ use std::net::TcpListener;
 
 use milena_base::Uuid;
 use milena_node_dirs::format::InitialControllers;
+use milena_protocol::join_group_request::JoinGroupRequestProtocol;
+use milena_protocol::{FindCoordinatorRequest, JoinGroupRequest, Str, SyncGroupRequest};
 use milena_records::Codec;
 use milena_testkit::free_ports;
 
@@ -304,4 +306,64 @@ fn a_partition_that_lost_all_replicas_gets_a_leader_by_the_remedy() {
         run(first, &format!("{reassign} --verify")).find("is completed")
     });
     Wire::connect(&first.address).wait_for_leaders("t", 1);
+}
+
+/// Joins the group `g` as its only member, with 2 MB of metadata. Returns the error code of the SyncGroup request.
+fn rebalance_large_member(wire: &mut Wire, member_id: &mut Str) -> i16 {
+    let protocol = JoinGroupRequestProtocol {
+        name: "p".into(),
+        metadata: vec![0; 2_000_000].into(),
+    };
+    let join = JoinGroupRequest {
+        group_id: "g".into(),
+        member_id: member_id.clone(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "test".into(),
+        protocols: vec![protocol],
+        ..Default::default()
+    };
+    let joined = until("the member has joined", || {
+        Some(wire.call(&join, 3)).filter(|response| response.error_code == 0)
+    });
+    *member_id = joined.member_id;
+
+    let sync = SyncGroupRequest {
+        group_id: "g".into(),
+        generation_id: joined.generation_id,
+        member_id: member_id.clone(),
+        ..Default::default()
+    };
+    wire.call(&sync, 2).error_code
+}
+
+#[test]
+fn an_oversized_group_works_after_raising_the_key_in_the_remedy() {
+    let node_dir = single_node().with("group.initial.rebalance.delay.ms", "0");
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    let find = FindCoordinatorRequest {
+        key: "g".into(),
+        ..Default::default()
+    };
+    until("the group has a coordinator", || {
+        (wire.call(&find, 2).error_code == 0).then_some(())
+    });
+    let mut member_id = Str::EMPTY;
+    assert_ne!(rebalance_large_member(&mut wire, &mut member_id), 0);
+
+    let finding = expect_among(&node.address, "advice Group g was too large");
+    assert!(
+        finding
+            .remedy
+            .contains("max.message.bytes of the topic __consumer_offsets")
+    );
+
+    run(
+        &node,
+        "kafka-configs --alter --topic __consumer_offsets --add-config max.message.bytes=3000000",
+    );
+    until("the assignment is stored", || {
+        (rebalance_large_member(&mut wire, &mut member_id) == 0).then_some(())
+    });
 }

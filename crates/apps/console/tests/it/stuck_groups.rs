@@ -84,8 +84,13 @@ fn unread_report(node: &Node) -> Report {
     let mut report = Report::default();
     let mut client = client(node);
     milena_client::run(async {
-        let found =
-            UnreadDeletions::find(&mut client, Instant::now() + Duration::from_secs(60)).await;
+        let groups = milena_client::groups::list_all(&mut client).await?;
+        let found = UnreadDeletions::find(
+            &mut client,
+            groups,
+            Instant::now() + Duration::from_secs(60),
+        )
+        .await;
         found.report(&mut report);
         Ok::<(), milena_client::Error>(())
     })

@@ -112,8 +112,7 @@ impl ClassicGroup {
             return None;
         }
         if let Err(error) = result {
-            self.log_assignment_write_failure(error);
-            self.record_group_cause(Cause::AssignmentNotStored, context);
+            self.report_assignment_write_failure(error, context);
             self.reset_assignment(client_error_for_append(error), context);
             return self.rebalance_or_complete_join(config, context);
         }
@@ -132,7 +131,7 @@ impl ClassicGroup {
     }
 
     /// All members of a classic group are in one record. If it is too large, no rebalance can ever succeed.
-    fn log_assignment_write_failure(&self, error: ErrorCode) {
+    fn report_assignment_write_failure(&self, error: ErrorCode, context: &mut ShardContext<'_>) {
         let members = self.members.len();
         match error {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
@@ -142,9 +141,11 @@ impl ClassicGroup {
                     "the members of the group are too large for one record; \
                     raise max.message.bytes of __consumer_offsets, or use fewer members"
                 );
+                self.record_group_cause(Cause::RecordTooLarge, context);
             }
             _ => {
                 tracing::warn!(group = self.id.as_str(), members, %error, "the assignment could not be stored; the group rebalances again");
+                self.record_group_cause(Cause::AssignmentNotStored, context);
             }
         }
     }

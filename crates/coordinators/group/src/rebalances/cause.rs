@@ -35,6 +35,8 @@ pub(crate) enum Cause {
     PartitionsInitialized,
     ConfigChanged,
     AssignmentNotStored,
+    /// The one record with all members of a classic group exceeds the limit of `__consumer_offsets`.
+    RecordTooLarge,
     /// With the maximum number of members.
     GroupTooLarge(i32),
 }
@@ -60,14 +62,17 @@ impl Cause {
             Cause::PartitionsInitialized => "new partitions are ready to be assigned",
             Cause::ConfigChanged => "the group's configuration changed",
             Cause::AssignmentNotStored => "the assignment could not be stored",
+            Cause::RecordTooLarge => "the group is too large for one record of __consumer_offsets",
             Cause::GroupTooLarge(_) => "the group has too many members",
         }
     }
 
-    /// The limit that was or may have been exceeded, as `key=value`.
+    /// The limit that was or may have been exceeded, as `key=value`, or as `key` if the coordinator does not know its
+    /// value.
     pub(super) fn setting(self, member: Participant<'_>) -> Option<String> {
         let (key, value) = match self {
             Cause::SessionTimeout(key, timeout_ms) => (key, timeout_ms),
+            Cause::RecordTooLarge => return Some("max.message.bytes".into()),
             Cause::GroupTooLarge(members_max) => ("group.max.size", members_max),
             Cause::LeftOrStalled
             | Cause::Stalled

@@ -1,6 +1,6 @@
 //! Connects to a cluster and collects the input of the checks: a snapshot, and a probe of each broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -10,18 +10,19 @@ use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
 use milena_cli::transactions::OpenTransaction;
+use milena_client::groups::GroupListing;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::list_groups_response::ListedGroup;
-use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest, Request};
+use milena_protocol::{
+    DescribeTransactionsRequest, ListGroupsRequest, ListTransactionsRequest, Request,
+};
 use milena_tls::Certificate;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::checks::{
-    long_transactions, quorums, rebalances, shared_cluster, stuck_transactions, transactions,
-};
+use super::checks::{long_transactions, quorums, shared_cluster, stuck_transactions, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
 use crate::shared::issuers;
@@ -49,7 +50,7 @@ pub struct Cluster {
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<BrokerId, Probe>,
     /// Each coordinator's groups, with the causes of their latest rebalances.
-    pub rebalances: Vec<Probed<Vec<ListedGroup>>>,
+    pub groups: Vec<Probed<Vec<ListedGroup>>>,
     /// Transactions that have been open for too long and that no coordinator knows.
     pub hanging: Probed<Vec<OpenTransaction>>,
     /// Transactions that are decided but do not end.
@@ -59,6 +60,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The groups of the brokers that listed them.
+    pub fn listed_groups(&self) -> impl Iterator<Item = &ListedGroup> {
+        self.groups.iter().flatten().flatten()
+    }
+
     /// The metrics of the brokers that returned them.
     pub fn metrics(&self) -> impl Iterator<Item = (BrokerId, &Metrics)> {
         self.probes
@@ -166,10 +172,10 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         stuck_transactions::find(&snapshot, &probes, deadline),
         long_transactions::find(&snapshot, &probes, deadline)
     );
-    let rebalances = rebalances::find(&probes, Instant::now() + PROBE_TIMEOUT).await;
+    let groups = list_groups(&probes, Instant::now() + TIMEOUT).await;
     // It runs last, so that the offsets of many groups cannot make another check time out.
     let unread_deletions =
-        find_unread_deletions(&snapshot, client_via(&bootstrap, &settings)).await;
+        find_unread_deletions(&snapshot, &groups, client_via(&bootstrap, &settings)).await;
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
@@ -179,20 +185,65 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         enforcement,
         unread_deletions,
         probes,
-        rebalances,
+        groups,
         hanging,
         stuck_transactions,
         long_transactions,
     })
 }
 
-async fn find_unread_deletions(snapshot: &Snapshot, mut client: Client) -> UnreadDeletions {
-    if snapshot.live_brokers().any(|it| it.connectivity.is_err()) {
+/// Lists each broker's groups with their rebalances. The responses can be large, so all checks share them.
+async fn list_groups(
+    probes: &BTreeMap<BrokerId, Probe>,
+    deadline: Instant,
+) -> Vec<Probed<Vec<ListedGroup>>> {
+    let request = ListGroupsRequest {
+        include_rebalances: true,
+        ..Default::default()
+    };
+    // All requests are sent first, so that a slow broker does not use up the time of the others.
+    let connections = probes
+        .values()
+        .filter_map(|probe| probe.connection.as_ref());
+    let requests = Vec::from_iter(connections.map(|connection| connection.send(&request)));
+
+    let mut listings = Vec::new();
+    for sent in requests {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let groups = async {
+            let response = sent?.with_timeout(timeout).response().await?;
+            Error::check(response.error_code, None).map(|()| response.groups)
+        };
+        listings.push(groups.await.map_err(|error| error.to_string()));
+    }
+    listings
+}
+
+async fn find_unread_deletions(
+    snapshot: &Snapshot,
+    listings: &[Probed<Vec<ListedGroup>>],
+    mut client: Client,
+) -> UnreadDeletions {
+    if listings.len() < snapshot.live_brokers().count() {
         return UnreadDeletions::unknown(
             "the groups cannot be listed while a broker is unreachable",
         );
     }
-    UnreadDeletions::find(&mut client, Instant::now() + TIMEOUT).await
+
+    // While its coordinator moves, two brokers can list a group.
+    let mut groups = BTreeSet::new();
+    for listing in listings {
+        match listing {
+            Ok(listed) => groups.extend(listed.iter().map(GroupListing::from)),
+            Err(reason) => return UnreadDeletions::unknown(reason),
+        }
+    }
+    UnreadDeletions::find(
+        &mut client,
+        Vec::from_iter(groups),
+        Instant::now() + TIMEOUT,
+    )
+    .await
 }
 
 async fn resolve(address: &Address, deadline: Instant) -> Vec<IpAddr> {
@@ -277,7 +328,7 @@ impl Cluster {
             enforcement: Default::default(),
             unread_deletions: Default::default(),
             probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
-            rebalances: Vec::new(),
+            groups: Vec::new(),
             hanging: Ok(Vec::new()),
             stuck_transactions: Ok(Vec::new()),
             long_transactions: Ok(Vec::new()),

@@ -13,7 +13,7 @@ pub mod overridden;
 pub mod ports;
 pub mod properties;
 pub mod quorums;
-pub mod rebalances;
+mod rebalances;
 pub mod remote_storage;
 pub mod services;
 pub mod shared_cluster;

@@ -4,20 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::health::{Report, pluralize};
-use milena_base::BrokerId;
-use milena_client::Error;
-use milena_protocol::ListGroupsRequest;
-use milena_protocol::list_groups_response::{ListedGroup, Rebalance};
-use tokio::time::Instant;
+use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_protocol::list_groups_response::Rebalance;
 
-use super::groups::REBALANCES_MAX;
-use crate::commands::doctor::cluster::{Cluster, Probed};
+use super::groups::{HOUR_MS, REBALANCES_MAX, is_oversized};
+use crate::commands::doctor::cluster::Cluster;
 use crate::commands::doctor::metrics::REBALANCES;
-use crate::commands::doctor::probe::Probe;
 
 const SUBJECT: &str = "rebalances";
-const HOUR_MS: i64 = 3_600_000;
 /// A client is named if it has exceeded a timeout this often within an hour.
 const TIMEOUTS_MIN: usize = 3;
 /// It is also named for this many rebalances of any kind, which equals five restarts.
@@ -25,38 +19,18 @@ const CAUSES_MIN: usize = 10;
 /// In an unstable group, more than the leave and the join that a deployment causes for every client suffice.
 const UNSTABLE_CAUSES_MIN: usize = 3;
 
-/// Each coordinator's groups with their rebalances. Other checks report the brokers that have no connection.
-pub async fn find(
-    probes: &BTreeMap<BrokerId, Probe>,
-    deadline: Instant,
-) -> Vec<Probed<Vec<ListedGroup>>> {
-    let request = ListGroupsRequest {
-        include_rebalances: true,
-        ..Default::default()
-    };
-    // All requests are sent first, so that a slow broker does not use up the time of the others.
-    let connections = probes.values().filter_map(|it| it.connection.as_ref());
-    let requests: Vec<_> = connections.map(|it| it.send(&request)).collect();
-    let mut found = Vec::new();
-    for sent in requests {
-        let timeout = deadline.saturating_duration_since(Instant::now());
-        let groups = async {
-            let response = sent?.with_timeout(timeout).response().await?;
-            Error::check(response.error_code, None).map(|()| response.groups)
-        };
-        found.push(groups.await.map_err(|error| error.to_string()));
-    }
-    found
-}
-
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let mut unexplained = unstable_groups(cluster);
-    for group in cluster.rebalances.iter().flatten().flatten() {
+    for group in cluster.listed_groups() {
         let Some(rebalances) = &group.rebalances else {
             continue;
         };
         let causes = causes_of_worst_client(rebalances);
         let is_unstable = unexplained.remove(group.group_id.as_str());
+        if is_oversized(group) {
+            // Its members rejoin through no fault of their own.
+            continue;
+        }
         let causes_min = if is_unstable {
             UNSTABLE_CAUSES_MIN
         } else {
@@ -68,12 +42,19 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     }
     if !unexplained.is_empty() {
         let groups = pluralize(unexplained.len(), "unstable group", "unstable groups");
-        let error = cluster.rebalances.iter().find_map(|it| it.as_ref().err());
+        let error = cluster
+            .groups
+            .iter()
+            .find_map(|listing| listing.as_ref().err());
         let reason = error.map_or(
             "the coordinator does not report them, or the user lacks DESCRIBE on the group",
             String::as_str,
         );
-        report.not_checked(SUBJECT, format!("the causes in {groups}: {reason}"));
+        let names = abbreviated(unexplained);
+        report.advice_not_checked(
+            SUBJECT,
+            &format!("the causes in {groups} ({names}): {reason}"),
+        );
     }
 }
 
@@ -140,6 +121,8 @@ fn report_client(group: &str, causes: &[&Rebalance], report: &mut Report) {
 
 #[cfg(test)]
 mod tests {
+    use milena_protocol::list_groups_response::ListedGroup;
+
     use super::*;
     use crate::commands::doctor::metrics::Metrics;
 
@@ -157,7 +140,7 @@ mod tests {
         let mut cluster = Cluster::healthy(1);
         let series = format!("{REBALANCES}{{consumergroup=\"g\"}} {per_hour}\n");
         *cluster.metrics_mut(1) = Metrics::healthy(&series);
-        cluster.rebalances = vec![Ok(vec![ListedGroup {
+        cluster.groups = vec![Ok(vec![ListedGroup {
             group_id: "g".into(),
             rebalances: events.map(|it| it.char_indices().map(rebalance).collect()),
             ..Default::default()
@@ -188,8 +171,15 @@ mod tests {
 
     #[test]
     fn missing_causes_are_reported_only_for_an_unstable_group() {
-        assert!(report(None, 0, 9).is_healthy());
-        assert_eq!(report(None, 0, 10).unchecked.len(), 1);
+        assert_eq!(report(None, 0, 9).unchecked, []);
+        let unexplained = report(None, 0, 10);
+        assert_eq!(unexplained.unchecked.len(), 1);
+        assert!(
+            unexplained.unchecked[0]
+                .reason
+                .contains("1 unstable group (g)")
+        );
+        assert!(unexplained.is_healthy(), "this check only gives advice");
         assert_eq!(report(Some(""), 0, 10).unchecked, []);
     }
 }
