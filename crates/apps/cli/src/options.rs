@@ -205,6 +205,10 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+/// The value of a flag, or why it is invalid. Kafka's tools report such an error only when they use the value, which can
+/// be after other errors or never. An action keeps the error until then, so that the messages have the same order.
+pub type Deferred<T> = Result<T, String>;
+
 /// A parsed command line.
 #[derive(Clone, Debug)]
 pub struct Options {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use milena_admin::reassignments;
 use milena_base::{BrokerId, TopicPartition, Uuid};
-use milena_cli::options::Options;
+use milena_cli::options::Deferred;
 use milena_cli::output::out;
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error, Target};
@@ -13,8 +13,8 @@ use milena_config::ConfigSource;
 use milena_protocol::describe_topic_partitions_request::{Cursor, TopicRequest};
 use milena_protocol::{ApiKey, DescribeTopicPartitionsRequest, Str};
 
-use super::select::matching;
-use super::{Failure, require_exists};
+use super::Failure;
+use super::select::Selection;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
@@ -49,52 +49,49 @@ pub struct Report {
     pub overrides: bool,
 }
 
-pub(super) async fn run(client: &mut Client, options: &Options) -> Result<(), Failure> {
-    let id = options.value("topic-id")?.map(parse_id).transpose()?;
-    let names = match id.filter(|id| !id.is_zero()) {
-        Some(id) => find_by_id(client, id, options).await?,
-        None => {
-            let topics = matching(client, options).await?;
-            require_exists(&topics, options)?;
+/// The topics to describe.
+pub(super) enum Subject<'a> {
+    Id { id: Uuid, may_be_missing: bool },
+    Names(Selection<'a>),
+}
+
+pub(super) async fn run(
+    client: &mut Client,
+    subject: Subject<'_>,
+    report: Report,
+    partitions_per_response: Deferred<Option<i32>>,
+) -> Result<(), Failure> {
+    let names = match subject {
+        Subject::Id { id, may_be_missing } => find_by_id(client, id, may_be_missing).await?,
+        Subject::Names(selection) => {
+            let topics = selection.matching(client).await?;
+            selection.require_exists(&topics)?;
             topics
         }
     };
     if names.is_empty() {
         return Ok(());
     }
-    let limit = options
-        .number("partition-size-limit-per-response")?
-        .unwrap_or(2000);
+    let limit = partitions_per_response?.unwrap_or(2000);
     let names: Vec<Str> = names.iter().map(|name| Str::copy(name)).collect();
     let mut topics = partitions(client, &names, limit).await?;
     add_configs(client, &mut topics).await?;
     let live = live_brokers(client).await?;
     add_reassignments(client, &mut topics).await?;
-    let report = Report {
-        under_replicated: options.has("under-replicated-partitions"),
-        unavailable: options.has("unavailable-partitions"),
-        under_min_isr: options.has("under-min-isr-partitions"),
-        at_min_isr: options.has("at-min-isr-partitions"),
-        overrides: options.has("topics-with-overrides"),
-    };
     out(report.text(&topics, &live));
     Ok(())
-}
-
-fn parse_id(text: &str) -> Result<Uuid, String> {
-    text.parse::<Uuid>().map_err(|error| error.to_string())
 }
 
 async fn find_by_id(
     client: &mut Client,
     id: Uuid,
-    options: &Options,
+    may_be_missing: bool,
 ) -> Result<Vec<String>, Failure> {
     let metadata = client.metadata("listTopics", None).await?;
     let found = metadata.topics.iter().find(|topic| topic.topic_id == id);
     match found.and_then(|topic| topic.name.as_ref()) {
         Some(name) => Ok(vec![name.to_string()]),
-        None if options.has("if-exists") => Ok(Vec::new()),
+        None if may_be_missing => Ok(Vec::new()),
         None => Err(format!("TopicId '{id}' does not exist as expected").into()),
     }
 }
