@@ -118,6 +118,33 @@ fn check(options: &Options) -> Result<(), Stop> {
         .map_err(Stop::Usage)
 }
 
+/// What the command line requests, apart from the new offsets.
+struct Command<'a> {
+    /// The application id, which is also the name of its group.
+    application: &'a str,
+    servers: &'a str,
+    input_topics: Vec<Str>,
+    intermediate_topics: Vec<Str>,
+    /// If this is empty, the internal topics are inferred from their names.
+    internal_topics: Vec<Str>,
+    removes_members: bool,
+    is_dry_run: bool,
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, String> {
+        Ok(Command {
+            application: options.value("application-id")?.unwrap_or_default(),
+            servers: options.value("bootstrap-server")?.unwrap_or_default(),
+            input_topics: list(options, "input-topics"),
+            intermediate_topics: list(options, "intermediate-topics"),
+            internal_topics: list(options, "internal-topics"),
+            removes_members: options.has("force"),
+            is_dry_run: options.has("dry-run"),
+        })
+    }
+}
+
 /// The values of a flag that takes a list and may be repeated.
 fn list(options: &Options, flag: &str) -> Vec<Str> {
     let values = options.values(flag);
@@ -147,7 +174,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let mut properties = connect::load_flag(&options, &["command-config", "config-file"])?;
     connect::set_servers(&mut properties, &options)?;
-    let group = options.value("application-id")?.unwrap_or_default();
+    let command = Command::parse(&options)?;
+    let group = command.application;
     let strategy =
         Strategy::from_options(&options, Some(group)).map_err(|failure| match failure {
             Failure::Usage(text) => Stop::Usage(text),
@@ -162,7 +190,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             .await
             .map_err(request_failure)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
-        ensure_no_members(&mut client, group, options.has("force")).await?;
+        ensure_no_members(&mut client, group, command.removes_members).await?;
         let response = client
             .metadata("listTopics", None)
             .await
@@ -172,13 +200,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             .iter()
             .filter_map(|topic| topic.name.as_ref());
         let existing: BTreeSet<Str> = names.map(Str::detached).collect();
-        if options.has("dry-run") {
+        if command.is_dry_run {
             out(
                 "----Dry run displays the actions which will be performed when running Streams Reset Tool----\n",
             );
         }
-        let all_found = reset(&mut client, &options, strategy, &existing).await?;
-        delete_internal(&mut client, &options, &existing, &groups).await?;
+        let all_found = reset(&mut client, &command, strategy, &existing).await?;
+        delete_internal(&mut client, &command, &existing, &groups).await?;
         Ok(i32::from(!all_found))
     })
 }
@@ -216,9 +244,9 @@ struct SelectedTopics {
 }
 
 /// The topics in the flags that exist.
-fn select_topics(options: &Options, existing: &BTreeSet<Str>) -> SelectedTopics {
-    let input = list(options, "input-topics");
-    let intermediate = list(options, "intermediate-topics");
+fn select_topics(command: &Command<'_>, existing: &BTreeSet<Str>) -> SelectedTopics {
+    let input = command.input_topics.clone();
+    let intermediate = command.intermediate_topics.clone();
     if input.is_empty() && intermediate.is_empty() {
         out("No input or intermediate topics specified. Skipping seek.\n");
     }
@@ -257,7 +285,7 @@ fn select_topics(options: &Options, existing: &BTreeSet<Str>) -> SelectedTopics 
 /// Sets the offsets. Returns whether all topics were found.
 async fn reset(
     client: &mut Client,
-    options: &Options,
+    command: &Command<'_>,
     strategy: Option<Strategy>,
     existing: &BTreeSet<Str>,
 ) -> Result<bool, Stop> {
@@ -265,11 +293,11 @@ async fn reset(
         input,
         intermediate,
         all_found,
-    } = select_topics(options, existing);
+    } = select_topics(command, existing);
     if input.is_empty() && intermediate.is_empty() {
         return Ok(all_found);
     }
-    let group = options.value("application-id")?.unwrap_or_default();
+    let group = command.application;
     let partitions = |topics: &[Str]| -> BTreeSet<TopicPartition> {
         let partitions_of = |name: &Str| {
             let known = client.topic(name).cloned().unwrap_or_default();
@@ -303,7 +331,7 @@ async fn reset(
         names.for_each(|topic| out(format_args!("Topic: {topic}\n")));
         plan.extend(look_up(client, &intermediate, LATEST).await?);
     }
-    if !options.has("dry-run") {
+    if !command.is_dry_run {
         collect::commit(client, group, &plan)
             .await
             .map_err(request_failure)?;
@@ -402,11 +430,11 @@ fn owned_by_longer_names<'a>(
 /// Excludes the topics of other applications. If this application has no group, they cannot be distinguished, and the
 /// result is empty.
 fn exclude_other_applications(
-    options: &Options,
+    command: &Command<'_>,
     candidates: Vec<Str>,
     groups: &[String],
 ) -> Result<Vec<Str>, Stop> {
-    let application = options.value("application-id")?.unwrap_or_default();
+    let application = command.application;
     let has_group = groups.iter().any(|group| group == application);
     if !has_group && !candidates.is_empty() {
         let names: Vec<&str> = candidates.iter().map(Str::as_str).collect();
@@ -414,7 +442,7 @@ fn exclude_other_applications(
             "There is no group '{application}', so these topics may belong to another application. None of them is deleted:\n{}\nTo delete them: {} --bootstrap-server {} --application-id {application} --internal-topics {}\n",
             names.join("\n"),
             hints::command("kafka-streams-application-reset"),
-            options.value("bootstrap-server")?.unwrap_or_default(),
+            command.servers,
             names.join(",")
         ));
         return Err(Stop::Status(1));
@@ -434,23 +462,23 @@ fn exclude_other_applications(
 
 async fn delete_internal(
     client: &mut Client,
-    options: &Options,
+    command: &Command<'_>,
     existing: &BTreeSet<Str>,
     groups: &[String],
 ) -> Result<(), Stop> {
-    let application = options.value("application-id")?.unwrap_or_default();
-    let mut user_topics = list(options, "input-topics");
-    user_topics.extend(list(options, "intermediate-topics"));
+    let application = command.application;
+    let mut user_topics = command.input_topics.clone();
+    user_topics.extend(command.intermediate_topics.clone());
     let candidates = existing.iter().filter(|name| !user_topics.contains(name));
     let candidates: Vec<Str> = candidates
         .filter(|name| is_internal(name, application))
         .cloned()
         .collect();
-    let specified = list(options, "internal-topics");
+    let specified = command.internal_topics.clone();
     let (kind, topics) = match specified.is_empty() {
         true => (
             "inferred",
-            exclude_other_applications(options, candidates, groups)?,
+            exclude_other_applications(command, candidates, groups)?,
         ),
         false if specified.iter().all(|name| candidates.contains(name)) => ("specified", specified),
         false => {
@@ -463,7 +491,7 @@ async fn delete_internal(
         "Deleting {kind} internal topics {}\n",
         format_list(&topics)
     ));
-    if !options.has("dry-run") && !topics.is_empty() {
+    if !command.is_dry_run && !topics.is_empty() {
         topics::delete_by_name(client, &topics)
             .await
             .map_err(request_failure)?;

@@ -3,27 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_cli::options::Options;
 use milena_client::Client;
-use milena_client::consumer::TopicPartition;
 
 use super::collect;
+use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
-
-/// The partitions whose offsets are reset.
-enum Scope {
-    /// All partitions with committed offsets.
-    All,
-    Partitions(BTreeSet<TopicPartition>),
-    /// The partitions in the CSV file.
-    File,
-}
+use crate::shared::reset_offsets::{self, Failure, Plan};
 
 /// Resets offsets, or shows the new ones. Returns false if there were none or a group is not empty.
 pub async fn reset(
     client: &mut Client,
-    options: &Options,
+    reset: &Reset<'_>,
     groups: &[String],
 ) -> Result<bool, Failure> {
     let mut plans = BTreeMap::new();
@@ -39,45 +29,32 @@ pub async fn reset(
             has_active_group = true;
             continue;
         }
-        let plan = plan(client, options, group).await?;
-        if options.has("execute") && !plan.is_empty() {
+        let plan = plan(client, reset, group).await?;
+        if reset.executes && !plan.is_empty() {
             collect::commit(client, group, &plan).await?;
         }
         plans.insert(group.clone(), plan);
     }
-    reset_offsets::print(options, &plans, reset_offsets::table);
+    reset.print(&plans, reset_offsets::table);
     Ok(!has_active_group && plans.values().any(|plan| !plan.is_empty()))
 }
 
 /// A group's new offsets.
-async fn plan(client: &mut Client, options: &Options, group: &str) -> Result<Plan, Failure> {
-    let scope = scope(client, options).await?;
+async fn plan(client: &mut Client, reset: &Reset<'_>, group: &str) -> Result<Plan, Failure> {
+    let scope = reset.scope()?;
+    let mut partitions = match scope {
+        Scope::Topics(topics) => resolve_partitions(client, topics).await?,
+        Scope::AllTopics | Scope::File => BTreeSet::new(),
+    };
+
     let mut committed = Plan::new();
-    if matches!(scope, Scope::All) || options.count_of(&["shift-by", "to-current"]) > 0 {
+    if reset.needs_current_offsets() {
         committed = reset_offsets::committed(client, group).await?;
     }
-    let partitions = match scope {
-        Scope::All => committed.keys().cloned().collect(),
-        Scope::Partitions(partitions) => partitions,
-        Scope::File => BTreeSet::new(),
-    };
-    let strategy = Strategy::required(options)?;
-    strategy.plan(client, group, &partitions, &committed).await
-}
+    if matches!(scope, Scope::AllTopics) {
+        partitions.extend(committed.keys().cloned());
+    }
 
-async fn scope(client: &mut Client, options: &Options) -> Result<Scope, Failure> {
-    if options.has("all-topics") {
-        return Ok(Scope::All);
-    }
-    if options.has("topic") {
-        let partitions = resolve_partitions(client, &options.values("topic")).await?;
-        return Ok(Scope::Partitions(partitions));
-    }
-    if options.has("from-file") {
-        Ok(Scope::File)
-    } else {
-        Err(Failure::Usage(
-            "One of the reset scopes should be defined: --all-topics, --topic.".into(),
-        ))
-    }
+    let strategy = reset.strategy()?;
+    strategy.plan(client, group, &partitions, &committed).await
 }

@@ -1,6 +1,7 @@
 //! `kafka-consumer-groups`: lists and describes groups of consumers, sets and deletes their offsets, and deletes
 //! empty ones.
 
+mod action;
 pub(crate) mod change;
 pub(crate) mod flags;
 pub(crate) mod tables;
@@ -8,16 +9,15 @@ pub(crate) mod tables;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};
 
-use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use regex_lite::Regex;
 
+use self::action::{Action, View};
 use self::tables::Report;
 use crate::shared::groups::Kind;
 use crate::shared::groups::delete::Deletions;
-use crate::shared::groups::flags::parse_names;
 use crate::shared::groups::offsets::delete_offsets;
 use crate::shared::reset_offsets::Failure;
 
@@ -32,23 +32,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         validate(pattern);
         return Ok(0);
     }
-    let states = parse_names(&options, "state", &STATES)?;
-    let types = parse_names(&options, "type", &TYPES)?;
-    Kind::Consumer.run(&options, async |client| {
-        execute(client, &options, &states, &types).await
-    })
+    let action = Action::parse(&options)?;
+    Kind::Consumer.run(&options, async |client| execute(client, action).await)
 }
-
-const STATES: [&str; 7] = [
-    "Reconciling",
-    "PreparingRebalance",
-    "Assigning",
-    "Stable",
-    "Dead",
-    "Empty",
-    "CompletingRebalance",
-];
-const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
 fn validate(pattern: &str) {
     match Regex::new(pattern) {
@@ -64,48 +50,57 @@ fn validate(pattern: &str) {
 }
 
 /// Executes the command. Returns false if it did not succeed.
-async fn execute(
-    client: &mut Client,
-    options: &Options,
-    states: &[String],
-    types: &[String],
-) -> Result<bool, Failure> {
-    if options.has("list") {
-        let groups = collect::list(client, states, types).await?;
-        let with_type = options.has("type");
-        let with_state = options.has("state");
-        out(tables::listing(&groups, with_type, with_state));
-        return Ok(true);
-    }
-    let groups = Kind::Consumer.selected(client, options).await?;
-    if options.has("reset-offsets") {
-        return match change::reset(client, options, &groups).await {
-            // For a reset, the message does not start with the name of the exception.
-            Err(Failure::Exception { message, exception }) => {
-                Kind::Consumer.print_failure(&message, &exception);
-                Ok(false)
-            }
-            result => result,
-        };
-    }
-    if options.has("delete-offsets") {
-        let group = groups.first().map(String::as_str).unwrap_or_default();
-        return delete_offsets(client, group, &options.values("topic")).await;
-    }
-    if options.has("delete") {
-        let mut deletions = Deletions::default();
-        for id in &groups {
-            deletions.record(id, collect::delete(client, id).await);
+async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failure> {
+    match action {
+        Action::List {
+            states,
+            with_state,
+            types,
+            with_type,
+        } => {
+            let groups = collect::list(client, &states, &types).await?;
+            out(tables::listing(&groups, with_type, with_state));
+            Ok(true)
         }
-        return Ok(deletions.print(Kind::Consumer));
+        Action::Describe {
+            groups,
+            view,
+            verbose,
+        } => {
+            let groups = Kind::Consumer.selected(client, &groups).await?;
+            describe(client, &groups, view, verbose).await?;
+            Ok(true)
+        }
+        Action::Delete(groups) => {
+            let groups = Kind::Consumer.selected(client, &groups).await?;
+            let mut deletions = Deletions::default();
+            for id in &groups {
+                deletions.record(id, collect::delete(client, id).await);
+            }
+            Ok(deletions.print(Kind::Consumer))
+        }
+        Action::DeleteOffsets { group, topics } => delete_offsets(client, group, &topics).await,
+        Action::ResetOffsets { groups, reset } => {
+            let groups = Kind::Consumer.selected(client, &groups).await?;
+            match change::reset(client, &reset, &groups).await {
+                // For a reset, the message does not start with the name of the exception.
+                Err(Failure::Exception { message, exception }) => {
+                    Kind::Consumer.print_failure(&message, &exception);
+                    Ok(false)
+                }
+                result => result,
+            }
+        }
     }
-    describe(client, options, &groups).await?;
-    Ok(true)
 }
 
-async fn describe(client: &mut Client, options: &Options, groups: &[String]) -> Result<(), Error> {
-    let verbose = options.has("verbose");
-    let with_offsets = !options.has("members") && !options.has("state");
+async fn describe(
+    client: &mut Client,
+    groups: &[String],
+    view: View,
+    verbose: bool,
+) -> Result<(), Error> {
+    let with_offsets = view == View::Offsets;
     let mut described = BTreeMap::new();
     for id in groups {
         let mut group = collect::describe(client, id).await?;
@@ -115,12 +110,10 @@ async fn describe(client: &mut Client, options: &Options, groups: &[String]) -> 
         described.insert(id.clone(), group);
     }
     for group in described.values() {
-        let report = if with_offsets {
-            tables::offsets(group, verbose)
-        } else if options.has("members") {
-            tables::members(group, verbose)
-        } else {
-            tables::state(group, verbose)
+        let report = match view {
+            View::Offsets => tables::offsets(group, verbose),
+            View::Members => tables::members(group, verbose),
+            View::State => tables::state(group, verbose),
         };
         print(report);
         // Scripts receive exactly what Kafka's tool prints.

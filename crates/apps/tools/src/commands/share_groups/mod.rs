@@ -1,5 +1,6 @@
 //! `kafka-share-groups`: lists and describes share groups, sets and deletes their offsets, and deletes empty ones.
 
+mod action;
 mod collect;
 pub(crate) mod flags;
 mod tables;
@@ -7,17 +8,15 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_client::{Client, Error, now_millis};
 
+use self::action::{Action, View};
 use crate::shared::groups::Kind;
+use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::delete::{Deletions, is_not_found};
-use crate::shared::groups::flags::parse_names;
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
-
-const STATES: [&str; 3] = ["Stable", "Empty", "Dead"];
+use crate::shared::reset_offsets::{self, Failure, Plan};
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -26,54 +25,53 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let states = parse_names(&options, "state", &STATES)?;
-    Kind::Share.run(&options, async |client| {
-        execute(client, &options, &states).await
-    })
+    let action = Action::parse(&options)?;
+    Kind::Share.run(&options, async |client| execute(client, action).await)
 }
 
 /// Executes the command. Returns false if it did not succeed.
-async fn execute(
-    client: &mut Client,
-    options: &Options,
-    states: &[String],
-) -> Result<bool, Failure> {
-    if options.has("list") {
-        let with_state = options.has("state");
-        Kind::Share.print_list(client, states, with_state).await?;
-        return Ok(true);
-    }
-    let groups = BTreeSet::from_iter(Kind::Share.selected(client, options).await?);
-    if options.has("delete") {
-        return delete(client, &groups).await;
-    }
-    if options.has("describe") {
-        describe(client, options, &groups).await?;
-        return Ok(true);
-    }
-    let group = options.value("group").map_err(Failure::Usage)?;
-    let group = group.unwrap_or_default();
-    if options.has("reset-offsets") {
-        reset(client, options, group).await
-    } else {
-        delete_offsets(client, options, group).await
+async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failure> {
+    match action {
+        Action::List { states, with_state } => {
+            Kind::Share.print_list(client, &states, with_state).await?;
+            Ok(true)
+        }
+        Action::Describe {
+            groups,
+            view,
+            verbose,
+        } => {
+            let groups = BTreeSet::from_iter(Kind::Share.selected(client, &groups).await?);
+            describe(client, &groups, view, verbose).await?;
+            Ok(true)
+        }
+        Action::Delete(groups) => {
+            let groups = BTreeSet::from_iter(Kind::Share.selected(client, &groups).await?);
+            delete(client, &groups).await
+        }
+        Action::DeleteOffsets { group, topics } => {
+            delete_offsets(client, group.map_err(Failure::Usage)?, &topics).await
+        }
+        Action::ResetOffsets { group, reset } => {
+            reset_group(client, group.map_err(Failure::Usage)?, &reset).await
+        }
     }
 }
 
 async fn describe(
     client: &mut Client,
-    options: &Options,
     groups: &BTreeSet<String>,
+    view: View,
+    verbose: bool,
 ) -> Result<(), Error> {
-    let verbose = options.has("verbose");
-    if options.has("backlog") {
+    if view == View::Backlog {
         for id in groups {
             let backlog = milena_client::share::backlog(client, id).await?;
             out(tables::backlog(id, &backlog, now_millis(), verbose));
         }
         return Ok(());
     }
-    let with_offsets = options.count_of(&["members", "state"]) == 0;
+    let with_offsets = view == View::Offsets;
     let mut described = Vec::new();
     for id in groups {
         let mut group = collect::describe(client, id).await?;
@@ -93,7 +91,7 @@ async fn describe(
                 "\nShare group '{id}' has no active members.\n"
             ));
         }
-        out(if options.has("members") {
+        out(if view == View::Members {
             tables::members(group, verbose)
         } else {
             tables::state(group, verbose)
@@ -115,7 +113,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
 }
 
 /// Resets offsets, or shows the new ones. Returns false if there were none.
-async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bool, Failure> {
+async fn reset_group(client: &mut Client, group: &str, reset: &Reset<'_>) -> Result<bool, Failure> {
     match collect::describe(client, group).await {
         Ok(described) if !matches!(&described.state[..], "Empty" | "Dead") => {
             output::err(format_args!("Share group '{group}' is not empty.\n"));
@@ -125,21 +123,21 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         _ => {}
     }
     let mut start_offsets = Plan::new();
-    if options.count_of(&["all-topics", "to-current"]) > 0 {
+    if reset.needs_current_offsets() {
         let offsets = collect::offsets(client, group).await?.into_iter();
         start_offsets
             .extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
     }
-    let partitions = if options.has("topic") {
-        resolve_partitions(client, &options.values("topic")).await?
-    } else {
-        start_offsets.keys().cloned().collect()
+    let partitions = match reset.scope()? {
+        Scope::Topics(topics) => resolve_partitions(client, topics).await?,
+        Scope::AllTopics | Scope::File => start_offsets.keys().cloned().collect(),
     };
     start_offsets.retain(|_, start| *start >= 0);
-    let plan = Strategy::required(options)?
+    let plan = reset
+        .strategy()?
         .plan(client, group, &partitions, &start_offsets)
         .await?;
-    if options.has("execute") && !plan.is_empty() {
+    if reset.executes && !plan.is_empty() {
         crate::shared::groups::share_offsets::alter(client, group, &plan).await?;
     }
     let has_offsets = !plan.is_empty();
@@ -147,18 +145,17 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         .then(|| (group.to_owned(), plan))
         .into_iter()
         .collect();
-    reset_offsets::print(options, &plans, reset_offsets::table);
+    reset.print(&plans, reset_offsets::table);
     Ok(has_offsets)
 }
 
 /// Deletes a group's offsets for topics and prints each result. Returns true if none of the offsets remain.
 async fn delete_offsets(
     client: &mut Client,
-    options: &Options,
     group: &str,
+    topics: &[&str],
 ) -> Result<bool, Failure> {
-    let topics = options.values("topic");
-    let results = match collect::delete_offsets(client, group, &topics).await {
+    let results = match collect::delete_offsets(client, group, topics).await {
         Ok(results) => results,
         Err(error) => {
             out(format_args!("\nError: {error}\n"));

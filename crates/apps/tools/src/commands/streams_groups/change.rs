@@ -3,28 +3,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_cli::options::Options;
 use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{commit, committed_offsets, missing};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
+use super::action::Topics;
 use super::collect::{self, Group};
 use super::tables;
 use crate::shared::groups::Kind;
+use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::delete::Deletions;
 use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
-use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
+use crate::shared::reset_offsets::{self, Failure, Plan};
 use crate::shared::{streams_topics, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
 pub async fn reset(
     client: &mut Client,
-    options: &Options,
+    reset: &Reset<'_>,
+    internal_topics: &Topics<'_>,
     groups: &[String],
 ) -> Result<bool, Failure> {
-    let strategy = Strategy::required(options)?;
+    let strategy = reset.strategy()?;
     let mut plans = BTreeMap::new();
     let mut succeeded = true;
     for id in groups {
@@ -39,11 +41,12 @@ pub async fn reset(
             succeeded = false;
             continue;
         }
-        let internal = topics_to_delete(options, id, group.as_ref())?;
+        let internal = topics_to_delete(internal_topics, id, group.as_ref())?;
         let committed = reset_offsets::committed(client, id).await?;
-        let partitions = partitions(client, options, (id, group.as_ref()), &committed).await?;
+        let partitions =
+            partitions(client, reset.scope()?, (id, group.as_ref()), &committed).await?;
         let plan = strategy.plan(client, id, &partitions, &committed).await?;
-        if options.has("execute") && !plan.is_empty() {
+        if reset.executes && !plan.is_empty() {
             commit(client, id, &plan).await?;
         }
         if let Err(error) = delete_topics(client, &internal).await {
@@ -55,50 +58,45 @@ pub async fn reset(
         }
         plans.insert(id.clone(), plan);
     }
-    reset_offsets::print(options, &plans, tables::plans);
+    reset.print(&plans, tables::plans);
     Ok(succeeded && plans.values().any(|plan| !plan.is_empty()))
 }
 
 /// The selected partitions, among those that the group has offsets for.
 async fn partitions(
     client: &mut Client,
-    options: &Options,
+    scope: &Scope<'_>,
     (id, group): (&str, Option<&Group>),
     committed: &Plan,
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    if options.has("all-input-topics") {
-        let group = group.ok_or_else(|| missing(id))?;
-        let inputs = committed.keys().filter(|tp| group.is_input(&tp.0));
-        return Ok(inputs.cloned().collect());
-    }
-    if options.has("input-topic") {
-        let partitions = resolve_partitions(client, &options.values("input-topic")).await?;
-        if partitions.iter().all(|tp| committed.contains_key(tp)) {
-            return Ok(partitions);
+    match scope {
+        Scope::AllTopics => {
+            let group = group.ok_or_else(|| missing(id))?;
+            let inputs = committed.keys().filter(|tp| group.is_input(&tp.0));
+            Ok(inputs.cloned().collect())
         }
-        out(format_args!(
-            "\nError: One or more topics are not part of the group '{id}'.\n"
-        ));
-        return Ok(BTreeSet::new());
-    }
-    if options.has("from-file") {
-        Ok(BTreeSet::new())
-    } else {
-        Err(Failure::Usage(
-            "One of the reset scopes should be defined: --all-input-topics, --input-topic.".into(),
-        ))
+        Scope::Topics(topics) => {
+            let partitions = resolve_partitions(client, topics).await?;
+            if partitions.iter().all(|tp| committed.contains_key(tp)) {
+                return Ok(partitions);
+            }
+            out(format_args!(
+                "\nError: One or more topics are not part of the group '{id}'.\n"
+            ));
+            Ok(BTreeSet::new())
+        }
+        Scope::File => Ok(BTreeSet::new()),
     }
 }
 
 /// Deletes offsets and prints each result. Returns true if none of them remain.
 pub async fn delete_offsets(
     client: &mut Client,
-    options: &Options,
     id: &str,
+    input_topics: &Topics<'_>,
 ) -> Result<bool, Failure> {
-    if !options.has("all-input-topics") {
-        let topics = options.values("input-topic");
-        return offsets::delete_offsets(client, id, &topics).await;
+    if let Topics::Named(topics) = input_topics {
+        return offsets::delete_offsets(client, id, topics).await;
     }
     let group = collect::describe(client, id, false).await?;
     let committed = committed_offsets(client, id).await?.into_keys();
@@ -109,15 +107,15 @@ pub async fn delete_offsets(
 /// Deletes empty groups. Returns true if none of them remain.
 pub async fn delete(
     client: &mut Client,
-    options: &Options,
     groups: &BTreeSet<String>,
+    with_internal_topics: bool,
 ) -> Result<bool, Failure> {
     let listed = Kind::Streams.list(client, &[]).await?;
     let mut deletions = Deletions::default();
     let mut internal = BTreeMap::new();
     for id in groups {
         if deletions.check_empty(Kind::Streams, &listed, id) {
-            let result = delete_group(client, options, id).await;
+            let result = delete_group(client, id, with_internal_topics).await;
             deletions.record(id, result.map(|topics| drop(internal.insert(id, topics))));
         }
     }
@@ -127,9 +125,13 @@ pub async fn delete(
 }
 
 /// Deletes a group. Returns the internal topics to delete with it.
-async fn delete_group(client: &mut Client, options: &Options, id: &str) -> Result<Vec<Str>, Error> {
+async fn delete_group(
+    client: &mut Client,
+    id: &str,
+    with_internal_topics: bool,
+) -> Result<Vec<Str>, Error> {
     let mut internal = Vec::new();
-    if options.has("delete-all-internal-topics") {
+    if with_internal_topics {
         internal = internal_topics_of(id, &collect::describe(client, id, false).await?);
     }
     milena_client::groups::delete(client, id).await?;
@@ -191,14 +193,13 @@ fn internal_topics_of(id: &str, group: &Group) -> Vec<Str> {
 
 /// The topics that a reset deletes. Kafka's tool accepts any topic; here it must belong to the group.
 fn topics_to_delete(
-    options: &Options,
+    selection: &Topics<'_>,
     id: &str,
     group: Option<&Group>,
 ) -> Result<Vec<Str>, Failure> {
-    if options.has("delete-all-internal-topics") {
+    let Topics::Named(names) = selection else {
         return Ok(group.map_or(Vec::new(), |group| internal_topics_of(id, group)));
-    }
-    let names = options.values("delete-internal-topic");
+    };
     let other = names
         .iter()
         .find(|name| !streams_topics::is_internal(name, id));
@@ -206,6 +207,6 @@ fn topics_to_delete(
         Some(name) => Err(Failure::Usage(format!(
             "The topic {name} is not an internal topic of the group '{id}'"
         ))),
-        None => Ok(names.into_iter().map(Str::copy).collect()),
+        None => Ok(names.iter().copied().map(Str::copy).collect()),
     }
 }

@@ -1,5 +1,6 @@
 //! `kafka-streams-groups`: lists and describes streams groups, sets and deletes their offsets, and deletes empty ones.
 
+mod action;
 mod change;
 pub(crate) mod collect;
 pub(crate) mod flags;
@@ -8,23 +9,14 @@ pub(crate) mod tables;
 #[cfg(test)]
 mod tests;
 
-use milena_cli::options::Options;
 use milena_cli::output::{self, Stop, out};
 use milena_client::Client;
 
+use self::action::{Action, View};
 use self::collect::Group;
 use crate::shared::groups::Kind;
-use crate::shared::groups::flags::parse_names;
 use crate::shared::reset_offsets::Failure;
 
-const STATES: [&str; 6] = [
-    "Empty",
-    "NotReady",
-    "Stable",
-    "Assigning",
-    "Reconciling",
-    "Dead",
-];
 /// Kafka's status codes for a topology description.
 const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
@@ -36,51 +28,67 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let states = parse_names(&options, "state", &STATES)?;
-    Kind::Streams.run(&options, async |client| {
-        execute(client, &options, &states).await
-    })
+    let action = Action::parse(&options)?;
+    Kind::Streams.run(&options, async |client| execute(client, action).await)
 }
 
 /// Executes the command. Returns false if it did not succeed.
-async fn execute(
-    client: &mut Client,
-    options: &Options,
-    states: &[String],
-) -> Result<bool, Failure> {
-    if options.has("list") {
-        let with_state = options.has("state");
-        Kind::Streams.print_list(client, states, with_state).await?;
-        return Ok(true);
+async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failure> {
+    match action {
+        Action::List { states, with_state } => {
+            Kind::Streams
+                .print_list(client, &states, with_state)
+                .await?;
+            Ok(true)
+        }
+        Action::Describe {
+            groups,
+            view,
+            verbose,
+        } => {
+            let groups = Kind::Streams.selected(client, &groups).await?;
+            let mut all_shown = true;
+            for id in &groups {
+                let group = collect::describe(client, id, view == View::Topology).await?;
+                all_shown &= show(client, &group, view, verbose).await?;
+            }
+            Ok(all_shown)
+        }
+        Action::Delete {
+            groups,
+            with_internal_topics,
+        } => {
+            let groups = Kind::Streams.selected(client, &groups).await?;
+            change::delete(client, &groups.into_iter().collect(), with_internal_topics).await
+        }
+        Action::DeleteOffsets {
+            group,
+            input_topics,
+        } => change::delete_offsets(client, group, &input_topics).await,
+        Action::ResetOffsets {
+            groups,
+            reset,
+            internal_topics,
+        } => {
+            let groups = Kind::Streams.selected(client, &groups).await?;
+            change::reset(client, &reset, &internal_topics, &groups).await
+        }
     }
-    let groups = Kind::Streams.selected(client, options).await?;
-    if options.has("reset-offsets") {
-        return change::reset(client, options, &groups).await;
-    }
-    if options.has("delete") {
-        return change::delete(client, options, &groups.into_iter().collect()).await;
-    }
-    if options.has("delete-offsets") {
-        let group = groups.first().map(String::as_str).unwrap_or_default();
-        return change::delete_offsets(client, options, group).await;
-    }
-    let mut all_shown = true;
-    for id in &groups {
-        let group = collect::describe(client, id, options.has("topology")).await?;
-        all_shown &= show(client, options, &group).await?;
-    }
-    Ok(all_shown)
 }
 
 /// Prints a group. Returns false if the requested information is not available.
-async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<bool, Failure> {
-    if options.has("topology") {
+async fn show(
+    client: &mut Client,
+    group: &Group,
+    view: View,
+    verbose: bool,
+) -> Result<bool, Failure> {
+    if view == View::Topology {
         return Ok(show_topology(group));
     }
-    let verbose = options.has("verbose");
     let id = &group.described.group_id;
     let is_empty = group.described.group_state == "Empty";
-    if options.has("state") {
+    if view == View::State {
         if is_empty {
             out(format_args!(
                 "\nError: Streams group '{id}' has no active members.\n"
@@ -94,7 +102,7 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
             "\nStreams group '{id}' has no active members.\n"
         ));
     }
-    out(if options.has("members") {
+    out(if view == View::Members {
         tables::members(group, verbose)
     } else {
         let partitions = collect::progress(client, group).await?;

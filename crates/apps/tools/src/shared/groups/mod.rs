@@ -1,5 +1,6 @@
 //! What the tools for consumer, share and streams groups have in common.
 
+pub mod action;
 pub mod delete;
 pub mod flags;
 pub mod offsets;
@@ -15,6 +16,7 @@ use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
+use self::action::Groups;
 use crate::shared::reset_offsets::Failure;
 use crate::shared::table::Table;
 
@@ -120,14 +122,15 @@ impl Kind {
     pub async fn selected(
         self,
         client: &mut Client,
-        options: &Options,
+        groups: &Groups<'_>,
     ) -> Result<Vec<String>, Error> {
-        if options.has("all-groups") {
-            let listed = self.list(client, &[]).await?;
-            return Ok(listed.into_iter().map(|group| group.id).collect());
+        match groups {
+            Groups::All => {
+                let listed = self.list(client, &[]).await?;
+                Ok(listed.into_iter().map(|group| group.id).collect())
+            }
+            Groups::Named(ids) => Ok(ids.iter().copied().map(str::to_owned).collect()),
         }
-        let ids = options.values("group").into_iter();
-        Ok(ids.map(str::to_owned).collect())
     }
 }
 

@@ -329,19 +329,6 @@ pub fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, String> {
     list.split(',').map(partition).collect()
 }
 
-/// Prints the plans as CSV with `--export`, and else as a table.
-pub fn print(
-    options: &Options,
-    plans: &BTreeMap<String, Plan>,
-    table: fn(&BTreeMap<String, Plan>) -> String,
-) {
-    if options.has("export") {
-        out(csv::text(plans, single_group(options).is_some()) + "\n");
-    } else {
-        out(table(plans));
-    }
-}
-
 /// The table of plans by group.
 pub fn table(plans: &BTreeMap<String, Plan>) -> String {
     let groups = plans.keys().map(String::len).fold(15, usize::max);
