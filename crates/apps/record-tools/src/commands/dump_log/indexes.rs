@@ -13,6 +13,17 @@ use milena_log::{
 use super::batches::Batches;
 use super::{absolute, base_offset, read, sibling, with_path};
 
+/// What is done with an offset index or a time index.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IndexMode {
+    /// Checks only the index file itself.
+    SanityCheck,
+    /// Compares the entries with the segment.
+    Verify,
+    /// Compares the entries, and prints them.
+    Print,
+}
+
 /// The errors of each file, which are printed at the end.
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -90,12 +101,7 @@ fn offset_entries(file: &Path) -> Result<Vec<OffsetEntry>, String> {
     Ok(entries)
 }
 
-pub fn offsets(
-    file: &Path,
-    sanity_only: bool,
-    verify_only: bool,
-    findings: &mut Findings,
-) -> Result<(), String> {
+pub fn offsets(file: &Path, mode: IndexMode, findings: &mut Findings) -> Result<(), String> {
     let base = Offset(base_offset(file)?);
     let log = sibling(file, "log");
     let entries = offset_entries(file)?;
@@ -104,7 +110,7 @@ pub fn offsets(
         out(format_args!("{} is empty.\n", file.display()));
         return Ok(());
     }
-    if sanity_only {
+    if mode == IndexMode::SanityCheck {
         out(format_args!("{} passed sanity check.\n", file.display()));
         return Ok(());
     }
@@ -117,7 +123,7 @@ pub fn offsets(
             let pairs = findings.mismatches.entry(absolute(file)).or_default();
             pairs.push((offset, last));
         }
-        if !verify_only {
+        if mode == IndexMode::Print {
             out(format_args!(
                 "offset: {offset} position: {}\n",
                 entry.position
@@ -127,17 +133,12 @@ pub fn offsets(
     Ok(())
 }
 
-pub fn times(
-    file: &Path,
-    sanity_only: bool,
-    verify_only: bool,
-    findings: &mut Findings,
-) -> Result<(), String> {
+pub fn times(file: &Path, mode: IndexMode, findings: &mut Findings) -> Result<(), String> {
     let base = Offset(base_offset(file)?);
     let log = sibling(file, "log");
     let bytes = read(file)?;
     let mut entries = parse_time_index(&bytes).map_err(|error| with_path(file, error))?;
-    if sanity_only {
+    if mode == IndexMode::SanityCheck {
         out(format_args!("{} passed sanity check.\n", file.display()));
         return Ok(());
     }
@@ -151,7 +152,7 @@ pub fn times(
     let mut previous = -1;
     for entry in entries {
         check_time(file, &log, base, &entry, &offsets, previous, findings)?;
-        if !verify_only {
+        if mode == IndexMode::Print {
             let time = entry.timestamp.0;
             let offset = entry.offset(base).0;
             out(format_args!("timestamp: {time} offset: {offset}\n"));

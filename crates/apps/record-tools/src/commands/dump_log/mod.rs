@@ -13,7 +13,7 @@ use milena_cli::output::{self, Stop, out};
 
 use self::batches::Dump;
 use self::decode::Decoder;
-use self::indexes::Findings;
+use self::indexes::{Findings, IndexMode};
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -32,9 +32,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         bytes_max: options.number::<i32>("max-bytes")?.unwrap_or(i32::MAX),
         decoder,
     };
+    let index_mode = index_mode(&options);
     let mut findings = Findings::default();
     for file in options.value("files")?.unwrap_or_default().split(',') {
-        dump_file(Path::new(file.trim()), &dump, &options, &mut findings)?;
+        dump_file(Path::new(file.trim()), &dump, index_mode, &mut findings)?;
     }
     output::err(format_args!("{}", findings.text()));
     Ok(0)
@@ -43,23 +44,31 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 fn dump_file(
     file: &Path,
     dump: &Dump,
-    options: &Options,
+    index_mode: IndexMode,
     findings: &mut Findings,
 ) -> Result<(), String> {
     out(format_args!("Dumping {}\n", file.display()));
-    let sanity_only = options.has("index-sanity-check");
-    let verify_only = options.has("verify-index-only");
     let suffix = file.extension().and_then(|suffix| suffix.to_str());
     match suffix.unwrap_or_default() {
         "log" | "checkpoint" => dump.file(file, findings),
-        "index" => indexes::offsets(file, sanity_only, verify_only, findings),
-        "timeindex" => indexes::times(file, sanity_only, verify_only, findings),
+        "index" => indexes::offsets(file, index_mode, findings),
+        "timeindex" => indexes::times(file, index_mode, findings),
         "snapshot" => indexes::producers(file),
         "txnindex" => indexes::transactions(file),
         _ => {
             output::err(format_args!("Ignoring unknown file {}\n", file.display()));
             Ok(())
         }
+    }
+}
+
+fn index_mode(options: &Options) -> IndexMode {
+    if options.has("index-sanity-check") {
+        IndexMode::SanityCheck
+    } else if options.has("verify-index-only") {
+        IndexMode::Verify
+    } else {
+        IndexMode::Print
     }
 }
 

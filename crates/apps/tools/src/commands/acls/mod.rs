@@ -24,13 +24,9 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let result = if options.has("list") {
-        list(&options)
-    } else {
-        change(&options)
-    };
+    let result = Action::parse(&options).and_then(|action| execute(client(&options)?, action));
     // As in Kafka, errors are on standard output, where scripts look for them.
-    result.or_else(|stop| match stop {
+    result.map(|()| 0).or_else(|stop| match stop {
         Stop::Message(reason) => {
             out(format_args!(
                 "Error while executing ACL command: {reason}\n"
@@ -54,33 +50,68 @@ fn client(options: &Options) -> Result<Client, Stop> {
     connect::open(&properties)
 }
 
-fn change(options: &Options) -> Result<i32, Stop> {
-    let pattern_type = bindings::pattern_type(options)?;
-    let is_add = options.has("add");
-    if is_add && !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
-        return Err(Stop::Usage(format!(
-            "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
-        )));
+enum Action {
+    /// An empty filter selects all ACLs.
+    List {
+        patterns: BTreeSet<Pattern>,
+        principals: Vec<String>,
+    },
+    Add(Acls),
+    Remove {
+        acls: Acls,
+        is_confirmed: bool,
+    },
+}
+
+impl Action {
+    /// The options must have passed [`flags::check`].
+    fn parse(options: &Options) -> Result<Action, Stop> {
+        if options.has("list") {
+            return Ok(Action::List {
+                patterns: bindings::patterns(options)?,
+                principals: principals(options, "principal")?,
+            });
+        }
+
+        let pattern_type = bindings::pattern_type(options)?;
+        if options.has("remove") {
+            return Ok(Action::Remove {
+                acls: bindings::acls(options)?,
+                is_confirmed: options.has("force"),
+            });
+        }
+
+        if !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
+            return Err(Stop::Usage(format!(
+                "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
+            )));
+        }
+        let acls = bindings::acls(options)?;
+        if acls.values().any(BTreeSet::is_empty) {
+            let text = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
+            return Err(Stop::Usage(text.into()));
+        }
+        Ok(Action::Add(acls))
     }
-    let acls = bindings::acls(options)?;
-    if is_add && acls.values().any(BTreeSet::is_empty) {
-        let text =
-            "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
-        return Err(Stop::Usage(text.into()));
+}
+
+fn execute(client: Client, action: Action) -> Result<(), Stop> {
+    match action {
+        Action::List {
+            patterns,
+            principals,
+        } => list(client, patterns, principals),
+        Action::Add(acls) => milena_cli::progress::run(add(client, acls)).map_err(request_failure),
+        Action::Remove { acls, is_confirmed } => {
+            let mut confirmed = Acls::new();
+            for (pattern, entries) in acls {
+                if is_confirmed || confirm_removal(&pattern, &entries)? {
+                    confirmed.insert(pattern, entries);
+                }
+            }
+            milena_cli::progress::run(remove(client, confirmed)).map_err(request_failure)
+        }
     }
-    let client = client(options)?;
-    if is_add {
-        milena_cli::progress::run(add(client, acls)).map_err(request_failure)?;
-    } else {
-        let confirmed = acls.into_iter().map(|(pattern, entries)| {
-            let is_confirmed = options.has("force") || confirm_removal(&pattern, &entries)?;
-            Ok(is_confirmed.then_some((pattern, entries)))
-        });
-        let confirmed: Result<Vec<_>, Stop> = confirmed.collect();
-        let confirmed = confirmed?.into_iter().flatten().collect();
-        milena_cli::progress::run(remove(client, confirmed)).map_err(request_failure)?;
-    }
-    Ok(0)
 }
 
 /// The ACLs of one resource, in the format of Kafka's tool.
@@ -149,10 +180,7 @@ async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
     Ok(())
 }
 
-fn list(options: &Options) -> Result<i32, Stop> {
-    let patterns = bindings::patterns(options)?;
-    let principals = principals(options, "principal")?;
-    let client = client(options)?;
+fn list(client: Client, patterns: BTreeSet<Pattern>, principals: Vec<String>) -> Result<(), Stop> {
     let found = milena_cli::progress::run(find(client, patterns)).map_err(request_failure)?;
     if principals.is_empty() {
         show(&found, |_| true);
@@ -161,7 +189,7 @@ fn list(options: &Options) -> Result<i32, Stop> {
         out(format_args!("ACLs for principal `{principal}`\n"));
         show(&found, |entry| entry.principal == principal);
     }
-    Ok(0)
+    Ok(())
 }
 
 fn show(acls: &Acls, include: impl Fn(&Entry) -> bool) {

@@ -1,7 +1,6 @@
 //! `kafka-configs --alter`.
 
 use milena_base::ScramMechanism;
-use milena_cli::options::Options;
 use milena_cli::output::out;
 use milena_client::{Client, users};
 use milena_metadata::ConfigResource;
@@ -20,19 +19,25 @@ const CLIENT_QUOTAS: [&str; 4] = [
 ];
 const IP_QUOTAS: [&str; 1] = ["connection_creation_rate"];
 
+pub struct Changes {
+    pub added: Added,
+    pub deleted: Vec<String>,
+    /// Whether they are sent to controllers instead of brokers.
+    pub uses_controllers: bool,
+}
+
 pub async fn run(
     client: &mut Client,
-    options: &Options,
     entities: &Entities,
+    changes: Changes,
 ) -> Result<(), Failure> {
-    if entities.types.len() != entities.names.len() {
-        let text = "An entity name must be specified for every entity type";
-        return Err(Failure::Usage(text.into()));
-    }
+    let Changes {
+        added,
+        deleted,
+        uses_controllers,
+    } = changes;
     let kind = &entities.types[0];
     let name = &entities.names[0];
-    let added = pairs::added(options)?;
-    let deleted = pairs::deleted(options);
     match &kind[..] {
         "users" | "clients" => alter_client(client, entities, &added, &deleted).await?,
         "ips" => {
@@ -59,7 +64,7 @@ pub async fn run(
             singular(kind)
         ));
     }
-    policy_matches::report(client, &added, options.has("bootstrap-controller")).await;
+    policy_matches::report(client, &added, uses_controllers).await;
     Ok(())
 }
 

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use milena_base::ScramMechanism;
 use milena_cli::exceptions::exception;
-use milena_cli::options::Options;
 use milena_cli::output::out;
 use milena_client::{Client, Error, users};
 use milena_metadata::ConfigResource;
@@ -28,16 +27,12 @@ const SOURCES: [&str; 9] = [
     "DYNAMIC_GROUP_CONFIG",
 ];
 
-pub async fn run(
-    client: &mut Client,
-    options: &Options,
-    entities: &Entities,
-) -> Result<(), Failure> {
+pub async fn run(client: &mut Client, entities: &Entities, shows_all: bool) -> Result<(), Failure> {
     let kind = &entities.types[0];
     match config_resources::kind_of(kind) {
         Some(resource_type) => {
             let name = entities.names.first().map(String::as_str);
-            describe_resources(client, kind, resource_type, name, options.has("all")).await
+            describe_resources(client, kind, resource_type, name, shows_all).await
         }
         None => describe_quotas(client, entities).await,
     }

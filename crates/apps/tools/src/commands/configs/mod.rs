@@ -58,7 +58,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         }
     }
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    match milena_cli::progress::run(execute(client, &options, &entities)) {
+    let action = Action::parse(&options, &entities)?;
+    match milena_cli::progress::run(execute(client, action, &entities)) {
         Ok(()) => Ok(0),
         Err(Failure::Usage(text)) => Err(Stop::Message(text)),
         Err(Failure::Failed(error)) => Err(Stop::Message(format!(
@@ -83,14 +84,36 @@ fn redact_passwords(args: &[String]) -> String {
     out + rest
 }
 
-async fn execute(
-    mut client: Client,
-    options: &Options,
-    entities: &Entities,
-) -> Result<(), Failure> {
-    if options.has("alter") {
-        alter::run(&mut client, options, entities).await
-    } else {
-        describe::run(&mut client, options, entities).await
+enum Action {
+    Alter(alter::Changes),
+    /// `shows_all` includes the configs that are not set for the entity itself.
+    Describe {
+        shows_all: bool,
+    },
+}
+
+impl Action {
+    /// The options must have passed [`flags::check`].
+    fn parse(options: &Options, entities: &Entities) -> Result<Action, String> {
+        if options.has("describe") {
+            return Ok(Action::Describe {
+                shows_all: options.has("all"),
+            });
+        }
+        if entities.types.len() != entities.names.len() {
+            return Err("An entity name must be specified for every entity type".into());
+        }
+        Ok(Action::Alter(alter::Changes {
+            added: pairs::added(options)?,
+            deleted: pairs::deleted(options),
+            uses_controllers: options.has("bootstrap-controller"),
+        }))
+    }
+}
+
+async fn execute(mut client: Client, action: Action, entities: &Entities) -> Result<(), Failure> {
+    match action {
+        Action::Alter(changes) => alter::run(&mut client, entities, changes).await,
+        Action::Describe { shows_all } => describe::run(&mut client, entities, shows_all).await,
     }
 }

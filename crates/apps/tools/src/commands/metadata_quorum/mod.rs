@@ -93,27 +93,52 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     let properties = connect::properties_from_subcommand(parsed)?;
     let client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    let result = match parsed.command {
-        "describe" => {
-            check_describe(parsed)?;
-            milena_cli::progress::run(describe(client, parsed))
+    let result = match Action::parse(parsed, &properties)? {
+        Action::DescribeStatus => milena_cli::progress::run(describe_status(client)),
+        Action::DescribeReplication { is_human_readable } => {
+            milena_cli::progress::run(describe_replication(client, is_human_readable))
         }
-        "add-controller" => {
-            if !parsed.has("command-config") {
-                return Err("You must supply the configuration file of the controller you are adding when using add-controller.".into());
-            }
-            let controller = NewController::from_properties(&properties)?;
-            milena_cli::progress::run(add(client, &controller, parsed.has("dry-run")))
-        }
-        _ => {
-            let removal = ControllerRemoval::from_args(parsed)?;
-            return milena_cli::progress::run(removal.remove(client));
-        }
+        Action::Add {
+            controller,
+            is_dry_run,
+        } => milena_cli::progress::run(add(client, &controller, is_dry_run)),
+        Action::Remove(removal) => return milena_cli::progress::run(removal.remove(client)),
     };
     result.map_err(|error| output::with_exception(&error))
 }
 
-fn check_describe(parsed: &Parsed) -> Result<(), String> {
+enum Action {
+    DescribeStatus,
+    DescribeReplication {
+        is_human_readable: bool,
+    },
+    Add {
+        controller: NewController,
+        is_dry_run: bool,
+    },
+    Remove(ControllerRemoval),
+}
+
+impl Action {
+    fn parse(parsed: &Parsed, properties: &connect::Properties) -> Result<Action, String> {
+        match parsed.command {
+            "describe" => parse_describe(parsed),
+            "add-controller" if !parsed.has("command-config") => {
+                let text = "You must supply the configuration file of the controller you are adding when using \
+                            add-controller.";
+                Err(text.into())
+            }
+            "add-controller" => Ok(Action::Add {
+                controller: NewController::from_properties(properties)?,
+                is_dry_run: parsed.has("dry-run"),
+            }),
+            _ => Ok(Action::Remove(ControllerRemoval::from_args(parsed)?)),
+        }
+    }
+}
+
+fn parse_describe(parsed: &Parsed) -> Result<Action, String> {
+    let is_human_readable = parsed.has("human-readable");
     let text = match (parsed.has("status"), parsed.has("replication")) {
         (true, true) => {
             "Only one of --status or --replication should be specified with describe sub-command"
@@ -121,25 +146,25 @@ fn check_describe(parsed: &Parsed) -> Result<(), String> {
         (false, false) => {
             "One of --status or --replication must be specified with describe sub-command"
         }
-        (true, false) if parsed.has("human-readable") => {
+        (true, false) if is_human_readable => {
             "The option --human-readable is only supported along with --replication"
         }
-        _ => return Ok(()),
+        (true, false) => return Ok(Action::DescribeStatus),
+        (false, true) => return Ok(Action::DescribeReplication { is_human_readable }),
     };
     Err(text.into())
 }
 
-async fn describe(mut client: Client, parsed: &Parsed) -> Result<(), Error> {
-    let client = &mut client;
-    if parsed.has("replication") {
-        let quorum = describe_quorum(client).await?;
-        let now = milena_client::now_millis();
-        let human = parsed.has("human-readable");
-        out(report::replication(&quorum, human.then_some(now)).map_err(Error::Config)?);
-        return Ok(());
-    }
+async fn describe_replication(mut client: Client, is_human_readable: bool) -> Result<(), Error> {
+    let quorum = describe_quorum(&mut client).await?;
+    let now = is_human_readable.then(milena_client::now_millis);
+    out(report::replication(&quorum, now).map_err(Error::Config)?);
+    Ok(())
+}
+
+async fn describe_status(mut client: Client) -> Result<(), Error> {
     let cluster = client.cluster("describeCluster", false).await?;
-    let quorum = describe_quorum(client).await?;
+    let quorum = describe_quorum(&mut client).await?;
     out(report::status(&cluster.cluster_id, &quorum).map_err(Error::Config)?);
     Ok(())
 }

@@ -14,6 +14,9 @@ use milena_cli::options::{Flag, HELP, Options, Spec, VERSION, switch, value};
 use milena_cli::output::{self, Stop, out};
 use milena_client::Error;
 
+use self::actions::{Execution, Reassigner};
+use self::plan::Plan;
+
 const SERVERS: Flag = value(
     "bootstrap-server",
     "Server(s) to use for bootstrapping",
@@ -180,8 +183,8 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
 }
 
-/// The action, after Kafka's checks in the same order.
-fn action(options: &Options) -> Result<&'static str, Stop> {
+/// Kafka's checks, in the same order.
+pub fn check(options: &Options) -> Result<(), Stop> {
     output::help_or_version(options)?;
     let mut selected = ACTIONS.iter().filter(|(name, ..)| options.has(name));
     let (Some((action, required, allowed)), None) = (selected.next(), selected.next()) else {
@@ -216,20 +219,14 @@ fn action(options: &Options) -> Result<&'static str, Stop> {
         Some(other) => Err(Stop::Usage(format!(
             "Option \"[{other}]\" can't be used with action \"[{action}]\""
         ))),
-        None => Ok(action),
+        None => Ok(()),
     }
-}
-
-/// Checks which flags are combined.
-#[cfg(test)]
-pub fn check(options: &Options) -> Result<(), Stop> {
-    action(options).map(drop)
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let action = action(&options)?;
-    match run_action(action, &options) {
+    check(&options)?;
+    match run_action(&options) {
         Ok(()) => Ok(0),
         Err(failure) => {
             // As in Kafka, these are on standard output.
@@ -270,49 +267,107 @@ fn properties(options: &Options) -> Result<Properties, Failure> {
     Ok(properties)
 }
 
-fn run_action(action: &str, options: &Options) -> Result<(), Failure> {
-    let client = connect::admin(&properties(options)?)?;
-    let text = |flag: &str| -> Result<String, Failure> {
-        let path = options.value(flag).map_err(Failure::Command)?;
-        let path = path.unwrap_or_default();
-        connect::read_text(path).map_err(Failure::Operation)
-    };
-    let number = |flag: &str| -> Result<i64, Failure> {
-        let value = options.number(flag).map_err(Failure::Command)?;
-        Ok(value.unwrap_or(-1))
-    };
-    let mut reassigner = actions::Reassigner { client };
-    match action {
-        "generate" => {
-            let topics = text("topics-to-move-json-file")?;
-            let brokers = options.value("broker-list").map_err(Failure::Command)?;
-            let brokers = brokers.unwrap_or_default();
-            let racks = !options.has("disable-rack-aware");
-            milena_cli::progress::run(reassigner.generate(&topics, brokers, racks))
-        }
-        "list" => milena_cli::progress::run(reassigner.list()),
-        "execute" => {
-            let execution = actions::Execution {
+enum Action<'a> {
+    /// `topics` is the text of the file, and `brokers` the list in the flag.
+    Generate {
+        topics: String,
+        brokers: &'a str,
+        is_rack_aware: bool,
+    },
+    Execute {
+        execution: Execution,
+        plan: Plan,
+    },
+    Verify {
+        plan: Plan,
+        preserves_throttles: bool,
+    },
+    Cancel {
+        plan: Plan,
+        preserves_throttles: bool,
+        timeout_ms: i64,
+    },
+    List,
+}
+
+impl<'a> Action<'a> {
+    /// Reads the flags and their files. The options must have passed [`check`].
+    fn parse(options: &'a Options) -> Result<Action<'a>, Failure> {
+        let preserves_throttles = options.has("preserve-throttles");
+        Ok(if options.has("generate") {
+            Action::Generate {
+                topics: file_text(options, TOPICS.name)?,
+                brokers: text(options, "broker-list")?,
+                is_rack_aware: !options.has("disable-rack-aware"),
+            }
+        } else if options.has("execute") {
+            let execution = Execution {
                 additional: options.has("additional"),
-                throttle: number("throttle")?,
-                dir_throttle: number("replica-alter-log-dirs-throttle")?,
-                timeout_ms: number("timeout")?,
+                throttle: number(options, THROTTLE.name)?,
+                dir_throttle: number(options, DIR_THROTTLE.name)?,
+                timeout_ms: number(options, "timeout")?,
                 allow_factor_change: !options.has("disallow-replication-factor-change"),
             };
-            let plan = plan::Plan::parse_to_execute(&text("reassignment-json-file")?)?;
-            milena_cli::progress::run(reassigner.execute(&plan, &execution))
-        }
-        other => {
-            let plan = plan::Plan::parse(&text("reassignment-json-file")?)?;
-            let preserve = options.has("preserve-throttles");
-            match other {
-                "verify" => milena_cli::progress::run(reassigner.verify(&plan, preserve)),
-                _ => milena_cli::progress::run(reassigner.cancel(
-                    &plan,
-                    preserve,
-                    number("timeout")?,
-                )),
+            let plan = Plan::parse_to_execute(&file_text(options, PLAN.name)?)?;
+            Action::Execute { execution, plan }
+        } else if options.has("verify") {
+            Action::Verify {
+                plan: Plan::parse(&file_text(options, PLAN.name)?)?,
+                preserves_throttles,
             }
+        } else if options.has("cancel") {
+            Action::Cancel {
+                plan: Plan::parse(&file_text(options, PLAN.name)?)?,
+                preserves_throttles,
+                timeout_ms: number(options, "timeout")?,
+            }
+        } else {
+            Action::List
+        })
+    }
+
+    async fn run(self, mut reassigner: Reassigner) -> Result<(), Failure> {
+        match self {
+            Action::Generate {
+                topics,
+                brokers,
+                is_rack_aware,
+            } => reassigner.generate(&topics, brokers, is_rack_aware).await,
+            Action::Execute { execution, plan } => reassigner.execute(&plan, &execution).await,
+            Action::Verify {
+                plan,
+                preserves_throttles,
+            } => reassigner.verify(&plan, preserves_throttles).await,
+            Action::Cancel {
+                plan,
+                preserves_throttles,
+                timeout_ms,
+            } => {
+                reassigner
+                    .cancel(&plan, preserves_throttles, timeout_ms)
+                    .await
+            }
+            Action::List => reassigner.list().await,
         }
     }
+}
+
+fn text<'a>(options: &'a Options, flag: &str) -> Result<&'a str, Failure> {
+    let value = options.value(flag).map_err(Failure::Command)?;
+    Ok(value.unwrap_or_default())
+}
+
+fn file_text(options: &Options, flag: &str) -> Result<String, Failure> {
+    connect::read_text(text(options, flag)?).map_err(Failure::Operation)
+}
+
+fn number(options: &Options, flag: &str) -> Result<i64, Failure> {
+    let value = options.number(flag).map_err(Failure::Command)?;
+    Ok(value.unwrap_or(-1))
+}
+
+fn run_action(options: &Options) -> Result<(), Failure> {
+    let client = connect::admin(&properties(options)?)?;
+    let action = Action::parse(options)?;
+    milena_cli::progress::run(action.run(Reassigner { client }))
 }
