@@ -9,7 +9,7 @@ use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Source, Target, choose, remove, require_empty_dirs, restore,
 };
 use milena_base::{BrokerId, Timestamp, TopicIdPartition};
-use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use milena_cli::options::{CONFIG_SHORT, Deferred, HELP, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop, out};
 use milena_cli::settings;
 use milena_config::{NodeConfig, keys};
@@ -92,63 +92,133 @@ pub fn main(args: &[String]) -> i32 {
     output::finish(&SPEC, run(args))
 }
 
+/// A command line. Its values are checked after the properties file.
+struct Command<'a> {
+    path: &'a str,
+    from: Deferred<Option<&'a str>>,
+    cluster_id: Deferred<Option<&'a str>>,
+    action: Action<'a>,
+}
+
+enum Action<'a> {
+    List,
+    RemoveGeneration(Deferred<&'a str>),
+    Restore(Restoration<'a>),
+}
+
+struct Restoration<'a> {
+    as_of: Deferred<Option<&'a str>>,
+    generation: Deferred<Option<&'a str>>,
+    brokers: Deferred<Option<&'a str>>,
+    is_dry_run: bool,
+    is_read_only: bool,
+    is_repeated: bool,
+    accepts_loss: bool,
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
+        let path = output::config_path(options)?;
+        let action = if options.has("list") {
+            reject_other_flags(options, "list")?;
+            Action::List
+        } else if options.has("remove-generation") {
+            reject_other_flags(options, "remove-generation")?;
+            let id = options.value("remove-generation");
+            Action::RemoveGeneration(id.map(Option::unwrap_or_default))
+        } else {
+            Action::Restore(Restoration {
+                as_of: options.value("as-of"),
+                generation: options.value("generation"),
+                brokers: options.value("brokers"),
+                is_dry_run: options.has("dry-run"),
+                is_read_only: options.has("read-only"),
+                is_repeated: options.has("again"),
+                accepts_loss: options.has("accept-loss"),
+            })
+        };
+        Ok(Command {
+            path,
+            from: options.value("from"),
+            cluster_id: options.value("cluster-id"),
+            action,
+        })
+    }
+}
+
+fn reject_other_flags(options: &Options, action: &str) -> Result<(), String> {
+    let allowed = ["config", "c", "from", "cluster-id", action];
+    let mut names = SPEC.flags.iter().map(|flag| flag.name);
+    match names.find(|name| !allowed.contains(name) && options.has(name)) {
+        Some(other) => Err(format!("--{action} cannot be combined with --{other}.")),
+        None => Ok(()),
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = output::config_path(&options)?;
-    let mode = ["list", "remove-generation"]
-        .into_iter()
-        .find(|it| options.has(it));
-    if let Some(mode) = mode {
-        let general = ["config", "c", "from", "cluster-id", mode];
-        let mut others = SPEC.flags.iter().map(|flag| flag.name);
-        if let Some(other) = others.find(|it| !general.contains(it) && options.has(it)) {
-            return Err(format!("--{mode} cannot be combined with --{other}.").into());
-        }
-    }
-    let writes_node = mode.is_none() && !options.has("dry-run");
-    let config = load(path, &options, writes_node)?;
+    let Command {
+        path,
+        from,
+        cluster_id,
+        action,
+    } = Command::parse(&options)?;
+    let writes_node = matches!(&action, Action::Restore(restoration) if !restoration.is_dry_run);
+    let config = load(path, from, writes_node)?;
     let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;
     let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
-    let as_of = as_of(&options, remote.storage.runtime().now().wall)?;
+
+    let as_of = match &action {
+        Action::Restore(restoration) => as_of(restoration, remote.storage.runtime().now().wall)?,
+        Action::List | Action::RemoveGeneration(_) => None,
+    };
     if writes_node {
         require_empty_dirs(&OsDisk, &config).map_err(failed)?;
     }
-    let cluster_id = options.value("cluster-id")?;
+    let cluster_id = cluster_id?;
     let mut backups = remote
         .block_on(Backup::list_as_of(&remote.storage, None, as_of))
         .map_err(failed)?;
-    if options.has("list") {
-        backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
-        list(&backups);
-    } else if let Some(id) = options.value("remove-generation")? {
-        if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
-            return Err(format!("{path} sets {READ_ONLY}, so the store is not changed.").into());
-        }
-        remove_generation(&remote, &backups, cluster_id, id)?;
-    } else {
-        if as_of.is_some() && backups.iter().all(|it| it.last_backup.is_none()) {
-            return Err(format!(
-                "{} has no backup from {} UTC or before. Backups stay only for remote.storage.deletion.delay.ms.",
-                remote.location,
-                time(as_of)
-            )
-            .into());
-        }
-        let backup = choose(&backups, cluster_id, options.value("generation")?);
-        let backup = backup
-            .inspect_err(|_| list_if_several(&backups))
-            .map_err(failed)?;
-        let progress = print_progress();
-        let plan = Plan::read(&remote.storage, &backups, backup, &config, &progress);
-        let plan = remote.block_on(plan).map_err(failed)?;
-        return restore_plan(&remote, &plan, &config, &options);
+    if as_of.is_some() && backups.iter().all(|backup| backup.last_backup.is_none()) {
+        return Err(format!(
+            "{} has no backup from {} UTC or before. Backups stay only for remote.storage.deletion.delay.ms.",
+            remote.location,
+            time(as_of)
+        )
+        .into());
     }
-    Ok(0)
+
+    match action {
+        Action::List => {
+            backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
+            list(&backups);
+            Ok(0)
+        }
+        Action::RemoveGeneration(id) => {
+            let id = id?;
+            if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
+                return Err(
+                    format!("{path} sets {READ_ONLY}, so the store is not changed.").into(),
+                );
+            }
+            remove_generation(&remote, &backups, cluster_id, id)?;
+            Ok(0)
+        }
+        Action::Restore(restoration) => {
+            let backup = choose(&backups, cluster_id, restoration.generation.clone()?)
+                .inspect_err(|_| list_if_several(&backups))
+                .map_err(failed)?;
+            let progress = print_progress();
+            let plan = Plan::read(&remote.storage, &backups, backup, &config, &progress);
+            let plan = remote.block_on(plan).map_err(failed)?;
+            restore_plan(&remote, &plan, &config, restoration)
+        }
+    }
 }
 
-fn as_of(options: &Options, now: Timestamp) -> Result<Option<Timestamp>, Stop> {
-    let as_of = options.value("as-of")?.map(parse_time).transpose()?;
-    if as_of.is_some() && !options.has("read-only") && !options.has("dry-run") {
+fn as_of(restoration: &Restoration<'_>, now: Timestamp) -> Result<Option<Timestamp>, Stop> {
+    let as_of = restoration.as_of.clone()?.map(parse_time).transpose()?;
+    if as_of.is_some() && !restoration.is_read_only && !restoration.is_dry_run {
         let reason = "--as-of restores only a copy, so it needs --read-only.";
         return Err(reason.to_owned().into());
     }
@@ -167,14 +237,14 @@ fn restore_plan(
     remote: &Opened,
     plan: &Plan,
     config: &NodeConfig,
-    options: &Options,
+    restoration: Restoration<'_>,
 ) -> Result<i32, Stop> {
     let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
-    let brokers = options.value("brokers")?.map(parse_ids).transpose()?;
+    let brokers = restoration.brokers?.map(parse_ids).transpose()?;
     describe(plan);
     describe_findings(plan, &remote.warnings);
-    let accepts_loss = options.has("accept-loss");
-    if options.has("dry-run") {
+    let accepts_loss = restoration.accepts_loss;
+    if restoration.is_dry_run {
         out("Nothing was changed.\n");
         if plan.findings.losses.is_empty() || accepts_loss {
             return Ok(0);
@@ -185,8 +255,8 @@ fn restore_plan(
     }
     let target = Target {
         accepts_loss,
-        is_repeated: options.has("again"),
-        ..Target::new(plan, config, brokers, options.has("read-only")).map_err(failed)?
+        is_repeated: restoration.is_repeated,
+        ..Target::new(plan, config, brokers, restoration.is_read_only).map_err(failed)?
     };
     if !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY) {
         remote.storage.gate().open_for_command();
@@ -298,12 +368,12 @@ fn describe_findings(plan: &Plan, store_warnings: &[String]) {
     }
 }
 
-fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, Stop> {
+fn load(path: &str, from: Deferred<Option<&str>>, writes_node: bool) -> Result<NodeConfig, Stop> {
     let mut properties = settings::load(Path::new(path))?;
     let configured_url = properties
         .get(URL)
         .map(|url| url.trim().trim_end_matches('/').to_owned());
-    let from = options.value("from")?.map(|url| url.trim_end_matches('/'));
+    let from = from?.map(|url| url.trim_end_matches('/'));
     if let Some(from) = from {
         properties.set(URL, from);
     }

@@ -16,7 +16,7 @@ use milena_admin::health::{self, Level, Report, pluralize};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Deferred, Flag, HELP, Options, Spec, switch, value,
 };
 use milena_cli::output::{Stop, err, out};
 use milena_client::Error;
@@ -71,51 +71,81 @@ pub fn main(args: &[String], dry_run: DryRun) -> i32 {
     }
 }
 
+/// A command line.
+struct Command<'a> {
+    action: Action,
+    server: Option<&'a str>,
+    /// The node's properties file.
+    file: Option<&'a str>,
+    /// The client's properties file.
+    config_file: Deferred<Option<&'a str>>,
+    prints_json: bool,
+}
+
+enum Action {
+    CheckAll,
+    SafeToStop(BrokerId),
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
+        if options.has("help") {
+            return Err(Stop::Usage(SPEC.about.into()));
+        }
+        let node = options.number("safe-to-stop")?;
+        Ok(Command {
+            action: node.map_or(Action::CheckAll, Action::SafeToStop),
+            server: options.value("bootstrap-server")?,
+            file: file(options)?,
+            config_file: options.value("command-config"),
+            prints_json: options.has("json"),
+        })
+    }
+
+    fn client_properties(&self) -> Result<Properties, String> {
+        match self.config_file.clone()? {
+            Some(path) => connect::load(path),
+            None => Ok(Properties::new()),
+        }
+    }
+}
+
 fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    if options.has("help") {
-        return Err(Stop::Usage(SPEC.about.into()));
-    }
-    let node: Option<BrokerId> = options.number("safe-to-stop")?;
+    let command = Command::parse(&options)?;
+
     let mut report = Report::default();
-    let server = options.value("bootstrap-server")?.map(str::to_owned);
-    let server = match (file(&options)?, server) {
-        (Some(path), server) => {
-            let found = check_file(path, dry_run, &options, &mut report)?;
-            server.or(found)
-        }
-        (None, server) => Some(server.unwrap_or_else(|| DEFAULT_SERVER.to_owned())),
+    let default_server = match command.file {
+        Some(path) => check_file(path, dry_run, &command, &mut report)?,
+        None => Some(DEFAULT_SERVER.to_owned()),
     };
+    let server = command.server.map(str::to_owned).or(default_server);
     let settings = server
-        .map(|server| client_settings(server, &options))
+        .map(|server| client_settings(server, &command))
         .transpose()?;
-    let (conclusion, has_passed) = if let Some(node) = node {
-        if let Some(settings) = settings {
-            report = check_stop(&settings, node);
-        } else {
-            report.not_checked("cluster", "its address is unknown");
+
+    let (conclusion, has_passed) = match command.action {
+        Action::SafeToStop(node) => {
+            match settings {
+                Some(settings) => report = check_stop(&settings, node),
+                None => report.not_checked("cluster", "its address is unknown"),
+            }
+            let is_safe = report.is_healthy();
+            let verdict = if is_safe { "safe" } else { "NOT safe" };
+            (format!("It is {verdict} to stop node {node}."), is_safe)
         }
-        let verdict = if report.is_healthy() {
-            "safe"
-        } else {
-            "NOT safe"
-        };
-        (
-            format!("It is {verdict} to stop node {node}."),
-            report.is_healthy(),
-        )
-    } else {
-        let config_file = options.value("command-config")?;
-        let scope = match settings {
-            Some(settings) => check_cluster(settings, file(&options)?, config_file, &mut report),
-            None => "checked the file and this machine".to_owned(),
-        };
-        (
-            format!("{} ({scope}).", report.summary()),
-            report.count(Level::Problem) == 0,
-        )
+        Action::CheckAll => {
+            let config_file = command.config_file?;
+            let scope = match settings {
+                Some(settings) => check_cluster(settings, command.file, config_file, &mut report),
+                None => "checked the file and this machine".to_owned(),
+            };
+            let conclusion = format!("{} ({scope}).", report.summary());
+            (conclusion, report.count(Level::Problem) == 0)
+        }
     };
-    if options.has("json") {
+
+    if command.prints_json {
         out(format_args!("{}\n", report::json(&report)));
     } else {
         out(report::text(&report, &conclusion));
@@ -123,8 +153,8 @@ fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
     Ok(i32::from(!has_passed))
 }
 
-fn client_settings(server: String, options: &Options) -> Result<Settings, String> {
-    let mut properties = command_config(options)?;
+fn client_settings(server: String, command: &Command<'_>) -> Result<Settings, String> {
+    let mut properties = command.client_properties()?;
     properties.insert("bootstrap.servers".into(), server);
     properties
         .entry("client.id".into())
@@ -142,18 +172,11 @@ fn file(options: &Options) -> Result<Option<&str>, String> {
     }
 }
 
-fn command_config(options: &Options) -> Result<Properties, String> {
-    match options.value("command-config")? {
-        Some(path) => connect::load(path),
-        None => Ok(Properties::new()),
-    }
-}
-
 /// Checks a file and the local machine. If the node is running, returns its address.
 fn check_file(
     path: &str,
     dry_run: DryRun,
-    options: &Options,
+    command: &Command<'_>,
     report: &mut Report,
 ) -> Result<Option<String>, String> {
     let (config, warnings) = match startup::check(path, dry_run, report)? {
@@ -190,8 +213,8 @@ fn check_file(
         report.not_checked("cluster", format!("the server of {path} is not running"));
         return Ok(None);
     }
-    let client_listener = client_listener(&config, &command_config(options)?);
-    if client_listener.is_none() && !options.has("bootstrap-server") {
+    let client_listener = client_listener(&config, &command.client_properties()?);
+    if client_listener.is_none() && command.server.is_none() {
         report.not_checked(
             "cluster",
             "pass a client listener with --bootstrap-server, and its security settings with --command-config",
