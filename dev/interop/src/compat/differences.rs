@@ -33,7 +33,9 @@ operators see during a failure.
 |---|---|---|
 | A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
+| Partitions are added to `__consumer_offsets`, `__transaction_state`, `__share_group_state`, `__remote_log_metadata` or the schema registry's topic | adds them, after which groups lose their offsets, for example | returns INVALID_PARTITIONS, unless both the broker and the active controller are Apache Kafka's |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
+| `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
 | `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
 | `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
@@ -133,6 +135,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
+| The file of `--reset-offsets --from-file` has semicolons, tabs or a header | refuses it | [reads it](docs/reference/offsets-file.md) |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
 | Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
 | A static member of a consumer or streams group repeats its join | returns UNRELEASED_INSTANCE_ID, which ends the client | returns its assignment |
@@ -140,6 +143,7 @@ operators see during a failure.
 | The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
 | A consumer group with several classic members becomes a classic group | chooses the leader by the hash of its random id | may choose another member |
 | A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
+| SyncGroup reaches a coordinator that is loading (KAFKA-21468) | returns COORDINATOR_LOAD_IN_PROGRESS | returns REBALANCE_IN_PROGRESS, so the member joins again |
 | A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume, also while its regular expression is unresolved | gives it none |
 | JoinGroup names an unknown member of an empty consumer group | rejects it, and forgets the group without writing its deletion | rejects it, and keeps the group |
 | A member changes to a regular expression that matches no topic | can leave its partitions without a consumer | assigns them to other members |
@@ -180,6 +184,7 @@ operators see during a failure.
 | The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
 | StreamsGroupDescribe of an internal topic without a declared partition count | can return 0 until the group changes again | returns the computed count |
 | A streams member reports other tasks than its assignment (KAFKA-21255) | omits an unchanged assignment, even if its response was lost | repeats the assignment |
+| An assignment waits for `streams.assignment.interval.ms` (KAFKA-21389) | returns the status ASSIGNMENT_DELAYED, which pauses running tasks | returns that status only during the initial rebalance delay |
 | Streams members list the topics of a copartition group in different orders (KAFKA-21302) | returns INVALID_REQUEST | accepts them as the same topology |
 | A static streams member returns in another process (KAFKA-21306, KAFKA-21401) | can give that process a task twice | withholds a task until the process has released it |
 
@@ -200,6 +205,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | ApiVersions without a client metrics plugin | omits the telemetry APIs | omits them only for librdkafka, and only while there is no subscription |
+| PushTelemetry has null metrics, as from librdkafka 2.6 to 2.10.0 | closes the connection | reads them as empty |
 | A client metrics pattern contains `=` (KAFKA-21041) | returns INVALID_CONFIG, or ignores a trailing `=` | splits the entry at the first `=` |
 | A client's terminating push of metrics is rejected (KAFKA-20898) | rejects its next push too | accepts the next push |
 
