@@ -4,7 +4,7 @@ use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
 use milena_log::{Fault, LogReader, ReadError};
 
-use crate::{FollowerFetch, FollowerFetchResult, Partition};
+use crate::{FollowerFetch, FollowerFetchResult, Offsets, Partition, RoleView};
 
 /// The isolation level of a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,24 @@ pub enum ReadFrom {
     /// A consumer that may read from any replica (KIP-392).
     Nearest(Isolation),
     Replica,
+}
+
+impl ReadFrom {
+    fn isolation(self) -> Option<Isolation> {
+        match self {
+            ReadFrom::Replica => None,
+            ReadFrom::Consumer(isolation) | ReadFrom::Nearest(isolation) => Some(isolation),
+        }
+    }
+
+    /// The offset below which this kind of client may read.
+    fn bound(self, offsets: Offsets) -> Offset {
+        match self.isolation() {
+            None => offsets.log_end,
+            Some(Isolation::ReadUncommitted) => offsets.high_watermark,
+            Some(Isolation::ReadCommitted) => offsets.last_stable,
+        }
+    }
 }
 
 /// One partition of a fetch.
@@ -91,26 +109,28 @@ impl From<ErrorCode> for ReadFailure {
 impl Partition {
     /// Reads without a lock.
     pub fn read(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
-        let role = match request.from {
-            ReadFrom::Nearest(_) => self.replica_for(request.current_leader_epoch)?,
+        let role = self.role_for(request)?;
+        self.unless_epoch_changed(role, self.read_log(request))
+    }
+
+    /// The role of this replica, if it may serve the request.
+    fn role_for(&self, request: PartitionRead) -> Result<RoleView, ErrorCode> {
+        match request.from {
+            ReadFrom::Nearest(_) => self.replica_for(request.current_leader_epoch),
             ReadFrom::Consumer(_) | ReadFrom::Replica => {
-                self.leader_for(request.current_leader_epoch)?
+                self.leader_for(request.current_leader_epoch)
             }
-        };
-        let mut result = self.unless_epoch_changed(role, self.read_log(request))?;
-        if request.from == ReadFrom::Replica {
-            result.log_start = result.log_start.min(self.reader().proven_start());
         }
-        Ok(result)
     }
 
     fn read_log(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
-        let mut result = self.empty_result();
-        if let Some(divergence) = self.divergence(request, result.log_start)? {
+        let offsets = self.offsets();
+        let mut result = self.result_without_records(offsets, request.from);
+        if let Some(divergence) = self.divergence(request, offsets.log_start)? {
             result.divergence = Some(divergence);
             return Ok(result);
         }
-        self.fill(request, &mut result)?;
+        self.fill(request, offsets, &mut result)?;
         Ok(result)
     }
 
@@ -124,9 +144,7 @@ impl Partition {
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         let role = self.leader_for(request.current_leader_epoch)?;
         let outcome = self.read_and_record(role.leader_epoch, request, fetch, now);
-        let (mut result, update) = self.unless_epoch_changed(role, outcome)?;
-        result.log_start = result.log_start.min(self.reader().proven_start());
-        Ok((result, update))
+        self.unless_epoch_changed(role, outcome)
     }
 
     fn read_and_record(
@@ -136,53 +154,57 @@ impl Partition {
         fetch: &FollowerFetch,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
-        let mut result = self.empty_result();
-        if let Some(divergence) = self.divergence(request, result.log_start)? {
+        let offsets = self.offsets();
+        let mut result = self.result_without_records(offsets, request.from);
+        if let Some(divergence) = self.divergence(request, offsets.log_start)? {
             result.divergence = Some(divergence);
             return Ok((result, FollowerFetchResult::default()));
         }
-        if request.offset < result.log_start || request.offset > self.reader().log_end() {
+        if request.offset < offsets.log_start || request.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         if self.reader().is_remote(request.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
         let update = self.on_fetch_in(epoch, fetch, now)?;
-        let mut result = self.empty_result();
-        self.fill(request, &mut result)?;
+        let offsets = self.offsets();
+        let mut result = self.result_without_records(offsets, request.from);
+        self.fill(request, offsets, &mut result)?;
         Ok((result, update))
     }
 
-    fn empty_result(&self) -> ReadResult {
-        let offsets = self.offsets();
+    /// A result with only the offsets that this kind of client receives.
+    pub fn result_without_records(&self, offsets: Offsets, from: ReadFrom) -> ReadResult {
+        let log_start = match from {
+            ReadFrom::Replica => offsets.log_start.min(self.reader().proven_start()),
+            ReadFrom::Consumer(_) | ReadFrom::Nearest(_) => offsets.log_start,
+        };
         ReadResult {
             slice: None,
             divergence: None,
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
-            log_start: offsets.log_start,
+            log_start,
             aborted: None,
             at_bound: false,
             remote_bound: None,
         }
     }
 
-    fn fill(&self, request: PartitionRead, result: &mut ReadResult) -> Result<(), ReadFailure> {
+    fn fill(
+        &self,
+        request: PartitionRead,
+        offsets: Offsets,
+        result: &mut ReadResult,
+    ) -> Result<(), ReadFailure> {
         let reader = self.reader();
-        let isolation = match request.from {
-            ReadFrom::Replica => None,
-            ReadFrom::Consumer(isolation) | ReadFrom::Nearest(isolation) => Some(isolation),
-        };
-        let bound = match isolation {
-            None => reader.log_end(),
-            Some(Isolation::ReadUncommitted) => result.high_watermark,
-            Some(Isolation::ReadCommitted) => result.last_stable,
-        };
+        let isolation = request.from.isolation();
+        let bound = request.from.bound(offsets);
         let committed = isolation == Some(Isolation::ReadCommitted);
         if committed {
             result.aborted = Some(Vec::new());
         }
-        if request.offset < result.log_start || request.offset > reader.log_end() {
+        if request.offset < offsets.log_start || request.offset > reader.log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         if request.offset >= bound {

@@ -50,7 +50,7 @@ impl PartitionReader<'_> {
             ReadPass::First => {
                 let outcome = self.record_and_read(found, read, follower_fetch, wakeups, out);
                 let Some(outcome) = outcome else {
-                    return Ok((without_records(found), NextRead::Always));
+                    return Ok((without_records(found, read.from), NextRead::Always));
                 };
                 let (result, update) = outcome?;
                 if update.may_join && !is_kept_out() && hosted.claim_isr_check() {

@@ -2,7 +2,7 @@
 //! attempt, and `parked.rs` has it read later.
 
 use milena_disk::without_blocking;
-use milena_replica::{PartitionRead, ReadFailure, ReadResult};
+use milena_replica::{PartitionRead, ReadFailure, ReadFrom, ReadResult};
 
 use super::{HostedPartition, PartitionReader, ReadPass};
 
@@ -28,7 +28,7 @@ impl PartitionReader<'_> {
         let read = self.within_limit(found, || {
             found.permit.read(&found.hosted.partition, request)
         });
-        read.unwrap_or_else(|| Ok(without_records(found)))
+        read.unwrap_or_else(|| Ok(without_records(found, request.from)))
     }
 
     /// Returns `None` if `read` needs the device, and this thread may not wait for it.
@@ -58,19 +58,7 @@ impl PartitionReader<'_> {
     }
 }
 
-pub(super) fn without_records(found: &HostedPartition<'_>) -> ReadResult {
-    let offsets = found.hosted.partition.offsets();
-    ReadResult {
-        slice: None,
-        divergence: None,
-        high_watermark: offsets.high_watermark,
-        last_stable: offsets.last_stable,
-        // A follower deletes its records below this offset.
-        log_start: offsets
-            .log_start
-            .min(found.hosted.partition.reader().proven_start()),
-        aborted: None,
-        at_bound: false,
-        remote_bound: None,
-    }
+pub(super) fn without_records(found: &HostedPartition<'_>, from: ReadFrom) -> ReadResult {
+    let partition = &found.hosted.partition;
+    partition.result_without_records(partition.offsets(), from)
 }
