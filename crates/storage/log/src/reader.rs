@@ -403,13 +403,8 @@ pub(crate) fn aborted_between(
 ) -> io::Result<Vec<AbortedTxn>> {
     let mut aborted = Vec::new();
     for segment in &segments[floor(segments, from)..] {
-        for txn in segment.aborted_txns()? {
-            if txn.last_offset >= from && txn.first_offset < to {
-                aborted.push(txn);
-            }
-            if txn.last_stable_offset >= to {
-                return Ok(aborted);
-            }
+        if segment.collect_aborted(from..to, &mut aborted)?.is_break() {
+            break;
         }
     }
     Ok(aborted)

@@ -190,7 +190,10 @@ impl OffsetIndex {
         file: impl FnOnce() -> io::Result<std::sync::Arc<dyn File>>,
     ) -> io::Result<Option<OffsetEntry>> {
         let (ring_from, mut in_ring) = self.newest();
-        if ring_from > 0 {
+        // The file is not needed for a position after the oldest entry in memory.
+        let is_recent =
+            !in_ring.is_empty() && u64::from(self.in_ring(ring_from).position) < position;
+        if ring_from > 0 && !is_recent {
             let below = |bytes: &[u8; OFFSET_ENTRY_BYTES]| {
                 u64::from(OffsetEntry::from_bytes(bytes).position) < position
             };

@@ -4,10 +4,8 @@ use std::io;
 
 use milena_disk::File;
 
-/// Number of entries that are read at once at the end of a search.
-const BLOCK_ENTRIES: u32 = 256;
-/// Size of the largest entry, that of the time index.
-const ENTRY_BYTES_MAX: usize = 12;
+/// The most bytes that are read at once, such as at the end of a search.
+pub(super) const BLOCK_BYTES: usize = 3072;
 
 /// Number of entries at the beginning of the file for which `below` holds. It must not hold for any later one.
 pub(crate) fn partition_point<const N: usize>(
@@ -18,7 +16,7 @@ pub(crate) fn partition_point<const N: usize>(
     let mut low = 0;
     let mut high = count;
     let mut entry = [0; N];
-    while high - low > BLOCK_ENTRIES {
+    while (high - low) as usize > BLOCK_BYTES / N {
         let middle = low + (high - low) / 2;
         file.read_exact_at(&mut entry, u64::from(middle) * N as u64)?;
         if below(&entry) {
@@ -27,7 +25,7 @@ pub(crate) fn partition_point<const N: usize>(
             high = middle;
         }
     }
-    let mut block = [0; BLOCK_ENTRIES as usize * ENTRY_BYTES_MAX];
+    let mut block = [0; BLOCK_BYTES];
     let block = &mut block[..(high - low) as usize * N];
     file.read_exact_at(block, u64::from(low) * N as u64)?;
     let (entries, _) = block.as_chunks::<N>();
@@ -42,7 +40,7 @@ pub(crate) fn valid_prefix<const N: usize>(
 ) -> io::Result<(u32, Option<[u8; N]>)> {
     let mut count = 0;
     let mut last = None;
-    let mut block = [0; BLOCK_ENTRIES as usize * ENTRY_BYTES_MAX];
+    let mut block = [0; BLOCK_BYTES];
     loop {
         let read = file.read_at(&mut block, u64::from(count) * N as u64)?;
         let (entries, _) = block[..read].as_chunks::<N>();

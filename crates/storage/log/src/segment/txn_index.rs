@@ -1,8 +1,18 @@
 //! The transaction index. It has an entry of 34 bytes for each aborted transaction whose marker is in the segment.
 //! Without such a transaction there is no file.
+//!
+//! The entries are in the order of their markers. A read therefore searches for the first marker at or after its offset,
+//! so that its cost does not grow with the number of earlier aborts.
+
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::sync::atomic::Ordering;
 
 use milena_base::Offset;
+use milena_disk::File;
 
+use super::scan::invalid;
+use super::{Segment, search};
 use crate::error::Malformed;
 use crate::producers::CompletedTxn;
 
@@ -65,6 +75,62 @@ impl AbortedTxn {
             last_stable_offset: Offset(last_stable_offset),
         })
     }
+}
+
+impl Segment {
+    /// Adds the aborted transactions that overlap `offsets` and whose markers are in this segment. Breaks if no later
+    /// segment can have one, because all transactions that began before the end of `offsets` have ended.
+    pub(crate) fn collect_aborted(
+        &self,
+        offsets: Range<Offset>,
+        aborted: &mut Vec<AbortedTxn>,
+    ) -> io::Result<ControlFlow<()>> {
+        const BLOCK_ENTRIES: usize = search::BLOCK_BYTES / TXN_ENTRY_BYTES;
+        let count = self.txns_len.load(Ordering::Acquire) / TXN_ENTRY_BYTES as u32;
+        if count == 0 {
+            return Ok(ControlFlow::Continue(()));
+        }
+
+        let file = self.txns_file()?;
+        let first = if offsets.start > self.base {
+            count_markers_below(&*file, count, offsets.start)?
+        } else {
+            0
+        };
+
+        let mut block = [[0; TXN_ENTRY_BYTES]; BLOCK_ENTRIES];
+        for index in (first..count).step_by(BLOCK_ENTRIES) {
+            let entries = &mut block[..BLOCK_ENTRIES.min((count - index) as usize)];
+            let position = u64::from(index) * TXN_ENTRY_BYTES as u64;
+            file.read_exact_at(entries.as_flattened_mut(), position)?;
+
+            for entry in entries {
+                let txn = AbortedTxn::from_bytes(entry).map_err(invalid)?;
+                if txn.last_offset >= offsets.start && txn.first_offset < offsets.end {
+                    aborted.push(txn);
+                }
+                if txn.last_stable_offset >= offsets.end {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// The number of entries that a read from `offset` can skip, in an index with `count` entries, which is at least one.
+fn count_markers_below(file: &dyn File, count: u32, offset: Offset) -> io::Result<u32> {
+    // An invalid entry, such as one of zeros, must not make the search skip the valid entries before it.
+    let is_below = |entry: &[u8; TXN_ENTRY_BYTES]| {
+        AbortedTxn::from_bytes(entry)
+            .is_ok_and(|txn| txn.first_offset < txn.last_offset && txn.last_offset < offset)
+    };
+
+    // A consumer without lag is usually past the last marker.
+    if is_below(&search::entry(file, count - 1)?) {
+        return Ok(count);
+    }
+    search::partition_point(file, count, is_below)
 }
 
 /// Parses a transaction index file. An incomplete entry at the end is ignored.

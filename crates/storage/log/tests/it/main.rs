@@ -16,5 +16,6 @@ mod log_dir;
 mod model;
 mod old;
 mod power;
+mod read_costs;
 mod tail;
 mod tiered;
