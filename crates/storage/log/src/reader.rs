@@ -12,7 +12,7 @@ use milena_records::{Batch, Limits};
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, ReadError};
 use crate::log::{Segments, Shared};
-use crate::segment::scan::{BatchView, Scan, SmallWindow, read_batch};
+use crate::segment::scan::{Scan, SmallWindow};
 use crate::segment::{AbortedTxn, Segment};
 
 /// The largest decompressed size of a batch that a search by timestamp reads.
@@ -261,12 +261,13 @@ impl LogReader {
         let start = self.log_start();
         let segments = self.shared.segments.load();
         for segment in segments.iter() {
-            if self.checked(segment.age_timestamp())? < timestamp {
+            // An empty segment has no record, and its date would cost a `stat`.
+            if segment.size() == 0 || self.checked(segment.age_timestamp())? < timestamp {
                 continue;
             }
             let scan = self.checked(segment.scan_for_timestamp(timestamp, start))?;
             let is_match = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
-            let found = self.find_record(segment, scan, timestamp, is_match)?;
+            let found = self.find_record(scan, timestamp, is_match)?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -293,13 +294,12 @@ impl LogReader {
             return Ok(None);
         };
         let scan = self.checked(segment.scan_from(offset))?;
-        self.find_record(segment, scan, timestamp, |at, _| at == timestamp)
+        self.find_record(scan, timestamp, |at, _| at == timestamp)
     }
 
     /// The first record that is `is_match`, in a batch whose largest timestamp is at least `timestamp`.
     fn find_record(
         &self,
-        segment: &Segment,
         mut scan: Scan<SmallWindow>,
         timestamp: Timestamp,
         is_match: impl Fn(Timestamp, Offset) -> bool,
@@ -308,7 +308,8 @@ impl LogReader {
             if batch.max_timestamp < timestamp {
                 continue;
             }
-            if let Some((at, offset)) = self.record_in(segment, &batch, &is_match)? {
+            let bytes = self.checked(scan.batch_bytes(&batch))?;
+            if let Some((at, offset)) = self.record_in(bytes, &is_match)? {
                 return Ok(Some(FoundOffset {
                     offset,
                     timestamp: at,
@@ -321,12 +322,9 @@ impl LogReader {
 
     fn record_in(
         &self,
-        segment: &Segment,
-        view: &BatchView,
+        bytes: Vec<u8>,
         is_match: &impl Fn(Timestamp, Offset) -> bool,
     ) -> Result<Option<(Timestamp, Offset)>, ReadError> {
-        let file = self.checked(segment.log_file())?;
-        let bytes = self.checked(read_batch(&*file, view))?;
         let corrupt = |error: &dyn std::fmt::Display| {
             ReadError::Corrupt(format!("{}: {error}", self.shared.env.dir().display()))
         };

@@ -417,7 +417,11 @@ impl Segment {
     /// Scans the file from a batch shortly before `offset`. If the index entry does not point to the right batch, the
     /// scan begins at the first batch.
     fn scan_near(&self, offset: Offset, end: u32) -> io::Result<Scan<SmallWindow>> {
-        let relative = (offset - self.base).clamp(0, i64::from(i32::MAX)) as u32;
+        if offset <= self.base {
+            return Ok(Scan::small(self.log_file()?, 0, end));
+        }
+
+        let relative = (offset - self.base).min(i64::from(i32::MAX)) as u32;
         let entry = self.index_entry(self.offsets.floor(relative, || self.offsets_file()))?;
         let file = self.log_file()?;
         if let Some(entry) = entry.filter(|entry| entry.position < end) {

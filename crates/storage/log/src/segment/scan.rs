@@ -309,6 +309,15 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
         Ok(checksum.value() == batch.crc)
     }
 
+    /// A whole batch. A small one has usually been read together with its header.
+    pub(crate) fn batch_bytes(&mut self, batch: &BatchView) -> io::Result<Vec<u8>> {
+        let size = batch.size as usize;
+        if size > self.window.as_ref().len() {
+            return read_batch(&*self.file, batch);
+        }
+        Ok(self.bytes(batch.position.into(), size)?.to_vec())
+    }
+
     /// `length` bytes at `position`, at most the size of the window.
     fn bytes(&mut self, position: u64, length: usize) -> io::Result<&[u8]> {
         let buffered = self.window_at..self.window_at + self.window_len as u64;

@@ -1,6 +1,6 @@
 //! Counts the calls of the disk and the memory that reads need.
 
-use milena_base::Offset;
+use milena_base::{Offset, Timestamp};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
 use milena_log::{AppendOrigin, Log, LogOptions};
 use milena_testkit::peak_memory;
@@ -75,4 +75,20 @@ fn zeros_in_the_transaction_index_hide_no_other_abort() {
 
     assert_eq!(aborted_producers(&log, 20, 22), [10]);
     assert_eq!(aborted_producers(&log, 1800, 1802), [900]);
+}
+
+#[test]
+fn a_lookup_by_timestamp_reads_a_small_batch_once_and_an_empty_log_not_at_all() {
+    let disk = SimDisk::new(1);
+    let mut log = LogFixture::simulated(&disk, LogOptions::default()).open_new();
+    let calls = || disk.calls(Op::Read) + disk.calls(Op::Stat);
+    let look_up = |log: &Log| {
+        let before = calls();
+        let found = log.reader().offset_for_timestamp(Timestamp(1)).unwrap();
+        (found.map(|found| found.offset), calls() - before)
+    };
+
+    assert_eq!(look_up(&log), (None, 0));
+    append(&mut log, batch(1, 10, 700));
+    assert_eq!(look_up(&log), (Some(Offset::ZERO), 1));
 }
