@@ -6,14 +6,14 @@
 //! of the key count, too. For a topic or a group, its own configuration comes first, and then the broker keys that give
 //! its default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::authorizer;
 use crate::client_metrics;
 use crate::group::GroupSettings;
 use crate::key::{Key, Scope, Type, keys};
 use crate::node::NodeConfig;
-use crate::topic::described_values;
+use crate::topic::described_value;
 use crate::value::{Invalid, Value};
 
 /// The source of a value, with the numbers of DescribeConfigs.
@@ -62,6 +62,18 @@ pub struct ConfigEntry {
     pub documentation: Option<&'static str>,
 }
 
+/// The keys that a request names. Only their entries are built. A request that names none gets all.
+#[derive(Debug)]
+pub struct RequestedKeys<'a>(pub BTreeSet<&'a str>);
+
+impl RequestedKeys<'_> {
+    pub const ALL: Self = RequestedKeys(BTreeSet::new());
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.is_empty() || self.0.contains(name)
+    }
+}
+
 /// A broker's configuration with its dynamic values, and the effective configuration.
 #[derive(Clone, Debug)]
 pub struct Layers {
@@ -97,11 +109,12 @@ impl Layers {
     }
 
     /// The keys of this broker. Internal and unknown keys are included if they are set.
-    pub fn describe_broker(&self) -> Vec<ConfigEntry> {
+    pub fn describe_broker(&self, requested: &RequestedKeys<'_>) -> Vec<ConfigEntry> {
         let table = keys(Scope::Broker);
         let originals = &self.current.originals;
         let known = table
             .iter()
+            .filter(|key| requested.contains(key.name))
             .filter(|key| key.update != crate::key::Update::DynamicOnly)
             .filter(|key| !key.internal || originals.contains_key(key.name))
             .map(|key| {
@@ -110,6 +123,7 @@ impl Layers {
             });
         let others = originals
             .iter()
+            .filter(|(name, _)| requested.contains(name))
             .filter(|(name, _)| {
                 table
                     .get(name)
@@ -199,9 +213,19 @@ impl Layers {
     }
 
     /// The keys of a topic with these values of its own.
-    pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
-        let values = described_values(&self.current, overrides);
-        self.resource_entries(Scope::Topic, ConfigSource::DynamicTopic, overrides, values)
+    pub fn describe_topic(
+        &self,
+        overrides: &BTreeMap<String, String>,
+        requested: &RequestedKeys<'_>,
+    ) -> Vec<ConfigEntry> {
+        let value_of = |key: &Key| described_value(&self.current, overrides, key);
+        self.resource_entries(
+            Scope::Topic,
+            ConfigSource::DynamicTopic,
+            overrides,
+            requested,
+            value_of,
+        )
     }
 
     /// The keys of a group with these values of its own.
@@ -211,9 +235,17 @@ impl Layers {
     pub fn describe_group(
         &self,
         overrides: &BTreeMap<String, String>,
+        requested: &RequestedKeys<'_>,
     ) -> Result<Vec<ConfigEntry>, Invalid> {
-        let values = GroupSettings::resolve(&self.current, overrides)?.into_values();
-        Ok(self.resource_entries(Scope::Group, ConfigSource::Group, overrides, values))
+        let mut values = GroupSettings::resolve(&self.current, overrides)?.into_values();
+        let value_of = |key: &Key| values.remove(key.name).flatten();
+        Ok(self.resource_entries(
+            Scope::Group,
+            ConfigSource::Group,
+            overrides,
+            requested,
+            value_of,
+        ))
     }
 
     /// The keys of a client metrics subscription with these values.
@@ -224,12 +256,14 @@ impl Layers {
         &self,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Vec<ConfigEntry>, Invalid> {
-        let values = client_metrics::resolve_values(overrides)?;
+        let mut values = client_metrics::resolve_values(overrides)?;
+        let value_of = |key: &Key| values.remove(key.name).flatten();
         Ok(self.resource_entries(
             Scope::ClientMetrics,
             ConfigSource::ClientMetrics,
             overrides,
-            values,
+            &RequestedKeys::ALL,
+            value_of,
         ))
     }
 
@@ -238,10 +272,12 @@ impl Layers {
         scope: Scope,
         source: ConfigSource,
         overrides: &BTreeMap<String, String>,
-        mut values: BTreeMap<&'static str, Option<Value>>,
+        requested: &RequestedKeys<'_>,
+        mut value_of: impl FnMut(&Key) -> Option<Value>,
     ) -> Vec<ConfigEntry> {
         keys(scope)
             .iter()
+            .filter(|key| requested.contains(key.name))
             .filter(|key| {
                 let is_set = |synonym: &EntrySynonym| synonym.source != ConfigSource::Default;
                 !key.internal
@@ -249,10 +285,7 @@ impl Layers {
                     || self.inherited(key).iter().any(is_set)
             })
             .map(|key| {
-                let value = values
-                    .remove(key.name)
-                    .flatten()
-                    .map(|value| value.to_text());
+                let value = value_of(key).map(|value| value.to_text());
                 let value = value.filter(|_| !key.is_sensitive());
                 let mut synonyms = Vec::new();
                 if overrides.contains_key(key.name) {

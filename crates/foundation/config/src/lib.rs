@@ -53,7 +53,7 @@ pub use authorizer::is_standard_authorizer;
 pub use check::Allowed;
 pub use client_metrics::{ClientMatch, ClientMetricsSettings};
 pub use container_network::ContainerNetwork;
-pub use describe::{ConfigEntry, ConfigSource, EntrySynonym, Layers, broker_key};
+pub use describe::{ConfigEntry, ConfigSource, EntrySynonym, Layers, RequestedKeys, broker_key};
 pub use dynamic::{FIXED_WHILE_RUNNING, TLS_STORES};
 pub use dynamic_address::DYNAMIC_ADDRESS;
 pub use endpoint::{CONTAINERS, Endpoint, Listener, SecurityProtocol, Voter};

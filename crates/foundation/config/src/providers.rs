@@ -480,7 +480,7 @@ mod tests {
                 Ok((config, warnings)) => {
                     format!(
                         "{warnings:?} {:?}",
-                        crate::Layers::new(config).describe_broker()
+                        crate::Layers::new(config).describe_broker(&crate::RequestedKeys::ALL)
                     )
                 }
             };

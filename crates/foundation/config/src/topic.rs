@@ -278,21 +278,17 @@ fn broker_value(config: &NodeConfig, key: &Key) -> Option<Value> {
     key.default.clone()
 }
 
-/// The values for DescribeConfigs. The topic's own values are shown as they are, even if only an older version allowed
-/// them.
-pub(crate) fn described_values(
+/// A value for DescribeConfigs. The topic's own value is shown as it is, even if only an older version allowed it.
+pub(crate) fn described_value(
     config: &NodeConfig,
     overrides: &BTreeMap<String, String>,
-) -> TopicValues {
-    let mut values = broker_values(config);
-    for (name, text) in overrides {
-        if let Some(key) = keys(Scope::Topic).get(name) {
-            let value = key.parse(text);
-            let value = value.unwrap_or_else(|_| Value::String(text.clone()));
-            values.insert(key.name, Some(value));
-        }
-    }
-    values
+    key: &Key,
+) -> Option<Value> {
+    let Some(text) = overrides.get(key.name) else {
+        return broker_value(config, key);
+    };
+    let value = key.parse(text);
+    Some(value.unwrap_or_else(|_| Value::String(text.clone())))
 }
 
 /// The broker's values, replaced by the topic's own ones.

@@ -10,7 +10,9 @@ use std::io::{BufWriter, Write};
 use std::process::Child;
 
 use milena_config::alter::{self, ConfigValues, Context, ResourceType};
-use milena_config::{Key, Layers, NodeConfig, Properties, Scope, Type, Update, keys};
+use milena_config::{
+    Key, Layers, NodeConfig, Properties, RequestedKeys, Scope, Type, Update, keys,
+};
 
 use super::java;
 
@@ -519,7 +521,7 @@ fn settings(comparer: &mut Comparer) -> Result<(), String> {
     ];
     for (node_keys, topic_keys) in cases {
         let layers = Layers::new(node(node_keys)?);
-        let entries = layers.describe_topic(&configs(topic_keys));
+        let entries = layers.describe_topic(&configs(topic_keys), &RequestedKeys::ALL);
         let mut values: BTreeMap<String, String> = entries
             .into_iter()
             .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".into())))

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
-use milena_config::{ConfigEntry, Layers, NodeConfig, Properties};
+use milena_config::{ConfigEntry, Layers, NodeConfig, Properties, RequestedKeys};
 use milena_testkit::check;
 
 const NODE: &str = "process.roles=broker,controller node.id=1 controller.listener.names=CONTROLLER \
@@ -160,11 +160,14 @@ impl Machine {
         let requested: Vec<&str> = words.collect();
         let overrides = self.configs(kind, &name);
         let entries = match kind {
-            ResourceType::Topic => self.layers.describe_topic(&overrides),
-            ResourceType::Group => self.layers.describe_group(&overrides).unwrap(),
+            ResourceType::Topic => self.layers.describe_topic(&overrides, &RequestedKeys::ALL),
+            ResourceType::Group => self
+                .layers
+                .describe_group(&overrides, &RequestedKeys::ALL)
+                .unwrap(),
             ResourceType::ClientMetrics => self.layers.describe_client_metrics(&overrides).unwrap(),
             _ if name.is_empty() => self.layers.describe_broker_defaults(),
-            _ => self.layers.describe_broker(),
+            _ => self.layers.describe_broker(&RequestedKeys::ALL),
         };
         let is_shown = |entry: &&ConfigEntry| {
             if requested.is_empty() {

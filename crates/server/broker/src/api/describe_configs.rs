@@ -1,10 +1,11 @@
 //! DescribeConfigs. v1: sources and synonyms. v3: types and documentation. v4: flexible.
 
-use std::collections::BTreeSet;
-
 use milena_base::{ApiError, BrokerId, ErrorCode, MirrorState};
-use milena_config::{ConfigEntry, ConfigSource, Layers, MirrorMark, Owner, Type, topic_policy};
-use milena_metadata::ConfigResource;
+use milena_config::{
+    ConfigEntry, ConfigSource, ExtensionKey, Layers, MirrorMark, Owner, RequestedKeys, Type,
+    topic_policy,
+};
+use milena_metadata::{ConfigResource, Image};
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -37,13 +38,15 @@ pub(super) fn handle(
     // Every name is a group with default configs, so the size of the cluster does not bound the response.
     let bytes_max = RESPONSE_BYTES_MAX.min(2 * broker.view.memory_budget().response_bytes());
     let describe = |resource: &DescribeConfigsResource, written_bytes: usize| {
+        let names = resource.configuration_keys.iter().flatten();
+        let keys = RequestedKeys(names.map(Str::as_str).collect());
         let described = if written_bytes as u64 > bytes_max {
             let reason = "The response is too large. Describe fewer resources.";
             Err(ApiError::new(ErrorCode::InvalidRequest, reason))
         } else {
-            describe_resource(&broker.view, caller, resource)
+            describe_resource(&broker.view, caller, resource, &keys)
         };
-        resource_result(caller, &request, resource, described)
+        resource_result(caller, &request, resource, &keys, described)
     };
     let to = caller.to;
     to.respond_with(|writer| {
@@ -61,6 +64,7 @@ fn resource_result(
     caller: &Caller,
     request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
+    keys: &RequestedKeys<'_>,
     described: Result<Vec<ConfigEntry>, ApiError>,
 ) -> DescribeConfigsResult {
     let mut result = DescribeConfigsResult {
@@ -73,10 +77,9 @@ fn resource_result(
             if !is_old_undo(caller) {
                 describe_promoted_marks_as_defaults(&mut entries);
             }
-            let keys = resource.configuration_keys.iter().flatten();
-            let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
-            let is_requested = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
-            let selected = entries.into_iter().filter(is_requested);
+            let selected = entries
+                .into_iter()
+                .filter(|entry| keys.contains(&entry.name));
             result.configs = selected
                 .map(|entry| config_result(entry, request))
                 .collect();
@@ -124,10 +127,25 @@ fn requested_policy(layers: &Layers, resource: &DescribeConfigsResource) -> Vec<
     layers.describe_policy()
 }
 
+/// All of Milena's own keys if any is requested, because the description of a mirror's mark depends on its other keys.
+fn extension_entries(
+    image: &Image,
+    keys: &RequestedKeys<'_>,
+    owner: Owner,
+    name: &str,
+) -> Vec<ConfigEntry> {
+    if !ExtensionKey::all(owner).any(|key| keys.contains(key.name)) {
+        return Vec::new();
+    }
+    milena_keys::milena_config_entries(image, owner, name)
+}
+
+/// The entries of at least the requested keys.
 fn describe_resource(
     view: &View,
     caller: &Caller,
     resource: &DescribeConfigsResource,
+    keys: &RequestedKeys<'_>,
 ) -> Result<Vec<ConfigEntry>, ApiError> {
     let kind = resource.resource_type;
     let name = &resource.resource_name;
@@ -149,17 +167,13 @@ fn describe_resource(
                 return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, ""));
             }
             let overrides = overrides(&image, &ConfigResource::topic(name));
-            let mut entries = layers.describe_topic(&overrides);
-            entries.extend(milena_keys::milena_config_entries(
-                &image,
-                Owner::Topic,
-                name,
-            ));
+            let mut entries = layers.describe_topic(&overrides, keys);
+            entries.extend(extension_entries(&image, keys, Owner::Topic, name));
             entries.extend(requested_policy(&layers, resource));
             Ok(entries)
         }
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
-        ConfigResource::BROKER => describe_broker(view, name),
+        ConfigResource::BROKER => describe_broker(view, name, keys),
         ConfigResource::BROKER_LOGGER => describe_loggers(view, name),
         ConfigResource::GROUP => {
             if name.is_empty() {
@@ -167,12 +181,8 @@ fn describe_resource(
                 return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
             }
             let overrides = overrides(&image, &ConfigResource::group(name));
-            let mut entries = layers.describe_group(&overrides).map_err(invalid)?;
-            entries.extend(milena_keys::milena_config_entries(
-                &image,
-                Owner::Group,
-                name,
-            ));
+            let mut entries = layers.describe_group(&overrides, keys).map_err(invalid)?;
+            entries.extend(extension_entries(&image, keys, Owner::Group, name));
             Ok(entries)
         }
         ConfigResource::CLIENT_METRICS => {
@@ -192,7 +202,11 @@ fn describe_resource(
     }
 }
 
-fn describe_broker(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
+fn describe_broker(
+    view: &View,
+    name: &str,
+    keys: &RequestedKeys<'_>,
+) -> Result<Vec<ConfigEntry>, ApiError> {
     let id: BrokerId = name.parse().map_err(|_| {
         let reason = format!("Broker id must be an integer, but it is: {name}");
         ApiError::new(ErrorCode::InvalidRequest, reason)
@@ -204,7 +218,7 @@ fn describe_broker(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError
         );
         return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
     }
-    Ok(view.layers().describe_broker())
+    Ok(view.layers().describe_broker(keys))
 }
 
 /// The log levels of this node.

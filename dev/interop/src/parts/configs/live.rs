@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
-use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
+use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties, RequestedKeys};
 
 use super::super::java;
 use super::{Comparer, configs, pairs};
@@ -273,11 +273,11 @@ impl Cluster {
     fn describe(&mut self, kind: ResourceType, name: &str, until: &str) -> Result<(), String> {
         let overrides = self.configs(kind, name);
         let entries = match kind {
-            ResourceType::Topic => Ok(self.layers.describe_topic(&overrides)),
-            ResourceType::Group => self.layers.describe_group(&overrides),
+            ResourceType::Topic => Ok(self.layers.describe_topic(&overrides, &RequestedKeys::ALL)),
+            ResourceType::Group => self.layers.describe_group(&overrides, &RequestedKeys::ALL),
             ResourceType::ClientMetrics => self.layers.describe_client_metrics(&overrides),
             _ if name.is_empty() => Ok(self.layers.describe_broker_defaults()),
-            _ => Ok(self.layers.describe_broker()),
+            _ => Ok(self.layers.describe_broker(&RequestedKeys::ALL)),
         };
         let entries = entries.map_err(|e| e.to_string())?;
         let result = lines(&entries, described);
