@@ -193,6 +193,9 @@ fn check_directories(disk: &dyn Disk, root: &Path) {
         [("c", false, 5), ("z", false, 0)],
         "sorted by name"
     );
+    let mut names = disk.list_names(&deep).unwrap();
+    names.sort();
+    assert_eq!(names, ["c", "z"]);
     let top = disk.list(&root.join("tree")).unwrap();
     assert_eq!(
         (top[0].name.as_str(), top[0].is_dir, top[0].len),

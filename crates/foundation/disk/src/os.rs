@@ -105,6 +105,15 @@ impl Disk for OsDisk {
         Ok(entries)
     }
 
+    fn list_names(&self, path: &Path) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(path).map_err(with_context(Op::List, path))? {
+            let entry = entry.map_err(with_context(Op::List, path))?;
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
+        Ok(names)
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,

@@ -111,6 +111,12 @@ pub trait Disk: Send + Sync + Debug {
     /// The entries of a directory, sorted by name. Entries that are removed concurrently are omitted.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
 
+    /// The names in a directory, in any order. On a real disk, this saves the `stat` that [`Disk::list`] needs for each.
+    fn list_names(&self, path: &Path) -> io::Result<Vec<String>> {
+        let entries = self.list(path)?;
+        Ok(entries.into_iter().map(|entry| entry.name).collect())
+    }
+
     /// The properties of a path; `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>>;
 

@@ -422,6 +422,18 @@ impl LogDir {
         listed.map_err(|source| Fault::new(&self.path, source))
     }
 
+    /// The number of stray directories. Unlike [`LogDir::partitions`], this makes no system call for each partition.
+    pub fn count_strays(&self) -> io::Result<usize> {
+        let mut count = 0;
+        for name in self.disk.list_names(&self.path)? {
+            if names::is_stray_directory(&name) {
+                let stat = self.disk.stat(&self.path.join(name))?;
+                count += usize::from(stat.is_some_and(|stat| stat.is_dir));
+            }
+        }
+        Ok(count)
+    }
+
     fn try_partitions(&self) -> io::Result<Vec<PartitionDir>> {
         let mut partitions = Vec::new();
         for entry in self.disk.list(&self.path)? {

@@ -147,6 +147,10 @@ pub fn parse_directory(name: &str) -> Option<(TopicPartition, DirectoryKind)> {
     (!topic.is_empty() && canonical).then(|| (TopicPartition::new(topic, number), kind))
 }
 
+pub(crate) fn is_stray_directory(name: &str) -> bool {
+    name.ends_with("-stray") && parse_directory(name).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

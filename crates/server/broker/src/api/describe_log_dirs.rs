@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
-use milena_log::names::DirectoryKind;
 use milena_log::{LogDir, LogReader};
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LostLog,
@@ -37,7 +36,7 @@ pub(super) fn handle(
             .map(|t| (t.topic.to_string(), t.partitions.into_iter().collect()))
             .collect()
     });
-    let hosted = broker.partitions.all_hosted();
+    let hosted = requested_replicas(broker, &filter);
     let dirs = broker.partitions.dirs.all().iter().enumerate();
     let results = dirs.map(|(index, dir)| {
         let path: Str = dir.log_dir.path().display().to_string().into();
@@ -56,7 +55,7 @@ pub(super) fn handle(
             .map_or((-1, -1), |s| (s.total as i64, s.free as i64));
         DescribeLogDirsResult {
             log_dir: path,
-            topics: topics_in_dir(broker, &hosted, index, &filter),
+            topics: topics_in_dir(broker, &hosted, index),
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
@@ -117,9 +116,7 @@ fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {
 
 /// An operator can remove these at any time, so the directory is listed.
 fn count_stray_directories(dir: &LogDir) -> i32 {
-    let found = dir.partitions().unwrap_or_default();
-    let strays = found.iter().filter(|it| it.kind == DirectoryKind::Stray);
-    strays.count() as i32
+    dir.count_strays().unwrap_or(0) as i32
 }
 
 /// A response with only the health of tiered storage.
@@ -151,36 +148,52 @@ fn remote_health(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
     }
 }
 
+/// The requested partitions that this broker hosts. Those of a topic are adjacent.
+fn requested_replicas(
+    broker: &Broker,
+    filter: &PartitionFilter,
+) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+    let Some(topics) = filter else {
+        return broker.partitions.all_hosted();
+    };
+
+    let mut replicas = Vec::new();
+    for (topic, indexes) in topics {
+        let Some(topic_id) = broker.view.topic_id(topic) else {
+            continue;
+        };
+        let ids = indexes
+            .iter()
+            .map(|index| TopicIdPartition::new(topic_id, *index));
+        replicas.extend(ids.filter_map(|id| Some((id, broker.partitions.hosted(id)?))));
+    }
+    replicas
+}
+
 /// The replicas in one log directory, including future replicas.
 fn topics_in_dir(
     broker: &Broker,
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,
-    filter: &PartitionFilter,
 ) -> Vec<DescribeLogDirsTopic> {
-    let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (_, hosted) in hosted {
-        let name = &hosted.partition.name;
-        let is_requested = |filter: &BTreeMap<String, BTreeSet<i32>>| {
-            filter
-                .get(&name.topic)
-                .is_some_and(|p| p.contains(&name.partition))
-        };
-        if !filter.as_ref().is_none_or(is_requested) {
-            continue;
-        }
-        let current = (hosted.dir() == dir).then(|| current_replica(broker, hosted));
-        let future = hosted.future_replica().filter(|future| future.dir == dir);
-        let future = future.map(|future| future_replica(hosted, &future.reader));
-        for partition in current.into_iter().chain(future) {
-            let partitions = topics.entry(name.topic.clone()).or_default();
-            partitions.push(partition);
+    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    for replicas in hosted.chunk_by(|(left, _), (right, _)| left.topic_id == right.topic_id) {
+        let (_, first) = &replicas[0];
+        let partitions = topics.entry(&first.partition.name.topic).or_default();
+        for (_, hosted) in replicas {
+            if hosted.dir() == dir {
+                partitions.push(current_replica(broker, hosted));
+            }
+            let future = hosted.future_replica().filter(|future| future.dir == dir);
+            partitions.extend(future.map(|future| future_replica(hosted, &future.reader)));
         }
     }
-    let topics = topics.into_iter();
+
     topics
+        .into_iter()
+        .filter(|(_, partitions)| !partitions.is_empty())
         .map(|(name, partitions)| DescribeLogDirsTopic {
-            name: name.into(),
+            name: Str::copy(name),
             partitions,
         })
         .collect()

@@ -184,6 +184,10 @@ impl Disk for ReservingDisk {
         self.disk.list(path)
     }
 
+    fn list_names(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.disk.list_names(path)
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
         self.disk.stat(path)
     }
