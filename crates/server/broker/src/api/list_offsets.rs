@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Now, Offset, list_offsets};
+use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, Uuid, list_offsets};
 use milena_config::keys;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse, Str};
+use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 
 use super::{Broker, Caller, Outbox, Reply};
@@ -51,22 +51,24 @@ pub(super) fn handle(
             });
         }
         let partitions = &mut topics[position].partitions;
+        let allowed = caller.authorize_describe(&topic.name);
+        let topic_id = broker.view.topic_id(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let key = (topic.name.clone(), index);
+            let key = (topic.name.as_str(), index);
             let found = match duplicates.contains(&key) {
                 true if !rejected_duplicates.insert(key) => continue,
-                true => caller
-                    .authorize_describe(&topic.name)
-                    .and(Err(ErrorCode::InvalidRequest)),
-                false => look_up_offset(
-                    &broker.partitions,
-                    caller,
-                    &topic.name,
-                    partition,
-                    requester,
-                    out,
-                ),
+                true => allowed.and(Err(ErrorCode::InvalidRequest)),
+                false => allowed.and_then(|()| {
+                    look_up_offset(
+                        &broker.partitions,
+                        caller,
+                        topic_id,
+                        partition,
+                        requester,
+                        out,
+                    )
+                }),
             };
             let response = match found {
                 Ok(PartitionLookup::Local(response)) => response,
@@ -190,16 +192,24 @@ fn park(
     }
 }
 
-fn duplicate_partitions(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
-    let mut seen = BTreeSet::new();
-    let mut duplicates = BTreeSet::new();
+fn duplicate_partitions(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
+    let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for topic in &request.topics {
-        for partition in &topic.partitions {
-            let key = (topic.name.clone(), partition.partition_index);
-            if !seen.insert(key.clone()) {
-                duplicates.insert(key);
-            }
-        }
+        let indexes = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index);
+        by_topic
+            .entry(topic.name.as_str())
+            .or_default()
+            .extend(indexes);
+    }
+
+    let mut duplicates = BTreeSet::new();
+    for (topic, mut indexes) in by_topic {
+        indexes.sort_unstable();
+        let repeated = indexes.windows(2).filter(|pair| pair[0] == pair[1]);
+        duplicates.extend(repeated.map(|pair| (topic, pair[0])));
     }
     duplicates
 }
@@ -222,17 +232,18 @@ fn parse_lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
     }
 }
 
+/// Looks up an offset in a topic that the client may describe. `topic_id` is `None` if the topic does not exist.
 fn look_up_offset(
     partitions: &Partitions,
     caller: &Caller,
-    topic: &Str,
+    topic_id: Option<Uuid>,
     requested: &ListOffsetsPartition,
     requester: LookupRequester,
     out: &mut Outbox,
 ) -> Result<PartitionLookup, ErrorCode> {
-    caller.authorize_describe(topic)?;
     let lookup = parse_lookup(requested.timestamp, caller.version())?;
-    let id = partitions.resolve(topic, requested.partition_index)?;
+    let topic_id = topic_id.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let id = TopicIdPartition::new(topic_id, requested.partition_index);
     let hosted = partitions.find_for_inspection(id)?;
     let epoch = requested.current_leader_epoch;
     let source = if requester == LookupRequester::Debugger {
