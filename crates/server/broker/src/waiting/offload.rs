@@ -16,6 +16,8 @@ use crate::partitions::Partitions;
 const INLINE_REQUEST_BYTES_MAX: usize = 4 * 1024;
 /// The maximum number of topics described on a shared thread.
 const INLINE_TOPICS_MAX: usize = 100;
+/// The maximum number of ACLs searched on a shared thread. DescribeAcls visits all, whatever its filter is.
+const INLINE_ACLS_MAX: usize = 1000;
 
 /// The queue in which a request waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,6 +138,9 @@ impl Waiting {
                 | ApiKey::PushTelemetry,
                 _,
             ) => None,
+            (ApiKey::DescribeAcls, _) => {
+                return self.partitions.view.image().security.acls.len() > INLINE_ACLS_MAX;
+            }
             _ => return false,
         };
         let requests_all =
