@@ -1,15 +1,15 @@
 //! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ReplyHandle, Response, ShardOperation};
+use milena_coordinator::Response;
 use milena_protocol::{
     Failable, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
 use super::GroupCoordinator;
-use crate::context::ShardContext;
-use crate::shard::{CommittedState, GroupShard, Write};
+use super::reads::{GroupRead, dispatch_reads};
+use crate::shard::{CommittedState, GroupShard};
 
 /// Describes each group in its shard. `kind` is the group type for error messages such as "is not a share group".
 /// `find_group` returns the committed group, or `None` if there is no group of this type.
@@ -22,19 +22,12 @@ pub(super) fn dispatch<D: Described, A: Response, To>(
     reply_to: To,
     now: Now,
 ) {
-    let describe = |id: Str| {
-        (
-            dispatcher.shard_of(&id),
-            DescribeGroup {
-                id,
-                kind,
-                find_group,
-            },
-        )
-    };
-    let operations = ids.into_iter().map(describe).collect();
-    // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-    dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+    let reads = ids.into_iter().map(|id| DescribeGroup {
+        id,
+        kind,
+        find_group,
+    });
+    dispatch_reads(dispatcher, reply_to, reads, compose, now);
 }
 
 struct DescribeGroup<F> {
@@ -60,26 +53,24 @@ macro_rules! described {
 }
 described! { consumer share streams }
 
-impl<F, D> ShardOperation<GroupShard> for DescribeGroup<F>
+impl<F, D> GroupRead for DescribeGroup<F>
 where
     F: FnOnce(&GroupShard, &CommittedState, &Str) -> Option<D> + Send + 'static,
     D: Described,
 {
-    type Output = D;
+    type Entry = D;
 
-    fn decide(
-        self,
-        shard: &mut GroupShard,
-        reply_handle: ReplyHandle<D>,
-        context: &mut ShardContext<'_>,
-    ) -> Option<Write> {
-        let committed = context.committed_state(shard);
+    fn group_id(&self) -> &str {
+        &self.id
+    }
+
+    fn read(self, shard: &GroupShard, committed: &CommittedState) -> D {
         let DescribeGroup {
             id,
             kind,
             find_group,
         } = self;
-        let described = match find_group(shard, &committed, &id) {
+        match find_group(shard, committed, &id) {
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),
             None => {
@@ -90,12 +81,10 @@ where
                 };
                 D::missing(id, ErrorCode::GroupIdNotFound, Some(reason.into()))
             }
-        };
-        context.reply(reply_handle, described);
-        None
+        }
     }
 
-    fn reject(self, error: ErrorCode) -> D {
+    fn unavailable(self, error: ErrorCode) -> D {
         // An empty group id is invalid in every describe API.
         let error = if self.id.is_empty() {
             ErrorCode::InvalidGroupId

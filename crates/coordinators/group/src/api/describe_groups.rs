@@ -1,14 +1,14 @@
 //! DescribeGroups: groups of the classic protocol. v6: GROUP_ID_NOT_FOUND.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ReplyHandle, Request, RequestContext, ShardOperation};
+use milena_coordinator::{Request, RequestContext};
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, DescribeGroupsResponse, Failable, Str};
 
 use super::GroupCoordinator;
+use super::reads::{GroupRead, dispatch_reads};
 use crate::classic::{ClassicGroup, ClassicState};
-use crate::context::ShardContext;
-use crate::shard::{Group, GroupShard, Write};
+use crate::shard::{CommittedState, Group, GroupShard};
 
 /// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 6;
@@ -27,20 +27,16 @@ impl Request<GroupShard> for DescribeGroupsRequest {
         context: RequestContext,
         now: Now,
     ) {
-        let describe = |id: Str| {
-            let describe = DescribeClassicGroup {
-                id,
-                version: context.api_version,
-            };
-            (dispatcher.shard_of(&describe.id), describe)
-        };
-        let operations = self.groups.into_iter().map(describe).collect();
+        let version = context.api_version;
+        let reads = self
+            .groups
+            .into_iter()
+            .map(|id| DescribeClassicGroup { id, version });
         let compose = |groups| DescribeGroupsResponse {
             groups,
             ..Default::default()
         };
-        // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now);
+        dispatch_reads(dispatcher, reply_to, reads, compose, now);
     }
 }
 
@@ -49,27 +45,23 @@ struct DescribeClassicGroup {
     version: i16,
 }
 
-impl ShardOperation<GroupShard> for DescribeClassicGroup {
-    type Output = DescribedGroup;
+impl GroupRead for DescribeClassicGroup {
+    type Entry = DescribedGroup;
 
-    fn decide(
-        self,
-        shard: &mut GroupShard,
-        reply_handle: ReplyHandle<DescribedGroup>,
-        context: &mut ShardContext<'_>,
-    ) -> Option<Write> {
-        let committed = context.committed_state(shard);
+    fn group_id(&self) -> &str {
+        &self.id
+    }
+
+    fn read(self, shard: &GroupShard, committed: &CommittedState) -> DescribedGroup {
         let group = shard.groups.get(&self.id);
-        let described = match group.filter(|_| committed.groups.contains(&self.id)) {
+        match group.filter(|_| committed.groups.contains(&self.id)) {
             Some(Group::Classic(group)) => describe(group),
             Some(_) => self.dead_group("is not a classic group"),
             None => self.dead_group("not found"),
-        };
-        context.reply(reply_handle, described);
-        None
+        }
     }
 
-    fn reject(self, error: ErrorCode) -> DescribedGroup {
+    fn unavailable(self, error: ErrorCode) -> DescribedGroup {
         let unknown = DescribedGroup {
             group_id: self.id,
             ..Default::default()

@@ -18,6 +18,7 @@ mod merge;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
+mod reads;
 mod share_group_describe;
 mod share_group_heartbeat;
 mod share_offsets;

@@ -15,9 +15,10 @@ use milena_protocol::offset_fetch_response::{
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
 use super::GroupCoordinator;
+use super::reads::{GroupRead, dispatch_reads};
 use crate::context::ShardContext;
 use crate::offsets::fetch::VisibleOffsets;
-use crate::shard::{Group, GroupShard, Write};
+use crate::shard::{CommittedState, Group, GroupShard, Write};
 use crate::topics::Topics;
 
 /// First version with a list of groups.
@@ -48,19 +49,21 @@ impl Request<GroupShard> for OffsetFetchRequest {
         let has_unfiltered_group = pending
             .iter()
             .any(|pending: &PendingGroup| pending.requests_all_topics);
-        let fetch = |group: OffsetFetchRequestGroup| {
-            let shard = dispatcher.shard_of(&group.group_id);
-            let fetch = FetchOffsets {
-                group,
-                require_stable,
-            };
-            (shard, fetch)
-        };
-        let operations = groups.into_iter().map(fetch).collect();
+        let fetches = groups.into_iter().map(|group| FetchOffsets {
+            group,
+            require_stable,
+        });
         let compose = move |groups: Vec<_>| {
             let groups = groups.into_iter().zip(pending).collect();
             build_response(groups, version, &*topics)
         };
+        if has_unfiltered_group && !require_stable {
+            return dispatch_reads(dispatcher, reply_to, fetches, compose, now);
+        }
+
+        let operations = fetches
+            .map(|fetch| (dispatcher.shard_of(fetch.group_id()), fetch))
+            .collect();
         if has_unfiltered_group {
             dispatcher.dispatch_each_offloaded(reply_to, operations, compose, now)
         } else {
@@ -78,6 +81,31 @@ struct FetchOffsets {
 /// A snapshot of the offsets and the request. The lookup runs outside the shard.
 type OffsetsLookup = Result<(VisibleOffsets, OffsetFetchRequestGroup), ErrorCode>;
 
+impl GroupRead for FetchOffsets {
+    type Entry = OffsetsLookup;
+
+    fn group_id(&self) -> &str {
+        &self.group.group_id
+    }
+
+    fn read(self, shard: &GroupShard, committed: &CommittedState) -> OffsetsLookup {
+        let group = shard.committed_group(&self.group.group_id, committed);
+        if let Some(group) = group {
+            group.validate_offset_fetch(&self.group)?;
+        }
+
+        let view = VisibleOffsets {
+            table: group.map(|_| committed.offsets.clone()),
+            unstable_keys: BTreeSet::new(),
+        };
+        Ok((view, self.group))
+    }
+
+    fn unavailable(self, error: ErrorCode) -> OffsetsLookup {
+        Err(error)
+    }
+}
+
 impl ShardOperation<GroupShard> for FetchOffsets {
     type Output = OffsetsLookup;
 
@@ -88,32 +116,25 @@ impl ShardOperation<GroupShard> for FetchOffsets {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
+        if !self.require_stable {
+            let committed = context.committed_state(shard);
+            context.reply(reply_handle, self.read(shard, &committed));
+            return None;
+        }
+
         let id = &self.group.group_id;
-        let committed = context.committed_state(shard);
-        let group = if self.require_stable {
-            shard.groups.get(id).map(Group::kind)
-        } else {
-            shard.committed_group(id, &committed)
-        };
+        let group = shard.groups.get(id).map(Group::kind);
         if let Some(Err(error)) = group.map(|group| group.validate_offset_fetch(&self.group)) {
             context.reply(reply_handle, Err(error));
             return None;
         }
-        let exists = group.is_some();
-        if self.require_stable {
-            let offsets = &shard.offsets;
-            let view = VisibleOffsets {
-                table: exists.then(|| offsets.table.clone()),
-                unstable_keys: offsets.open_transactions.keys_of(id).cloned().collect(),
-            };
-            return Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))));
-        }
+
+        let offsets = &shard.offsets;
         let view = VisibleOffsets {
-            table: exists.then_some(committed.offsets),
-            unstable_keys: BTreeSet::new(),
+            table: group.map(|_| offsets.table.clone()),
+            unstable_keys: offsets.open_transactions.keys_of(id).cloned().collect(),
         };
-        context.reply(reply_handle, Ok((view, self.group)));
-        None
+        Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {
