@@ -56,14 +56,33 @@ impl VisibleOffsets {
             Uuid::ZERO => metadata.id(&topic.name).unwrap_or(Uuid::ZERO),
             requested => requested,
         };
-        let mut key = OffsetKey {
+        let indexes = &topic.partition_indexes;
+        let first = OffsetKey {
             group: group.clone(),
             topic: topic.name.clone(),
-            partition: 0,
+            partition: indexes.iter().copied().min().unwrap_or(0),
         };
-        let partitions = topic.partition_indexes.iter().map(|&partition| {
+
+        // Most requests name adjacent partitions, so one search of the table finds all their offsets.
+        let stored = self
+            .table
+            .iter()
+            .flat_map(|table| table.topic_offsets(&first));
+        let adjacent: Vec<_> = stored.take(indexes.len()).collect();
+        let find = |key: &OffsetKey| {
+            match adjacent.binary_search_by_key(&key.partition, |(stored, _)| stored.partition) {
+                Ok(position) => Some(adjacent[position].1),
+                // The partition is beyond the offsets that were taken, and the table may have more.
+                Err(position) if position == indexes.len() => self.table.as_ref()?.get(key),
+                Err(_) => None,
+            }
+        };
+
+        let mut key = first.clone();
+        let partitions = indexes.iter().map(|&partition| {
             key.partition = partition;
-            self.fetch_partition(&key, topic_id)
+            let offset = find(&key).filter(|offset| matches_topic_id(offset, topic_id));
+            self.partition_response(&key, offset)
         });
         OffsetFetchResponseTopics {
             name: topic.name.clone(),
@@ -78,26 +97,37 @@ impl VisibleOffsets {
         group: &Str,
         metadata: &dyn Topics,
     ) -> Vec<OffsetFetchResponseTopics> {
-        let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
-        let table = self.table.iter();
-        for (key, offset) in table.flat_map(|table| table.group_offsets(group)) {
-            if !matches_topic_id(offset, metadata.id(&key.topic).unwrap_or(Uuid::ZERO)) {
-                continue;
-            }
-            let partition = self.fetch_partition(key, Uuid::ZERO);
-            match topics.last_mut().filter(|topic| topic.name == key.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => topics.push(OffsetFetchResponseTopics {
-                    name: key.topic.clone(),
-                    partitions: vec![partition],
+        let stored = self
+            .table
+            .iter()
+            .flat_map(|table| table.group_offsets(group));
+        let stored: Vec<_> = stored.collect();
+
+        let mut topics = Vec::new();
+        for offsets in stored.chunk_by(|(left, _), (right, _)| left.topic == right.topic) {
+            let (first, _) = offsets[0];
+            let topic_id = metadata.id(&first.topic).unwrap_or(Uuid::ZERO);
+            let partitions: Vec<_> = offsets
+                .iter()
+                .filter(|(_, offset)| matches_topic_id(offset, topic_id))
+                .map(|&(key, offset)| self.partition_response(key, Some(offset)))
+                .collect();
+            if !partitions.is_empty() {
+                topics.push(OffsetFetchResponseTopics {
+                    name: first.topic.clone(),
+                    partitions,
                     ..Default::default()
-                }),
+                });
             }
         }
         topics
     }
 
-    fn fetch_partition(&self, key: &OffsetKey, topic_id: Uuid) -> OffsetFetchResponsePartitions {
+    fn partition_response(
+        &self,
+        key: &OffsetKey,
+        offset: Option<&CommittedOffset>,
+    ) -> OffsetFetchResponsePartitions {
         let no_offset = OffsetFetchResponsePartitions {
             partition_index: key.partition,
             committed_offset: -1,
@@ -111,14 +141,14 @@ impl VisibleOffsets {
                 ..no_offset
             };
         }
-        match self.table.as_ref().and_then(|table| table.get(key)) {
-            Some(offset) if matches_topic_id(offset, topic_id) => OffsetFetchResponsePartitions {
+        match offset {
+            Some(offset) => OffsetFetchResponsePartitions {
                 committed_offset: offset.offset,
                 committed_leader_epoch: offset.leader_epoch,
                 metadata: Some(offset.metadata.clone()),
                 ..no_offset
             },
-            _ => no_offset,
+            None => no_offset,
         }
     }
 }
