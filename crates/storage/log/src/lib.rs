@@ -24,6 +24,7 @@ mod cleaner;
 mod damage;
 mod epochs;
 mod error;
+mod extent;
 mod failed_sync;
 mod folded_names;
 mod invalid_bytes;
@@ -45,6 +46,7 @@ pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, 
 pub use damage::{Damage, DamageKind};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
+pub use extent::ReadExtent;
 pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
 pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};

@@ -2,7 +2,7 @@
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
-use milena_log::{Fault, LogReader, ReadError};
+use milena_log::{Fault, LogReader, ReadError, ReadExtent};
 
 use crate::{FollowerFetch, FollowerFetchResult, Offsets, Partition, RoleView};
 
@@ -111,6 +111,24 @@ impl Partition {
     pub fn read(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
         let role = self.role_for(request)?;
         self.unless_epoch_changed(role, self.read_log(request))
+    }
+
+    /// Measures what [`Partition::read`] would return ([`LogReader::measure`]). Returns `None` if only a read can decide,
+    /// for example because the client's log diverges from this one.
+    pub fn measure(
+        &self,
+        request: PartitionRead,
+        previous: &ReadExtent,
+    ) -> Result<Option<ReadExtent>, ReadFailure> {
+        self.role_for(request)?;
+        let offsets = self.offsets();
+        if self.divergence(request, offsets.log_start)?.is_some() {
+            return Ok(None);
+        }
+
+        let bound = request.from.bound(offsets);
+        let reader = self.reader();
+        Ok(reader.measure(request.offset, request.bytes_max, bound, previous)?)
     }
 
     /// The role of this replica, if it may serve the request.

@@ -9,6 +9,7 @@ mod follower;
 mod limited;
 mod nearby;
 mod parked;
+mod progress;
 
 use std::cell::Cell;
 use std::iter::once;
@@ -17,7 +18,6 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, Instant, Offset, TopicIdPartition};
 use milena_disk::{FileSlice, HUNG_RETRY_DELAY};
-use milena_metadata::Image;
 use milena_protocol::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
 };
@@ -43,8 +43,8 @@ use crate::waiting::Waiting;
 use crate::waiting::follower_wakeups::backoff_since;
 use crate::waiting::parked::WatchKey;
 use crate::waiting::sessions::{
-    FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PageCursor, PartitionResult,
-    RequestedPartition, SessionOwner, Watcher,
+    FetchAuthState, FetchContext, FetchKey, FetchParameters, KeyResolver, NextRead, PageCursor,
+    PartitionResult, RequestedPartition, SessionOwner, Watcher,
 };
 use crate::waiting::wakeups::Wakeups;
 use limited::SkippedReads;
@@ -101,6 +101,7 @@ pub(super) fn handle(
         fetch_now_at: client.fetch_now_at(&broker.waiting),
         client,
         quota,
+        acl_revision: acl_revision(caller),
         wake_count: context.wake_count(),
         context,
         remote_reads: remote_reads.clone(),
@@ -187,10 +188,10 @@ impl FetchClient {
     fn authorize<'a>(
         &self,
         caller: &'a Caller,
-        image: &'a Image,
+        resolver: &mut KeyResolver<'a>,
         key: &FetchKey,
     ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
-        match key.resolve_with_name(image) {
+        match resolver.resolve(key) {
             Ok((id, topic)) => Ok((id, self.read_permit(caller, topic)?)),
             // An unauthorized client must not learn whether the topic exists.
             Err(_) if caller.version() < TOPIC_ID_VERSION_MIN => self
@@ -213,6 +214,10 @@ enum ReadPass {
     Device(usize),
 }
 
+fn acl_revision(caller: &Caller) -> Option<u64> {
+    Some(caller.authorizer.as_ref()?.revision())
+}
+
 fn clamp_bytes(requested: i32, max: usize) -> usize {
     (requested.max(0) as usize).min(max)
 }
@@ -230,6 +235,8 @@ struct Fetch {
     context: FetchContext,
     /// That of the session before the first read.
     wake_count: Option<u64>,
+    /// The revision of the ACLs before the first read.
+    acl_revision: Option<u64>,
     remote_reads: StripedArc<RemoteReads>,
 }
 
@@ -292,9 +299,10 @@ impl Fetch {
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
+                let mut resolver = KeyResolver::new(&image);
                 let mut keys = Vec::from_iter(follower);
                 for requested in self.context.requested() {
-                    let Ok(id) = requested.key.resolve(&image) else {
+                    let Ok((id, _)) = resolver.resolve(&requested.key) else {
                         continue;
                     };
                     let watcher = self.watcher(requested, None);
@@ -352,10 +360,11 @@ impl Fetch {
         out: &mut Outbox,
     ) {
         let image = waiting.partitions.view.borrow_image();
-        let find = |requested: &RequestedPartition| {
-            let (id, permit) = self
-                .client
-                .authorize(&self.caller, &image, &requested.key)?;
+        let mut resolver = KeyResolver::new(&image);
+        let mut find = |requested: &RequestedPartition| {
+            let (id, permit) =
+                self.client
+                    .authorize(&self.caller, &mut resolver, &requested.key)?;
             let hosted = waiting.partitions.find_again(id, &requested.key.hosted)?;
             let watcher = self.watcher(requested, Some(&hosted));
             waiting
@@ -544,14 +553,8 @@ impl PartitionReader<'_> {
                     read => read.map(|(result, next)| PartitionReadOutcome::Local(result, next)),
                 }
             }
-            FetchClient::Consumer {
-                read_from,
-                rack,
-                listener,
-            } => {
-                if let Some(rack) = rack
-                    && let Some(replica) = self.select_replica(found, rack, *listener, wakeups)?
-                {
+            FetchClient::Consumer { read_from, .. } => {
+                if let Some(replica) = self.select_replica(found, wakeups)? {
                     let offsets = hosted.partition.offsets();
                     return Ok(PartitionReadOutcome::PreferredReplica(replica, offsets));
                 }

@@ -1,6 +1,7 @@
 //! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
 //! particular API.
 
+pub(crate) mod available;
 pub(crate) mod follower_wakeups;
 pub(crate) mod held_bytes;
 pub(crate) mod offload;

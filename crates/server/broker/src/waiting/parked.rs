@@ -87,10 +87,29 @@ pub(crate) struct ParkedSlot<'a> {
     pub expired: bool,
     /// The current time, if it has.
     pub expired_at: Option<Instant>,
+    /// The partitions whose changes have woken the request, in ascending order. With `None`, any may have changed.
+    pub changed: Option<&'a [TopicIdPartition]>,
     id: WaiterId,
 }
 
-impl ParkedSlot<'_> {
+impl<'a> ParkedSlot<'a> {
+    /// The slot of a request that has not expired.
+    pub(super) fn new(waiting: &'a Waiting, id: WaiterId) -> ParkedSlot<'a> {
+        ParkedSlot {
+            waiting,
+            expired: false,
+            expired_at: None,
+            changed: None,
+            id,
+        }
+    }
+
+    /// Whether the request has to check this partition again.
+    pub fn may_have_changed(&self, partition: TopicIdPartition) -> bool {
+        self.changed
+            .is_none_or(|changed| changed.binary_search(&partition).is_ok())
+    }
+
     /// Unparks the request. Returns false if another thread did so first and will respond.
     pub fn unpark(&self) -> bool {
         self.waiting.waiters.take(self.id)
@@ -193,12 +212,7 @@ impl Waiting {
 
     /// Continues a request whose turn in a read queue has come, unless it is complete or its client has left.
     pub fn read_from_device(&self, read: DeviceRead, now: Now, out: &mut Outbox) {
-        let slot = ParkedSlot {
-            waiting: self,
-            expired: false,
-            expired_at: None,
-            id: read.waiter,
-        };
+        let slot = ParkedSlot::new(self, read.waiter);
         if let Some(parked) = self.waiters.get(read.waiter) {
             parked.read_from_device(&slot, read.dir, now.mono, out);
         }
@@ -241,7 +255,7 @@ impl Waiting {
         self.waiters.release_connection(connection);
     }
 
-    pub(super) fn try_complete(
+    fn try_complete(
         &self,
         id: WaiterId,
         parked: &dyn Parked,
@@ -252,6 +266,7 @@ impl Waiting {
             waiting: self,
             expired: expired_at.is_some(),
             expired_at,
+            changed: None,
             id,
         };
         parked.try_complete(&slot, out);

@@ -141,19 +141,19 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// The waiters that watch this event, to be rechecked outside the lock.
     pub fn watchers_of(&self, key: C) -> Vec<(WaiterId, Arc<W>)> {
         let mut watchers = Vec::new();
-        self.add_watchers(key, &mut watchers);
+        self.visit_watchers(key, |id, waiter| watchers.push((id, waiter)));
         watchers
     }
 
-    /// Like [`Waiters::watchers_of`], for a caller that collects those of several events.
-    pub fn add_watchers(&self, key: C, watchers: &mut Vec<(WaiterId, Arc<W>)>) {
+    /// Like [`Waiters::watchers_of`], for a caller that collects those of several events. `visit` runs under a lock.
+    pub fn visit_watchers(&self, key: C, mut visit: impl FnMut(WaiterId, Arc<W>)) {
         let watches = self.watches(key);
         if watches.is_empty() {
             return;
         }
         let from = watches.range((key, WaiterId(None, 0))..);
         let found = from.take_while(|((watched, _), _)| *watched == key);
-        watchers.extend(found.map(|((_, id), waiter)| (*id, waiter.clone())));
+        found.for_each(|((_, id), waiter)| visit(*id, waiter.clone()));
     }
 
     /// Removes a waiter. Returns false if another thread did so first and will respond.

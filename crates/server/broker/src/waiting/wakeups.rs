@@ -7,13 +7,13 @@
 use milena_base::TopicIdPartition;
 
 use super::Waiting;
-use super::parked::WatchKey;
+use super::parked::{ParkedSlot, WatchKey};
 use super::sessions::PartitionChange;
 use crate::events::reply::Outbox;
 
-/// Events whose watchers still have to be rechecked by [`Waiting::wake_all`].
+/// Events whose watchers still have to be rechecked by [`Waiting::wake_all`], each with the partition that caused it.
 #[derive(Default)]
-pub(crate) struct Wakeups(Vec<WatchKey>);
+pub(crate) struct Wakeups(Vec<(WatchKey, TopicIdPartition)>);
 
 impl Waiting {
     /// Rechecks the requests that wait on this partition, after any change of its offsets or its role.
@@ -30,31 +30,44 @@ impl Waiting {
         change: PartitionChange,
         wakeups: &mut Wakeups,
     ) {
-        let wake = |session| wakeups.0.push(WatchKey::Session(session));
+        let wake = |session| wakeups.0.push((WatchKey::Session(session), partition));
         self.sessions.mark_changed(partition, change, wake);
         if change != PartitionChange::HighWatermark {
-            wakeups.0.push(WatchKey::LogEnd(partition));
+            wakeups.0.push((WatchKey::LogEnd(partition), partition));
         }
         if change != PartitionChange::LogEnd {
-            wakeups.0.push(WatchKey::Partition(partition));
+            wakeups.0.push((WatchKey::Partition(partition), partition));
         }
     }
 
-    /// Rechecks each request once, however many of the events it watches.
-    pub(crate) fn wake_all(&self, Wakeups(mut keys): Wakeups, out: &mut Outbox) {
-        if keys.is_empty() {
+    /// Rechecks each request once, however many of the events it watches, and passes it the partitions of those events.
+    pub(crate) fn wake_all(&self, Wakeups(mut events): Wakeups, out: &mut Outbox) {
+        if events.is_empty() {
             return;
         }
-        keys.sort_unstable();
-        keys.dedup();
+
+        events.sort_unstable();
         let mut watchers = Vec::new();
-        for key in keys {
-            self.waiters.add_watchers(key, &mut watchers);
+        for same_key in events.chunk_by(|(left, _), (right, _)| left == right) {
+            let (key, _) = same_key[0];
+            self.waiters
+                .visit_watchers(key, |id, parked| watchers.push((id, parked, same_key)));
         }
-        watchers.sort_unstable_by_key(|(id, _)| *id);
-        watchers.dedup_by_key(|(id, _)| *id);
-        for (id, parked) in watchers {
-            self.try_complete(id, &*parked, None, out);
+
+        watchers.sort_unstable_by_key(|(id, ..)| *id);
+        let mut changed = Vec::new();
+        for same_request in watchers.chunk_by(|(left, ..), (right, ..)| left == right) {
+            changed.clear();
+            for (_, _, events) in same_request {
+                changed.extend(events.iter().map(|(_, partition)| *partition));
+            }
+            changed.sort_unstable();
+            changed.dedup();
+
+            let (id, parked, _) = &same_request[0];
+            let mut slot = ParkedSlot::new(self, *id);
+            slot.changed = Some(changed.as_slice());
+            parked.try_complete(&slot, out);
         }
     }
 }

@@ -7,7 +7,7 @@ use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
 use milena_protocol::Str;
 use milena_replica::ReadResult;
 
-use super::{Fetch, HostedPartition, PartitionReader, ReadAttempt};
+use super::{Fetch, FetchClient, HostedPartition, PartitionReader, ReadAttempt};
 use crate::partitions::hosted::Hosted;
 use crate::view::View;
 use crate::waiting::sessions::{PartitionChange, RequestedPartition, Watcher};
@@ -68,33 +68,58 @@ impl Fetch {
             Watcher::Follower
         }
     }
-}
 
-impl PartitionReader<'_> {
-    /// Returns the replica to redirect a consumer in `rack` to, or `None` if it reads from this one.
-    pub(super) fn select_replica(
+    /// The replica in the consumer's rack that should serve it instead of this one, if any. On a follower, this also
+    /// records that the partition has a consumer.
+    pub(super) fn nearer_replica(
         &self,
-        found: &HostedPartition<'_>,
-        rack: &Str,
-        listener: usize,
-        wakeups: &mut Wakeups,
+        view: &View,
+        hosted: &Hosted,
+        offset: Offset,
     ) -> Result<Option<BrokerId>, ErrorCode> {
-        let view = &self.waiting.partitions.view;
-        let hosted = &*found.hosted;
-        let partition = &hosted.partition;
-        let now = self.fetch.caller.now.mono;
-        if view.is_stale_follower(found.id, hosted.rules().min_isr) {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        if !partition.role().is_leader {
-            partition.record_follower_read(now);
-            return Ok(None);
-        }
-        let offset = Offset(self.parameters.offset);
-        let Some(replica) = preferred_replica(view, found.id, hosted, rack, listener, offset)
+        let FetchClient::Consumer {
+            rack: Some(rack),
+            listener,
+            ..
+        } = &self.client
         else {
             return Ok(None);
         };
+
+        let partition = &hosted.partition;
+        if view.is_stale_follower(partition.id, hosted.rules().min_isr) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if !partition.role().is_leader {
+            partition.record_follower_read(self.caller.now.mono);
+            return Ok(None);
+        }
+        Ok(preferred_replica(
+            view,
+            partition.id,
+            hosted,
+            rack,
+            *listener,
+            offset,
+        ))
+    }
+}
+
+impl PartitionReader<'_> {
+    /// Returns the replica to redirect a consumer to, or `None` if it reads from this one.
+    pub(super) fn select_replica(
+        &self,
+        found: &HostedPartition<'_>,
+        wakeups: &mut Wakeups,
+    ) -> Result<Option<BrokerId>, ErrorCode> {
+        let view = &self.waiting.partitions.view;
+        let offset = Offset(self.parameters.offset);
+        let Some(replica) = self.fetch.nearer_replica(view, &found.hosted, offset)? else {
+            return Ok(None);
+        };
+
+        let partition = &found.hosted.partition;
+        let now = self.fetch.caller.now.mono;
         partition.leader_for(self.parameters.current_leader_epoch)?;
         if partition.record_redirect(now) {
             // The follower cannot add its high watermark to a fetch that is parked. This change wakes only followers.

@@ -9,6 +9,7 @@ use milena_base::Instant;
 use super::{Fetch, ReadAttempt, ReadPass};
 use crate::events::reply::Outbox;
 use crate::waiting::Waiting;
+use crate::waiting::available::AvailableBytes;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot};
 
 /// How long a fetch keeps its place in a read queue after its deadline. If it expired there, the client's next fetch
@@ -23,6 +24,8 @@ pub(super) struct ParkedFetch {
     /// Whether the first attempt has skipped a partition.
     needs_device: bool,
     queued: Mutex<Option<QueuedRead>>,
+    /// What the fetch has measured (`progress.rs`), or `None` if it reads at each wake-up.
+    available: Mutex<Option<AvailableBytes>>,
 }
 
 struct QueuedRead {
@@ -36,8 +39,12 @@ struct QueuedRead {
 
 impl ParkedFetch {
     pub fn new(fetch: Fetch, first_attempt: &ReadAttempt, deadline: Instant) -> ParkedFetch {
+        let available = fetch
+            .should_measure(first_attempt)
+            .then(AvailableBytes::default);
         ParkedFetch {
             fetch,
+            available: Mutex::new(available),
             deadline,
             needs_device: first_attempt.skipped.dir.is_some(),
             queued: Mutex::default(),
@@ -46,6 +53,24 @@ impl ParkedFetch {
 
     fn queued(&self) -> MutexGuard<'_, Option<QueuedRead>> {
         self.queued.lock().expect("no panic while held")
+    }
+
+    fn available(&self) -> MutexGuard<'_, Option<AvailableBytes>> {
+        self.available.lock().expect("no panic while held")
+    }
+
+    /// Whether a measurement proves that a read would not complete the fetch. Once this is false, it stays false.
+    fn keeps_waiting(&self, slot: &ParkedSlot<'_>) -> bool {
+        let mut available = self.available();
+        let Some(bytes) = available.as_mut() else {
+            return false;
+        };
+
+        let is_due = slot.expired || self.must_fetch_now(slot.waiting);
+        if is_due || !self.fetch.lacks_bytes(bytes, slot) {
+            *available = None;
+        }
+        available.is_some()
     }
 
     fn must_fetch_now(&self, waiting: &Waiting) -> bool {
@@ -100,6 +125,10 @@ impl ParkedFetch {
 
 impl Parked for ParkedFetch {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if self.keeps_waiting(slot) {
+            return;
+        }
+
         let fetch = &self.fetch;
         if !fetch.client.is_follower() && self.await_read(None, slot, out) {
             return;
@@ -138,7 +167,10 @@ impl Parked for ParkedFetch {
 
     fn may_have_missed_event(&self, waiting: &Waiting) -> bool {
         let fetch = &self.fetch;
-        self.needs_device
+        // The first measurement covers all partitions, because some may have had records before the fetch was parked.
+        let is_measured = self.available().is_some();
+        is_measured
+            || self.needs_device
             || fetch.wake_count.is_none()
             || fetch.context.wake_count() != fetch.wake_count
             || self.must_fetch_now(waiting)

@@ -179,6 +179,9 @@ impl Parked for ParkedProduce {
         }
         let has_timed_out = slot.expired_at.is_some_and(|now| now >= self.deadline);
         pending.retain(|append| {
+            if !slot.may_have_changed(append.partition) {
+                return true;
+            }
             let outcome = append.outcome(partitions, has_timed_out);
             if let Some(code) = outcome.filter(|code| !code.is_none()) {
                 set_error(response, append.position, code);

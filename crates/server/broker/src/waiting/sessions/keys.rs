@@ -19,31 +19,40 @@ pub struct FetchKey {
     pub partition: i32,
 }
 
-impl FetchKey {
-    /// The partition that it names.
-    pub(crate) fn resolve(&self, image: &Image) -> Result<TopicIdPartition, ErrorCode> {
-        self.resolve_with_name(image).map(|(id, _)| id)
+/// Finds the topics of keys in the metadata. Consecutive keys of the same topic need only one search.
+pub(crate) struct KeyResolver<'a> {
+    image: &'a Image,
+    last_topic: Option<(Uuid, &'a str)>,
+}
+
+impl<'a> KeyResolver<'a> {
+    pub fn new(image: &'a Image) -> KeyResolver<'a> {
+        KeyResolver {
+            image,
+            last_topic: None,
+        }
     }
 
-    /// The partition that it names, and the name of its topic.
-    pub(crate) fn resolve_with_name<'a>(
-        &self,
-        image: &'a Image,
-    ) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
-        let by_name = !self.topic.is_empty();
-        let found = if by_name {
-            image.topics.named(&self.topic)
-        } else {
-            image.topics.get(self.topic_id)
+    /// The partition that the key names, and the name of its topic.
+    pub fn resolve(&mut self, key: &FetchKey) -> Result<(TopicIdPartition, &'a str), ErrorCode> {
+        let (id, name) = match self.last_topic {
+            Some((id, name)) if id == key.topic_id || name == key.topic.as_str() => (id, name),
+            _ => self.find_topic(key)?,
         };
-        match found {
-            Some(topic) => Ok((
-                TopicIdPartition::new(topic.id, self.partition),
-                topic.name.as_str(),
-            )),
-            None if by_name => Err(ErrorCode::UnknownTopicOrPartition),
-            None => Err(ErrorCode::UnknownTopicId),
-        }
+        self.last_topic = Some((id, name));
+        Ok((TopicIdPartition::new(id, key.partition), name))
+    }
+
+    fn find_topic(&self, key: &FetchKey) -> Result<(Uuid, &'a str), ErrorCode> {
+        let topics = &self.image.topics;
+        let topic = if key.topic.is_empty() {
+            topics.get(key.topic_id).ok_or(ErrorCode::UnknownTopicId)?
+        } else {
+            topics
+                .named(&key.topic)
+                .ok_or(ErrorCode::UnknownTopicOrPartition)?
+        };
+        Ok((topic.id, topic.name.as_str()))
     }
 }
 
@@ -146,7 +155,7 @@ pub(super) fn listed_partitions(
     })
 }
 
-/// The partitions of a fetch without a session.
+/// The partitions of a fetch without a session, including repetitions.
 pub(super) fn requested_partitions(
     request: &FetchRequest,
     uses_topic_ids: bool,
@@ -158,14 +167,18 @@ pub(super) fn requested_partitions(
         change_count: 0,
         sent_high_watermark: None,
     });
-    without_duplicates(all.collect())
+    all.collect()
+}
+
+/// The indexes of the partitions, in the order of their keys.
+pub(super) fn key_order(all: &[RequestedPartition]) -> Vec<usize> {
+    let mut order = Vec::from_iter(0..all.len());
+    order.sort_by_key(|index| &all[*index].key.key);
+    order
 }
 
 /// A partition that is named twice keeps its first position and its last parameters.
-fn without_duplicates(all: Vec<RequestedPartition>) -> Vec<RequestedPartition> {
-    if all.is_sorted_by(|earlier, later| earlier.key.key < later.key.key) {
-        return all;
-    }
+pub(super) fn without_duplicates(all: Vec<RequestedPartition>) -> Vec<RequestedPartition> {
     let mut positions = BTreeMap::new();
     let mut distinct: Vec<RequestedPartition> = Vec::with_capacity(all.len());
     for requested in all {

@@ -38,10 +38,14 @@ use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
 use crate::stripes::{STRIPE_COUNT, Stripes, stripe_key};
-use keys::{ResolvedKey, forgotten_partitions, listed_partitions, requested_partitions};
+use keys::{
+    ResolvedKey, forgotten_partitions, key_order, listed_partitions, requested_partitions,
+    without_duplicates,
+};
 use session::{EPOCH_INITIAL, Session};
 use table::{OwnedSession, SessionCache, SessionIndex};
 
+pub(crate) use keys::KeyResolver;
 pub use keys::{FetchKey, FetchParameters, RequestedPartition};
 pub use session::{FetchAuthState, NextRead, PageCursor, PartitionResult};
 pub use table::SessionOwner;
@@ -61,6 +65,8 @@ pub struct FetchContext {
     session: Option<(i32, SharedSession)>,
     /// All requested partitions for a full fetch, or `None` for an incremental one.
     full_fetch_partitions: Option<Vec<RequestedPartition>>,
+    /// Without a session, the indexes of those partitions in the order of their keys.
+    key_order: Vec<usize>,
 }
 
 impl FetchContext {
@@ -99,6 +105,17 @@ impl FetchContext {
     /// The partitions of a full fetch.
     pub fn requested(&self) -> &[RequestedPartition] {
         self.full_fetch_partitions.as_deref().unwrap_or_default()
+    }
+
+    /// One partition of the fetch, whether the request lists it or only its session has it.
+    pub fn find(&self, key: &FetchKey) -> Option<RequestedPartition> {
+        if let Some((_, session)) = &self.session {
+            return lock(session).find(key);
+        }
+        let requested = self.requested();
+        let compare = |index: &usize| FetchKey::cmp(&requested[*index].key, key);
+        let position = self.key_order.binary_search_by(compare).ok()?;
+        Some(requested[self.key_order[position]].clone())
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
@@ -376,6 +393,7 @@ impl FetchSessions {
         FetchContext {
             session: Some((id, session)),
             full_fetch_partitions: Some(requested),
+            key_order: Vec::new(),
         }
     }
 
@@ -432,14 +450,21 @@ impl FetchSessions {
         Ok(FetchContext {
             session: Some((id, shared)),
             full_fetch_partitions: None,
+            key_order: Vec::new(),
         })
     }
 }
 
 fn sessionless(requested: Vec<RequestedPartition>) -> FetchContext {
+    let key_order = key_order(&requested);
+    let is_duplicate = |pair: &[usize]| **requested[pair[0]].key == **requested[pair[1]].key;
+    if key_order.windows(2).any(is_duplicate) {
+        return sessionless(without_duplicates(requested));
+    }
     FetchContext {
         session: None,
         full_fetch_partitions: Some(requested),
+        key_order,
     }
 }
 

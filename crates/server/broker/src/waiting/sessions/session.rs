@@ -217,6 +217,11 @@ impl Session {
         }
     }
 
+    pub fn find(&self, key: &FetchKey) -> Option<RequestedPartition> {
+        let index = self.indexes.get(key)?;
+        Some(self.partitions[*index].to_requested())
+    }
+
     /// All partitions. As long as none was removed, they are in the order in which they were added.
     pub fn all_partitions(&self) -> Vec<RequestedPartition> {
         let entries = self.partitions.iter();
