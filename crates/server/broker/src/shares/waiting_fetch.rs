@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
-use milena_disk::FileSlice;
+use milena_disk::{FileSlice, without_blocking};
 use milena_protocol::Str;
 use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 use milena_share::{AcquireRequest, Acquired, Acquisition};
@@ -19,6 +19,7 @@ use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
 use crate::remote_reads::reads::{ConsumerRead, RemoteBatches, RemoteRead};
 use crate::waiting::Waiting;
+use crate::waiting::available::AvailableBytes;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WaiterId};
 
 /// After this many reads without a deliverable record, a fetch yields its thread and continues later.
@@ -78,6 +79,8 @@ pub(crate) struct WaitingFetch {
     callback: Mutex<Option<FetchCallback>>,
     waiting: Arc<Waiting>,
     waiter_id: OnceLock<WaiterId>,
+    /// The progress toward `min_bytes`. It is too high if other members have acquired the records since.
+    available: Mutex<AvailableBytes>,
 }
 
 /// Completes a fetch whose deadline has passed.
@@ -131,6 +134,7 @@ impl WaitingFetch {
             callback: Mutex::new(Some(callback)),
             waiting,
             waiter_id: OnceLock::new(),
+            available: Mutex::default(),
         })
     }
 
@@ -168,11 +172,31 @@ impl WaitingFetch {
             out,
         );
         self.waiter_id.set(id).expect("a fetch is parked once");
-        for (leader, change_counts) in self.leaders.iter().zip(change_counts) {
-            leader.enqueue(&self);
-            if leader.change_count() != *change_counts {
-                leader.schedule_retry(out);
-            }
+        for (leader, change_count) in self.leaders.iter().zip(change_counts) {
+            self.enqueue(leader, *change_count, out);
+        }
+    }
+
+    /// Joins the queue of a share partition. `change_count` is from before the fetch last looked at that partition.
+    fn enqueue(self: &Arc<Self>, leader: &Arc<ShareLeader>, change_count: u64, out: &mut Outbox) {
+        leader.enqueue(self);
+        if leader.change_count() != change_count {
+            leader.schedule_retry(out);
+        }
+    }
+
+    /// Handles this fetch's turn in the queue of `leader`. While it lacks `min_bytes`, it measures only that partition, and
+    /// keeps its places in the queues of the others.
+    fn take_turn(self: Arc<Self>, leader: &Arc<ShareLeader>, now: Now, out: &mut Outbox) {
+        let change_count = leader.change_count();
+        let keeps_waiting = self.parameters.min_bytes > 1
+            && self.is_parked()
+            && !leader.has_ended()
+            && !self.may_reach_min_bytes(leader, now);
+        if keeps_waiting {
+            self.enqueue(leader, change_count, out);
+        } else {
+            self.retry(now, out);
         }
     }
 
@@ -224,37 +248,46 @@ impl WaitingFetch {
         }
     }
 
-    /// Whether at least `min_bytes` are available.
+    /// Whether at least `min_bytes` may be available.
     fn has_min_bytes(&self, now: Now) -> bool {
-        if self.parameters.min_bytes <= 1 {
+        let mut leaders = self.leaders.iter();
+        self.parameters.min_bytes <= 1
+            || leaders.any(|leader| self.may_reach_min_bytes(leader, now))
+    }
+
+    /// Measures one partition. Returns true if all together have `min_bytes`, or if only a read can decide, as for an error
+    /// or for records in remote storage.
+    fn may_reach_min_bytes(&self, leader: &ShareLeader, now: Now) -> bool {
+        if self.read_permit(leader).is_err() {
             return true;
         }
-        let mut bytes = 0;
-        for leader in &self.leaders {
-            let Ok(permit) = self.read_permit(leader) else {
-                return true; // the error is returned at once
-            };
-            let next = leader.with_deliveries(|deliveries, rules| {
-                (
-                    deliveries.next_fetch_offset(&rules.deliveries, now),
-                    rules.read_from(),
-                )
-            });
-            let Some((Some(offset), from)) = next else {
-                continue;
-            };
-            let request = self.partition_read(leader, offset, bytes, from);
-            let limit = self.waiting.partitions.read_limit(&leader.hosted);
-            let Some(read) = limit.run(|| permit.read(&leader.hosted.partition, request)) else {
-                continue;
-            };
-            if read.as_ref().is_ok_and(|read| read.remote_bound.is_some()) {
-                return true;
-            }
-            let slice = read.ok().and_then(|read| read.slice);
-            bytes += slice.map_or(0, |slice| slice.length as usize);
+        let next = leader.with_deliveries(|deliveries, rules| {
+            let offset = deliveries.next_fetch_offset(&rules.deliveries, now)?;
+            Some((offset, rules.read_from()))
+        });
+        let Some((offset, from)) = next.flatten() else {
+            return false;
+        };
+
+        let request = self.partition_read(leader, offset, 0, from);
+        let mut available = self.available.lock().expect("no panic while held");
+        let measure = || available.update(&leader.hosted.partition, request);
+        // Threads of other log directories take the lock of a parked fetch, so it must not wait for a device. It is retried
+        // instead, as a new fetch that no other thread knows yet.
+        let was_parked = self.waiter_id.get().is_some();
+        let measured = if was_parked {
+            without_blocking(measure)
+        } else {
+            self.waiting
+                .partitions
+                .read_limit(&leader.hosted)
+                .run(measure)
+        };
+        match measured {
+            Some(Ok(Some(total))) => total >= self.parameters.min_bytes,
+            Some(_) => true,
+            None => was_parked,
         }
-        bytes >= self.parameters.min_bytes
     }
 
     fn read_permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
@@ -479,12 +512,17 @@ impl ShareLeader {
             let Some(fetch) = self.pop_waiting_fetch() else {
                 return;
             };
-            fetch.retry(now, out);
+            fetch.take_turn(self, now, out);
         }
     }
 
+    /// Whether this broker no longer leads the share partition.
+    fn has_ended(&self) -> bool {
+        self.check_leadership().is_err() || self.closed_error().is_some()
+    }
+
     fn can_serve_fetch(&self, now: Now) -> bool {
-        if self.check_leadership().is_err() || self.closed_error().is_some() {
+        if self.has_ended() {
             return true; // the fetches must get the error
         }
         let next = self.with_deliveries(|deliveries, rules| {

@@ -2,6 +2,7 @@
 
 mod keys;
 mod limits;
+mod min_bytes;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
