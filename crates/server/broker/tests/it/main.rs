@@ -23,6 +23,7 @@ mod leader_changes;
 mod memory;
 mod metadata_cache;
 mod metrics;
+mod min_bytes;
 mod older_releases;
 mod peer_links;
 mod permission_matrix;

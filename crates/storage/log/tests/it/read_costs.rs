@@ -2,10 +2,12 @@
 
 use milena_base::{Offset, Timestamp};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
-use milena_log::{AppendOrigin, Log, LogOptions};
+use milena_log::{AppendOrigin, Log, LogOptions, ReadExtent};
 use milena_testkit::peak_memory;
 
-use crate::harness::{LogFixture, append, batch, marker, producer_batch, try_append};
+use crate::harness::{
+    LogFixture, append, at, batch, marker, producer_batch, small_options, try_append,
+};
 
 const ABORTS: i64 = 1000;
 const TXN_ENTRY_BYTES: usize = 34;
@@ -91,4 +93,32 @@ fn a_lookup_by_timestamp_reads_a_small_batch_once_and_an_empty_log_not_at_all() 
     assert_eq!(look_up(&log), (None, 0));
     append(&mut log, batch(1, 10, 700));
     assert_eq!(look_up(&log), (Some(Offset::ZERO), 1));
+}
+
+#[test]
+fn a_measurement_equals_the_read_across_appends_rolls_and_truncations() {
+    const OFFSET: Offset = Offset(5);
+    let mut log = LogFixture::simulated(&SimDisk::new(1), small_options()).open_new();
+    let reader = log.reader();
+    let mut extent = ReadExtent::default();
+
+    // After the truncation, the same offsets have other positions.
+    for (value_bytes, bytes_max) in [(500, 1 << 20), (100, 1 << 20), (300, 2000)] {
+        for _ in 0..40 {
+            append(&mut log, batch(2, value_bytes, 700));
+            let bound = reader.log_end() - 2;
+            if bound > OFFSET {
+                extent = reader
+                    .measure(OFFSET, bytes_max, bound, &extent)
+                    .unwrap()
+                    .unwrap();
+                let slice = reader.read(OFFSET, bytes_max, bound, false).unwrap();
+                assert_eq!(extent.bytes(), slice.len());
+            }
+        }
+
+        log.truncate_to(Offset(2), at(1_000)).unwrap();
+        let truncated = reader.measure(OFFSET, bytes_max, Offset::MAX, &extent);
+        assert!(truncated.unwrap().is_none(), "the read reports the error");
+    }
 }
