@@ -374,3 +374,15 @@ fn a_deletion_by_name_needs_describe_and_a_denied_one_by_id_names_the_topic() {
     assert_eq!(delete("bob", Some("orders"), no_id), (denied, name.clone()));
     assert_eq!(delete("bob", None, id), (0, name));
 }
+
+#[test]
+fn many_acls_are_not_described_on_a_network_thread() {
+    let mut node = start();
+    assert!(node.offload_queue(ApiKey::DescribeAcls).is_none());
+
+    let creations = (0..1001)
+        .map(|number| read_acl_for(&format!("User:{number}")))
+        .collect();
+    send(&mut node, &CreateAclsRequest { creations });
+    assert!(node.offload_queue(ApiKey::DescribeAcls).is_some());
+}

@@ -1,9 +1,13 @@
 //! Requests with many elements, or with the same element many times.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use milena_base::ErrorCode;
 use milena_protocol::*;
 use milena_testkit::peak_memory;
 
+use crate::catch_up::ReadCounter;
 use crate::test_node::TestNode;
 
 const ELEMENTS: usize = 20_000;
@@ -218,4 +222,150 @@ fn a_long_group_id_is_not_encoded_for_each_of_many_offsets() {
         )
     });
     assert!(peak.bytes < 160 << 20, "{peak:?}");
+}
+
+#[test]
+fn describe_configs_builds_only_the_requested_key() {
+    const TOPIC: i8 = 2;
+    const BROKER: i8 = 4;
+    let mut node = start(1);
+    for (resource_type, name, key) in [
+        (TOPIC, "t", "cleanup.policy"),
+        (BROKER, "1", "log.cleanup.policy"),
+    ] {
+        let resource = describe_configs_request::DescribeConfigsResource {
+            resource_type,
+            resource_name: name.into(),
+            configuration_keys: Some(vec![key.into()]),
+        };
+        let request = DescribeConfigsRequest {
+            resources: vec![resource],
+            ..Default::default()
+        };
+        let peak = peak_memory(|| {
+            let response = send(&mut node, 4, &request);
+            let values = response.results[0]
+                .configs
+                .iter()
+                .map(|config| config.value.as_deref());
+            assert!(values.eq([Some("delete")]));
+        });
+        assert!(peak.allocations < 100, "{} allocations", peak.allocations);
+    }
+}
+
+#[test]
+fn list_offsets_authorizes_a_topic_once_and_rejects_only_its_repeated_partition() {
+    let mut node = start(3);
+    let checks = Arc::new(ReadCounter::default());
+    node.authorizer = Some(checks.clone());
+    let partitions =
+        [1, 2, 1, 0].map(
+            |partition_index| list_offsets_request::ListOffsetsPartition {
+                partition_index,
+                ..Default::default()
+            },
+        );
+    let topic = list_offsets_request::ListOffsetsTopic {
+        name: "t".into(),
+        partitions: partitions.to_vec(),
+    };
+    let request = ListOffsetsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    };
+
+    let response = send(&mut node, 7, &request);
+    let results = response.topics[0]
+        .partitions
+        .iter()
+        .map(|result| (result.partition_index, result.error_code));
+    assert!(results.eq([(1, ErrorCode::InvalidRequest.code()), (2, 0), (0, 0)]));
+    assert_eq!(checks.0.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn describe_groups_keeps_their_order_and_routes_no_operation_for_each() {
+    let mut node =
+        TestNode::start("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=5\n");
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec!["g".into()],
+        ..Default::default()
+    };
+    send(&mut node, 6, &find);
+    node.advance_ms(1000);
+
+    let request = DescribeGroupsRequest {
+        groups: unknown_names().collect(),
+        ..Default::default()
+    };
+    let peak = peak_memory(|| {
+        let groups = send(&mut node, 5, &request).groups;
+        assert!(groups.iter().all(|group| group.error_code == 0));
+        assert!(
+            groups
+                .iter()
+                .map(|group| &group.group_id)
+                .eq(&request.groups)
+        );
+    });
+    assert!(
+        peak.allocations < ELEMENTS as u64,
+        "{} allocations",
+        peak.allocations
+    );
+}
+
+#[test]
+fn offset_fetch_finds_any_selection_of_partitions() {
+    const COMMITTED: [i32; 4] = [1, 2, 3, 5];
+    let mut node = start(7);
+    let partitions =
+        COMMITTED.map(
+            |partition_index| offset_commit_request::OffsetCommitRequestPartition {
+                partition_index,
+                committed_offset: partition_index.into(),
+                ..Default::default()
+            },
+        );
+    let topic = offset_commit_request::OffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: partitions.to_vec(),
+        ..Default::default()
+    };
+    let commit = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    send(&mut node, 8, &commit);
+
+    // Each bit selects a partition.
+    for selection in 1..128_i32 {
+        let indexes = (0..7_i32)
+            .rev()
+            .filter(|&index| selection & (1_i32 << index) != 0);
+        let topic = offset_fetch_request::OffsetFetchRequestTopic {
+            name: "t".into(),
+            partition_indexes: indexes.clone().collect(),
+        };
+        let request = OffsetFetchRequest {
+            group_id: "g".into(),
+            topics: Some(vec![topic]),
+            ..Default::default()
+        };
+        let response = send(&mut node, 7, &request);
+        let offsets = response.topics[0]
+            .partitions
+            .iter()
+            .map(|partition| partition.committed_offset as i32);
+        let expected = indexes.map(|index| {
+            if COMMITTED.contains(&index) {
+                index
+            } else {
+                -1
+            }
+        });
+        assert!(offsets.eq(expected), "{selection:b}");
+    }
 }

@@ -13,7 +13,7 @@ use milena_broker::each_mailbox;
 use milena_broker::mailbox::{Action, Mailbox, Outbox};
 use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_broker::requests::{
-    Authorizer, Caller, ClientConnection, ConnectionId, Reply, StripedArc,
+    Authorizer, Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, StripedArc,
 };
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::storage::LogSync;
@@ -348,6 +348,13 @@ impl TestNode {
             caller.authorizer = self.authorizer.clone().map(StripedArc::new);
         }
         (caller, incoming)
+    }
+
+    /// The queue in which the I/O layer would run a small request of this API.
+    pub fn offload_queue(&self, api: ApiKey) -> Option<OffloadQueue> {
+        let (caller, incoming) =
+            self.build_request(ConnectionId(0), api, api.max_version(), Bytes::new());
+        self.parts.broker.waiting.offload_queue(&caller, &incoming)
     }
 
     /// Records the processing time of a client request, as the I/O layer would.
