@@ -1,9 +1,18 @@
-//! Fetch. v4: isolation level and aborted transactions. v5: log start offset. v7: sessions (KIP-227). v9: leader
+//! Fetch, with which consumers and followers read records. On controller listeners, the quorum handles it instead.
+//!
+//! An *attempt* reads the requested partitions once. It yields file slices instead of bytes, and the I/O layer sends
+//! them later, so an attempt can be discarded. If the first attempt finds `min_bytes` or an error, it becomes the
+//! response. Otherwise the fetch is *parked*: it waits without a thread, and makes another attempt when it may be
+//! complete. It is also parked while it waits for remote storage or for a busy disk.
+//!
+//! - `parked.rs` completes a parked fetch, and `progress.rs` decides whether another attempt is worthwhile.
+//! - `follower.rs` records how far a follower has replicated.
+//! - `limited.rs` decides which reads may wait for a disk.
+//! - `nearby.rs` directs consumers to a replica in their rack.
+//!
+//! Versions: v4: isolation level and aborted transactions. v5: log start offset. v7: sessions (KIP-227). v9: leader
 //! epochs. v11: rack. v12: truncation by epoch. v13: topic ids. v15: replica state. v16: leader endpoints. v18: the
 //! fetcher's high watermark.
-//!
-//! On controller listeners, the quorum handles the request. Reads return file slices, which the I/O layer sends. A
-//! fetch that finds less than `min_bytes` is parked, and so is one that waits for remote storage.
 
 mod follower;
 mod limited;
@@ -64,6 +73,7 @@ pub(super) fn handle(
         let request = RaftRequest::Fetch(request);
         return to_quorum(broker, caller, request, Operation::ClusterAction, out);
     }
+
     let sessions = &broker.waiting.sessions;
     let owner = session_owner(caller, &request, out.is_follower_fetch);
     let context = match sessions.open(&request, caller.version(), owner, caller.now.mono) {
@@ -75,6 +85,7 @@ pub(super) fn handle(
             });
         }
     };
+
     let client = FetchClient::new(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
         context.set_auth_state(FetchAuthState {
@@ -84,15 +95,17 @@ pub(super) fn handle(
             revision: authorizer.revision(),
         });
     }
+
     let quota = match &client {
         FetchClient::Consumer { .. } => broker.view.quotas.find(QuotaKind::FetchBytes, caller),
         FetchClient::Follower(..) => None,
     };
     let quota_bytes_max = quota
         .as_ref()
-        .map(|s| broker.view.quotas.fetch_bytes_max(s));
+        .map(|quota| broker.view.quotas.fetch_bytes_max(quota));
     let max_bytes = clamp_bytes(request.max_bytes, broker.view.settings.fetch_bytes_max);
     let max_bytes = max_bytes.min(quota_bytes_max.unwrap_or(usize::MAX));
+
     let remote_reads = broker.striped_remote_reads.get(caller.to.connection.0);
     let fetch = Fetch {
         caller: caller.for_parking(),
@@ -106,13 +119,15 @@ pub(super) fn handle(
         context,
         remote_reads: remote_reads.clone(),
     };
+
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_response(&broker.waiting, caller.to);
     }
     fetch.respond_or_park(broker, request.max_wait_ms, out)
 }
 
-/// Any client can send a replica id, so the priority of a follower's session also requires its permission.
+/// Identifies the client to the session cache, which gives followers priority. Any client can send a replica id, so it
+/// counts as a follower only if it also has the permission to replicate.
 fn session_owner<'a>(
     caller: &'a Caller,
     request: &FetchRequest,
@@ -146,6 +161,7 @@ impl FetchClient {
         if replica >= 0 {
             return FetchClient::Follower(BrokerId(replica), state.replica_epoch);
         }
+
         let isolation = match request.isolation_level {
             1 => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
@@ -165,6 +181,7 @@ impl FetchClient {
         matches!(self, FetchClient::Follower(..))
     }
 
+    /// When this follower was last asked to send a new fetch (`waiting/follower_wakeups.rs`).
     fn fetch_now_at(&self, waiting: &Waiting) -> Option<Instant> {
         match self {
             FetchClient::Follower(follower, _) => waiting.fetch_now_at(*follower),
@@ -204,13 +221,14 @@ impl FetchClient {
     }
 }
 
-/// A fetch is counted, and a follower's position is recorded, only when the request arrives.
+/// The occasion of an attempt, which determines its side effects and whether it may wait for a disk.
 #[derive(Clone, Copy)]
 enum ReadPass {
+    /// The request has just arrived. Only this attempt counts in the metrics and records a follower's position.
     First,
-    /// It reads only from memory.
+    /// The parked request was woken or has expired. The attempt reads only from memory and the page cache.
     Retry,
-    /// It runs in the read queue of this log directory.
+    /// The request's turn has come in the read queue of this log directory, so the attempt may wait for that disk.
     Device(usize),
 }
 
@@ -233,7 +251,7 @@ struct Fetch {
     /// The consumer's quota, if it has one.
     quota: Option<ClientQuota>,
     context: FetchContext,
-    /// That of the session before the first read.
+    /// The session's wake count before the first read. If it differs once the fetch is parked, a wake-up was missed.
     wake_count: Option<u64>,
     /// The revision of the ACLs before the first read.
     acl_revision: Option<u64>,
@@ -248,7 +266,7 @@ struct ReadAttempt {
     /// The partition of each slice.
     slice_partitions: Vec<Arc<Hosted>>,
     bytes: usize,
-    /// An error or a diverging epoch is returned immediately.
+    /// Whether a result must not wait for `min_bytes`: an error, a diverging epoch, a redirect or remote records.
     must_respond: bool,
     /// The reads from remote storage, with their sizes.
     remote_reads: Vec<(Arc<Hosted>, RemoteBatches)>,
@@ -274,6 +292,7 @@ impl Fetch {
         if is_due && !self.needs_device(&attempt) {
             return self.respond(waiting, attempt);
         }
+
         let deadline = self.caller.now.mono + wait;
         let connection = Some(self.caller.to.connection);
         let watch_keys = self.watch_keys(&broker.view);
@@ -283,8 +302,9 @@ impl Fetch {
         Reply::Parked
     }
 
-    /// Whether the response has to wait for skipped partitions. A consumer's always does, or its cached partitions could
-    /// starve them. A follower's records go out at once, because producers wait for them.
+    /// Whether the response has to wait for the partitions that the attempt skipped because they need the disk. A
+    /// consumer's response always waits, or its cached partitions could starve the others. A follower's records are
+    /// sent at once, because producers wait for their replication.
     fn needs_device(&self, attempt: &ReadAttempt) -> bool {
         attempt.skipped.dir.is_some()
             && !(self.client.is_follower() && self.is_satisfied_by(attempt))
@@ -296,6 +316,7 @@ impl Fetch {
             FetchClient::Follower(follower, _) => Some(WatchKey::Follower(follower)),
             FetchClient::Consumer { .. } => None,
         };
+
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
@@ -318,14 +339,17 @@ impl Fetch {
     /// Whether the attempt is enough to complete the fetch.
     fn is_satisfied_by(&self, attempt: &ReadAttempt) -> bool {
         let min_bytes = self.min_bytes.max(usize::from(attempt.waits_for_remote));
-        // Waiting would not make a batch fit.
+        // A backlog means that the response has no space for the next batch, which waiting would not change.
         attempt.must_respond || attempt.has_backlog || attempt.bytes >= min_bytes
     }
 
+    /// How long the fetch may stay parked. Remote reads have their own timeout. The client's is shortened while a disk
+    /// hangs, and while a follower has a partition to add.
     fn max_wait(&self, attempt: &ReadAttempt, max_wait_ms: i32) -> Duration {
         if attempt.waits_for_remote {
             return self.remote_reads.max_wait();
         }
+
         let mut requested = Duration::from_millis(max_wait_ms.max(0) as u64);
         if attempt.skipped.has_hung_dir {
             requested = requested.min(HUNG_RETRY_DELAY);
@@ -336,6 +360,7 @@ impl Fetch {
         }
     }
 
+    /// Reads the partitions in *pages*, which are groups that the session hands out under one acquisition of its lock.
     fn attempt_read(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> ReadAttempt {
         let mut attempt = ReadAttempt::default();
         let mut cursor = PageCursor::default();
@@ -346,11 +371,13 @@ impl Fetch {
             };
             self.read_page(page, &mut attempt, waiting, pass, out);
         }
+
         self.context.record_reads(&attempt.results);
         waiting.wake_all(std::mem::take(&mut attempt.wakeups), out);
         attempt
     }
 
+    /// Authorizes, watches and reads each partition, and adds its result to the attempt.
     fn read_page(
         &self,
         requested: Vec<RequestedPartition>,
@@ -372,6 +399,7 @@ impl Fetch {
                 .watch(&self.context, watcher, requested, id);
             Ok((HostedPartition { id, hosted, permit }, watcher))
         };
+
         attempt.results.reserve(requested.len());
         let skipped = Cell::new(attempt.skipped);
         for requested in requested {
@@ -386,11 +414,13 @@ impl Fetch {
                 pass,
                 skipped: &skipped,
             };
+
             let partition = requested.key.partition;
             let mut next_read = NextRead::Always;
             let wakeups = &mut attempt.wakeups;
             let read =
                 found.and_then(|(found, _)| Ok((reader.read(&found, wakeups, out)?, found.hosted)));
+
             let data = match read {
                 Ok((PartitionReadOutcome::Local(result, next), hosted)) => {
                     next_read = next;
@@ -413,6 +443,7 @@ impl Fetch {
                     error_data(partition, code)
                 }
             };
+
             attempt.results.push(PartitionResult {
                 requested,
                 data,
@@ -440,7 +471,7 @@ impl Fetch {
         }
     }
 
-    /// Consumers accept an empty response only when throttled, because a session must start with a full response.
+    /// The response to a throttled consumer. A session must start with a full response, so a new one is closed again.
     fn empty_response(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
             session_id: waiting
@@ -469,6 +500,7 @@ impl Fetch {
         self.record_metrics(&attempt);
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
+
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
         for PartitionResult {
             requested, data, ..
@@ -487,6 +519,7 @@ impl Fetch {
                 }),
             }
         }
+
         let mut response = FetchResponse {
             session_id: self.context.session_id(),
             responses,
@@ -495,6 +528,7 @@ impl Fetch {
         if attempt.must_respond {
             leader_hints::add_to_fetch(view, &self.caller, &mut response);
         }
+
         let remote = attempt.remote_reads.iter().map(|(_, batches)| batches);
         share_cached_bytes(to.respond(&response, attempt.slices), remote)
     }
@@ -507,6 +541,7 @@ struct HostedPartition<'a> {
     hosted: Arc<Hosted>,
 }
 
+/// Reads one partition, within the space that the earlier partitions of the attempt have left in the response.
 struct PartitionReader<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
@@ -537,6 +572,7 @@ impl PartitionReader<'_> {
         if matches!(self.pass, ReadPass::First) {
             hosted.traffic.fetches.increment();
         }
+
         let partitions = &self.waiting.partitions;
         let read = match &self.fetch.client {
             FetchClient::Follower(follower, epoch) => {
@@ -561,6 +597,7 @@ impl PartitionReader<'_> {
                 self.read_for_consumer(found, *read_from, out)
             }
         };
+
         read.map_err(|error| match error {
             ReadFailure::Code(code) => {
                 hosted.traffic.record_failed_fetch(code);
@@ -590,6 +627,7 @@ impl PartitionReader<'_> {
             remote_bytes_max: remaining.max(usize::from(is_first)) as u32,
             now: self.fetch.caller.now,
         };
+
         let read_local = |request| self.read_local(found, request);
         Ok(match self.fetch.remote_reads.read(read, read_local, out)? {
             (result, Some(remote)) => PartitionReadOutcome::Remote(result, remote),
@@ -600,6 +638,7 @@ impl PartitionReader<'_> {
         })
     }
 
+    /// When the session has to read the partition again after this result.
     fn next_read(&self, result: &ReadResult) -> NextRead {
         if result.at_bound {
             NextRead::OnChange
@@ -704,6 +743,7 @@ impl ReadAttempt {
             }),
             ..PartitionData::default()
         };
+
         if let Some(divergence) = result.divergence {
             self.must_respond = true;
             data.diverging_epoch = EpochEndOffset {

@@ -1,5 +1,8 @@
-//! Reads a partition for a follower: records its position, applies the leader's throttle, and advances the high
-//! watermark.
+//! Reads a partition for a follower.
+//!
+//! A follower's fetch is also its acknowledgement: it has all records below its fetch offset. The leader therefore
+//! records that offset before it reads, which can advance the high watermark, complete parked produces, and let the
+//! follower join the ISR. The leader's replication throttle limits the size of the read.
 
 use milena_replica::{
     FollowerFetch, FollowerFetchResult, PartitionRead, ReadFailure, ReadFrom, ReadResult,
@@ -27,6 +30,7 @@ impl PartitionReader<'_> {
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
         let partition = &hosted.partition;
+
         let is_cached = || follower_fetch.offset >= partition.high_watermark();
         if partitions.is_slow(hosted) && (partitions.blocks_appends(hosted) || !is_cached()) {
             // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
@@ -34,11 +38,13 @@ impl PartitionReader<'_> {
             read.at_least_one = false;
             return Ok((self.read_local(found, read)?, NextRead::Always));
         }
+
         let now = self.fetch.caller.now;
         let allowed_bytes =
             throttles.leader_allowed_bytes(&partitions.view, hosted, follower_fetch.follower, now);
         read.bytes_max = allowed_bytes.min(read.bytes_max as usize) as u32;
         read.at_least_one &= allowed_bytes > 0;
+
         let is_kept_out = || {
             let min_isr = hosted.rules().min_isr;
             partitions
@@ -59,11 +65,13 @@ impl PartitionReader<'_> {
                 result
             }
         };
+
         let bytes = result
             .slice
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
         throttles.record_read(hosted, bytes, now);
+
         let is_in_sync = partition.is_in_sync(follower_fetch.follower);
         if let Some(slice) = &mut result.slice {
             slice.is_for_follower = true;
@@ -73,6 +81,7 @@ impl PartitionReader<'_> {
             slice.is_just_written =
                 is_in_sync && !has_backlog && follower_fetch.offset >= result.high_watermark;
         }
+
         let next = match self.next_read(&result) {
             NextRead::OnChange if self.may_be_unrecorded(&result) => NextRead::NextRequest,
             // An out-of-sync follower may become eligible for the ISR without a change of the partition. The end of a
@@ -99,6 +108,7 @@ impl PartitionReader<'_> {
         let partition = &hosted.partition;
         let now = self.fetch.caller.now;
         let replicate = || permit.read_for_replication(partition, read, follower_fetch, now);
+
         // An attempt that fails because it needs the device has recorded the fetch already. It may have moved the high
         // watermark, which the next attempt would not report.
         let previous_high_watermark = partition.high_watermark();
@@ -112,7 +122,8 @@ impl PartitionReader<'_> {
         outcome
     }
 
-    /// The first pass records no position while the directory is slow, and the high watermark may be waiting for it.
+    /// Whether the high watermark may still be waiting for this follower's position. The first attempt records none
+    /// while the directory is slow, and later attempts never do, so the next request has to read the partition again.
     fn may_be_unrecorded(&self, result: &ReadResult) -> bool {
         !matches!(self.pass, ReadPass::First) && self.parameters.offset > result.high_watermark.0
     }

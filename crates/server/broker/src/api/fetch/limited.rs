@@ -1,5 +1,9 @@
-//! Decides which reads of a fetch may wait for a device. A partition whose read may not returns no records in this
-//! attempt, and `parked.rs` has it read later.
+//! Decides which reads of a fetch may wait for a device.
+//!
+//! Finding an old batch needs an index entry and a batch header, which may not be in the page cache. If every such read
+//! blocked its thread, one slow disk would occupy all threads. Each log directory therefore has a limited number of
+//! slots for blocking reads. A partition that gets no slot is *skipped*: it has no records in this attempt, and
+//! `parked.rs` queues the fetch to read it later.
 
 use milena_disk::without_blocking;
 use milena_replica::{PartitionRead, ReadFailure, ReadFrom, ReadResult};
@@ -9,7 +13,7 @@ use super::{HostedPartition, PartitionReader, ReadPass};
 /// The log directories in which an attempt has skipped partitions.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SkippedReads {
-    /// The first one that responds.
+    /// The first such directory whose disk does not hang. The fetch waits in its read queue.
     pub dir: Option<usize>,
     pub has_hung_dir: bool,
 }
@@ -20,11 +24,13 @@ impl PartitionReader<'_> {
         found: &HostedPartition<'_>,
         mut request: PartitionRead,
     ) -> Result<ReadResult, ReadFailure> {
-        // Every miss of the page cache starts a read, and these would bypass the limit.
+        // Even a non-blocking read that misses the page cache makes the kernel read from the device. That would bypass the
+        // limit, so after one skipped partition a consumer gets only offsets from the others in that directory.
         if self.skipped.get().dir == Some(found.hosted.dir()) && !self.fetch.client.is_follower() {
             request.bytes_max = 0;
             request.at_least_one = false;
         }
+
         let read = self.within_limit(found, || {
             found.permit.read(&found.hosted.partition, request)
         });
@@ -45,6 +51,7 @@ impl PartitionReader<'_> {
             ReadPass::Device(own_dir) if own_dir == dir => limit.run_unless_hung(read),
             ReadPass::Device(_) | ReadPass::Retry => without_blocking(read),
         };
+
         if result.is_none() {
             let mut skipped = self.skipped.get();
             if limit.is_hung() {

@@ -1,5 +1,8 @@
-//! Lets consumers read from a replica in their own rack (KIP-392), and sends such a follower new high watermarks
-//! without waiting for records (KIP-1166).
+//! Lets consumers read from a replica in their own rack (KIP-392).
+//!
+//! The leader redirects such a consumer to a follower. A follower serves only records below its high watermark, which
+//! it learns from fetch responses, so its consumers would not see the last records until more arrive. The leader
+//! therefore completes the fetch of a follower with consumers for a new high watermark alone (KIP-1166).
 
 use std::time::Duration;
 
@@ -49,9 +52,12 @@ impl Fetch {
         if !self.client.is_follower() {
             return Watcher::Consumer;
         }
+
         let reported = requested.parameters.high_watermark;
         let now = self.caller.now.mono;
-        let expects_consumer = hosted.is_some_and(|it| it.partition.has_recent_redirect(now));
+        let expects_consumer =
+            hosted.is_some_and(|hosted| hosted.partition.has_recent_redirect(now));
+
         // A session that the cache has refused remembers nothing, so each high watermark would appear to be new.
         let has_session = self.context.session_id() != 0;
         let known = match requested.sent_high_watermark.filter(|_| has_session) {
@@ -61,6 +67,7 @@ impl Fetch {
             None => reported,
         };
         let high_watermark = known.max(0);
+
         // A follower caps its high watermark at its log end, so a throttled one would never reach the leader's.
         if high_watermark < requested.parameters.offset {
             Watcher::FollowerWithConsumers { high_watermark }
@@ -147,7 +154,10 @@ fn preferred_replica(
         let is_in_rack = broker.rack.as_ref() == Some(rack);
         (!broker.fenced && reachable && is_in_rack).then_some(id)
     };
-    if_in_rack(view.node()).is_none().then_some(())?;
+    if if_in_rack(view.node()).is_some() {
+        return None;
+    }
+
     let partition = image.topics.partition(id.topic_id, id.partition)?;
     let readable = hosted.partition.readable_at(offset).into_iter();
     let candidates =

@@ -1,5 +1,9 @@
-//! Completes a parked fetch. The threads that recheck it also run timers and serve other clients, so they read only
-//! from memory. A fetch that needs a device waits for its turn in the read queue of that log directory.
+//! Completes a parked fetch.
+//!
+//! A fetch is rechecked by the thread that has changed one of its partitions, or by the thread that handles deadlines.
+//! It first measures whether it can be complete (`progress.rs`), and reads only if so. Those threads also serve other
+//! clients, so they read only from memory. A fetch that needs a device joins the *read queue* of that log directory,
+//! whose threads may block, and stays parked until its turn.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -28,10 +32,11 @@ pub(super) struct ParkedFetch {
     available: Mutex<Option<AvailableBytes>>,
 }
 
+/// A fetch's place in the read queue of a log directory.
 struct QueuedRead {
     dir: usize,
-    /// A read that has begun is awaited. In a long queue, every read would otherwise begin just before its fetch is
-    /// overdue, and its result would be discarded.
+    /// Whether a thread is reading for the fetch, which then no longer expires. In a long queue, every read would
+    /// otherwise begin just before its fetch is overdue, and its result would be discarded.
     has_begun: bool,
     /// Whether an event has occurred that the read may not see.
     was_woken: bool,
@@ -73,6 +78,7 @@ impl ParkedFetch {
         available.is_some()
     }
 
+    /// Whether the follower has been asked for a new fetch since this one arrived (`waiting/follower_wakeups.rs`).
     fn must_fetch_now(&self, waiting: &Waiting) -> bool {
         self.fetch.client.fetch_now_at(waiting) != self.fetch.fetch_now_at
     }
@@ -83,11 +89,13 @@ impl ParkedFetch {
         let Some(dir) = queued.as_ref().map(|read| read.dir).or(dir) else {
             return false;
         };
+
         let has_begun = queued.as_ref().is_some_and(|read| read.has_begun);
         let is_overdue = !has_begun && slot.expired_at >= Some(self.deadline + QUEUE_WAIT_MAX);
         if is_overdue || slot.waiting.partitions.read_limits[dir].is_hung() {
             return false;
         }
+
         let read = QueuedRead {
             dir,
             has_begun,
@@ -102,10 +110,12 @@ impl ParkedFetch {
         true
     }
 
+    /// Sends the attempt as the response, unless another thread has responded.
     fn complete(&self, slot: &ParkedSlot<'_>, attempt: ReadAttempt, out: &mut Outbox) {
         if !slot.unpark() {
             return;
         }
+
         let has_ended_early =
             || self.fetch.is_satisfied_by(&attempt) || self.must_fetch_now(slot.waiting);
         if attempt.high_watermark_due_at.is_none() && (slot.expired || !has_ended_early()) {
@@ -118,6 +128,7 @@ impl ParkedFetch {
                 counts.expired_consumer_fetches.increment();
             }
         }
+
         let reply = self.fetch.respond(slot.waiting, attempt);
         out.replies.push((self.fetch.caller.to, reply));
     }
@@ -133,10 +144,12 @@ impl Parked for ParkedFetch {
         if !fetch.client.is_follower() && self.await_read(None, slot, out) {
             return;
         }
+
         let attempt = fetch.attempt_read(slot.waiting, ReadPass::Retry, out);
         if self.must_fetch_now(slot.waiting) {
             return self.complete(slot, attempt, out);
         }
+
         if let Some(due_at) = attempt.high_watermark_due_at
             && !fetch.is_satisfied_by(&attempt)
         {
@@ -155,10 +168,12 @@ impl Parked for ParkedFetch {
         if let Some(read) = self.queued().as_mut() {
             read.has_begun = true;
         }
+
         let attempt = fetch.attempt_read(slot.waiting, ReadPass::Device(dir), out);
         if now >= self.deadline || fetch.is_satisfied_by(&attempt) {
             return self.complete(slot, attempt, out);
         }
+
         let read = self.queued().take();
         if read.is_some_and(|read| read.was_woken) {
             self.try_complete(slot, out);
