@@ -1,5 +1,8 @@
-//! Bounds the records that wait for a transaction coordinator. They keep the memory of their requests, and a coordinator
-//! waits for its followers, so they could otherwise take all of it from other producers.
+//! Bounds the memory of produces that wait for a transaction coordinator.
+//!
+//! Such a produce keeps its request buffer until the coordinator has verified its transaction, and the coordinator may
+//! itself be waiting for its followers. Without a bound, these buffers could use up the memory for requests, and stop
+//! all other producers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,12 @@
-//! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
-//! particular API.
+//! Requests that cannot be completed yet, and the state that outlives a request.
+//!
+//! A fetch waits for records, and a produce for their replication. A thread for each would not scale, so such a request
+//! is *parked*: it is stored with a deadline and the events that it *watches*. The thread that causes one of those
+//! events *wakes* the request, which means that it runs the request's own check and, if that succeeds, builds the
+//! response. Kafka calls this the purgatory.
+//!
+//! Start with `parked.rs`, the interface of a parked request. `waiters.rs` is the table that holds them, and
+//! `wakeups.rs` turns changes of partitions into wake-ups. `sessions/` has the fetch sessions.
 
 pub(crate) mod available;
 pub(crate) mod follower_wakeups;
@@ -35,10 +42,12 @@ use wakeups::Wakeups;
 pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
     waiters: Waiters<WatchKey, dyn Parked>,
-    /// When each follower was last woken. Followers that share a stripe only get some more empty responses.
+    /// When each follower was last asked to send a new fetch. Several followers can share an entry, which only causes
+    /// some additional empty responses.
     fetch_now_times: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,
+    /// The size of the produces that wait for a coordinator to verify their transactions.
     pub(crate) unverified_bytes: held_bytes::HeldBytes,
 }
 
@@ -83,6 +92,7 @@ impl Waiting {
         out: &mut Outbox,
     ) -> Result<Appended, (ErrorCode, String)> {
         syncs::request_sync(hosted, out);
+
         match appended {
             Ok(mut appended) => {
                 let id = hosted.partition.id;
@@ -92,6 +102,7 @@ impl Waiting {
                     let partition = id;
                     out.post(HousekeepingTask::Flush { partition, flush });
                 }
+
                 let change = if appended.high_watermark_moved {
                     PartitionChange::Any
                 } else {

@@ -1,6 +1,8 @@
-//! Selects the requests that run on the `offload_queue` thread so that they do not block other clients: those for a slow log
-//! directory, those whose response grows with the cluster, and Kerberos logins. Only the first bytes of a request are
-//! inspected.
+//! Selects the requests that are *offloaded*: handled by the threads of a queue instead of a network thread.
+//!
+//! A network thread serves many connections, so one long request delays all of them. Produces to a slow log directory,
+//! requests whose response grows with the cluster, and Kerberos logins therefore each wait in a queue of their kind.
+//! The decision precedes every request, so it uses only the size and the first bytes, unless a directory is slow.
 
 use milena_base::{ErrorCode, Offset, TopicIdPartition};
 use milena_connection::IncomingRequest;
@@ -86,6 +88,7 @@ fn timed_out(request: ProduceRequest) -> ProduceResponse {
         log_start_offset: Offset::NONE.0,
         ..PartitionProduceResponse::default()
     };
+
     let responses = request.topic_data.into_iter().map(|topic| {
         let indexes = topic.partition_data.iter().map(|partition| partition.index);
         TopicProduceResponse {
@@ -125,6 +128,7 @@ impl Waiting {
     }
 
     fn has_large_response(&self, api: ApiKey, incoming: &IncomingRequest) -> bool {
+        // A request for all topics begins with a null array, or with an empty one in version 0 of Metadata.
         let all_topics_prefix = match (api, incoming.version) {
             (ApiKey::Metadata, 0) => Some(&[0; 4][..]),
             (ApiKey::Metadata, 1..9) | (ApiKey::DescribeLogDirs, ..2) => Some(&[0xff; 4][..]),
@@ -143,6 +147,7 @@ impl Waiting {
             }
             _ => return false,
         };
+
         let requests_all =
             || all_topics_prefix.is_some_and(|prefix| incoming.body.starts_with(prefix));
         incoming.body.len() > INLINE_REQUEST_BYTES_MAX
@@ -163,6 +168,7 @@ impl Waiting {
             let leads = replica.role().is_leader && !self.partitions.view.is_replaced(replica);
             Some(hosted.dir()).filter(|dir| leads && is_slow(dir))
         };
+
         let mirrored = request.mirror_data.iter().flat_map(|topic| {
             let indexes = topic.partitions.iter().map(|data| data.index);
             indexes.map(|index| TopicIdPartition::new(topic.topic_id, index))
@@ -170,6 +176,7 @@ impl Waiting {
         if let Some(dir) = { mirrored }.find_map(slow_dir_of) {
             return Some(dir);
         }
+
         request.topic_data.iter().find_map(|topic| {
             let id = if incoming.version >= 13 {
                 topic.topic_id

@@ -1,5 +1,8 @@
-//! Parked requests, such as a fetch that waits for data or a produce that waits for replication. Each is rechecked when
-//! an event that it watches occurs, and at its deadline.
+//! The interface between a parked request and the table that holds it.
+//!
+//! A request implements [`Parked`], whose check runs when an event that it watches occurs, and at its deadline. No lock
+//! of the table is held meanwhile, because a check can wake further requests. Several threads can therefore check the
+//! same request at once, and only the one whose [`ParkedSlot::unpark`] succeeds may respond.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,7 +88,7 @@ pub(crate) struct ParkedSlot<'a> {
     pub waiting: &'a Waiting,
     /// Whether its deadline has passed.
     pub expired: bool,
-    /// The current time, if it has.
+    /// The current time, if its deadline has passed.
     pub expired_at: Option<Instant>,
     /// The partitions whose changes have woken the request, in ascending order. With `None`, any may have changed.
     pub changed: Option<&'a [TopicIdPartition]>,
@@ -134,6 +137,7 @@ impl<'a> ParkedSlot<'a> {
     }
 }
 
+/// A finished response that waits only for its deadline.
 struct DelayedReply {
     to: ReplyTo,
     reply: Reply,
@@ -223,6 +227,7 @@ impl Waiting {
         let zero_counts =
             DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
         let mut all = BTreeMap::from(zero_counts);
+
         self.waiters.for_each(|parked, key_count| {
             if let Some(delayed) = parked
                 .operation()

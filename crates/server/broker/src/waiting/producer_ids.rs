@@ -1,5 +1,8 @@
-//! Allocates producer ids from blocks that the controller grants. If a block is exhausted, idempotent producers wait
-//! for the next one.
+//! Allocates producer ids.
+//!
+//! An id must be unique in the cluster, but a metadata write for each producer would be slow. The controller therefore
+//! grants a broker a block of ids, from which the broker serves producers on its own. If the block is exhausted, they
+//! wait for the next one.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -112,11 +115,13 @@ impl ControllerCallback for ProducerIds {
         let ControllerResponse::AllocateProducerIds(response) = response else {
             return;
         };
+
         let mut block = self.block();
         block.is_requested = false;
         if std::mem::take(&mut block.is_coordinator_waiting) {
             out.post(TxnEvent::ProducerIdsResponse);
         }
+
         if response.error_code != 0 {
             for to in std::mem::take(&mut block.waiting_producers) {
                 // The error is retriable, and the broker may be registered by the time the client retries.
@@ -124,6 +129,7 @@ impl ControllerCallback for ProducerIds {
             }
             return;
         }
+
         block.next_id = response.producer_id_start;
         block.end = response.producer_id_start + i64::from(response.producer_id_len);
         while let Some(&to) = block.waiting_producers.front() {

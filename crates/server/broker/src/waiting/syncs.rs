@@ -74,6 +74,7 @@ impl Waiting {
         if sync.hosted.partition.role().offline {
             return self.abandon_sync(sync, out);
         }
+
         let io_guard = self
             .partitions
             .dirs
@@ -116,7 +117,8 @@ impl Waiting {
                 false
             }
         };
-        // Another flush may have moved the high watermark, so a leader does not depend on whether this one did.
+
+        // Another flush may have moved the high watermark, so a leader wakes its requests even if this sync has not.
         if hosted.partition.role().is_leader {
             self.on_high_watermark_moved(id, &hosted, out);
         } else {

@@ -3,8 +3,10 @@
 //! A waiter is removed exactly once: by a wake-up that completes it, by its deadline, or when its connection closes.
 //! The table is generic over the events.
 //!
-//! It has no lock that all requests take. Waiters are striped by connection, and their watches by event. A thread may
-//! lock a stripe of watches while it holds a stripe of waiters, but not the other way around.
+//! All network threads park and wake requests, so a single lock would be contended. The table is therefore divided into
+//! *stripes* with a lock each. A *waiter*, which is a parked request, is in the stripe of its connection. A *watch*, which
+//! links an event to a waiter, is in the stripe of its event. A thread may lock a stripe of watches while it holds a
+//! stripe of waiters, but not the other way around.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,6 +118,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         let mut table = lock(&stripe.table);
         let id = WaiterId(connection, table.next_sequence);
         table.next_sequence += 1;
+
         for &key in &watch_keys {
             self.watches(key).insert((key, id), waiter.clone());
         }
@@ -126,6 +129,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
             deadline,
         };
         table.parked.insert(id, parked);
+
         stripe.publish_earliest_deadline(&table);
         (id, self.advance_expiry_check(deadline))
     }
@@ -133,7 +137,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// Returns whether the expiry thread must be woken for a deadline that has just been published.
     fn advance_expiry_check(&self, deadline: Instant) -> bool {
         let next = &self.next_expiry_check;
-        // Most deadlines are later, and a load leaves the cache line shared.
+        // Most deadlines are after the next check. Loading first avoids a write to a cache line that all threads share.
         deadline.0 < next.load(Ordering::SeqCst)
             && deadline.0 < next.fetch_min(deadline.0, Ordering::SeqCst)
     }
@@ -193,9 +197,14 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     ) -> bool {
         let stripe = self.stripe(id.0);
         let mut table = lock(&stripe.table);
-        let Some(parked) = table.parked.get_mut(&id).filter(|it| replaces(it.deadline)) else {
+        let Some(parked) = table
+            .parked
+            .get_mut(&id)
+            .filter(|entry| replaces(entry.deadline))
+        else {
             return false;
         };
+
         let previous = std::mem::replace(&mut parked.deadline, deadline);
         table.by_deadline.remove(&(previous, id));
         table.by_deadline.insert((deadline, id));
@@ -245,15 +254,21 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// The expired waiters, in the order of their deadlines. They remain in the table.
     pub fn expired(&self, now: Instant) -> Vec<(WaiterId, Arc<W>)> {
         let mut all = BTreeMap::new();
-        for stripe in self.stripes.iter().filter(|s| s.earliest_deadline() <= now) {
+        for stripe in self
+            .stripes
+            .iter()
+            .filter(|stripe| stripe.earliest_deadline() <= now)
+        {
             let table = lock(&stripe.table);
             let due = table.by_deadline.iter().take_while(|(at, _)| *at <= now);
             all.extend(due.map(|&(at, id)| ((at, id), table.parked[&id].waiter.clone())));
         }
-        all.into_iter().map(|((_, id), w)| (id, w)).collect()
+        all.into_iter()
+            .map(|((_, id), waiter)| (id, waiter))
+            .collect()
     }
 
-    /// Visits all waiters with their number of causes. The callback must be fast, because it blocks parking.
+    /// Visits all waiters with their number of watches. The callback must be fast, because it blocks parking.
     pub fn for_each(&self, mut visit: impl FnMut(&W, usize)) {
         for stripe in self.stripes.iter() {
             for parked in lock(&stripe.table).parked.values() {
@@ -271,6 +286,7 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         for stripe in self.stripes.iter() {
             next = next.min(stripe.earliest_deadline().0);
         }
+
         self.next_expiry_check.fetch_min(next, Ordering::SeqCst);
         Some(Instant(next)).filter(|next| *next != Instant::NEVER)
     }
@@ -293,7 +309,11 @@ mod tests {
                 && table.by_deadline.is_empty()
                 && table.held_connections.is_empty()
         };
-        waiters.stripes.iter().all(is_empty) && waiters.watches.iter().all(|w| lock(w).is_empty())
+        waiters.stripes.iter().all(is_empty)
+            && waiters
+                .watches
+                .iter()
+                .all(|watches| lock(watches).is_empty())
     }
 
     #[test]

@@ -109,7 +109,7 @@ pub struct RequestedPartition {
     /// Shared with the session. Its watch becomes stale when the last reference is dropped.
     pub key: Arc<ResolvedKey>,
     pub parameters: FetchParameters,
-    /// Its change count before the read.
+    /// The session's count of this partition's changes, before the read.
     pub(super) change_count: u64,
     /// The high watermark that its session has sent last. `None` if the fetch requests no session.
     pub sent_high_watermark: Option<i64>,

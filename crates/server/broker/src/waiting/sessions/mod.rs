@@ -217,7 +217,10 @@ impl WatchTable {
         let watches = self.by_partition.entry(id).or_default();
         let before = watches.len();
         watches.retain(SessionWatch::is_live);
-        match watches.iter_mut().find(|w| w.key.ptr_eq(&watch.key)) {
+        match watches
+            .iter_mut()
+            .find(|existing| existing.key.ptr_eq(&watch.key))
+        {
             Some(existing) => existing.watcher = watch.watcher,
             None => watches.push(watch),
         }
@@ -229,7 +232,9 @@ impl WatchTable {
         let Some(watches) = self.by_partition.get_mut(&id) else {
             return Vec::new();
         };
-        let mut affected: Vec<_> = watches.extract_if(.., |w| w.is_woken_by(change)).collect();
+        let mut affected: Vec<_> = watches
+            .extract_if(.., |watch| watch.is_woken_by(change))
+            .collect();
         self.count -= affected.len();
         // An empty list stays until the next sweep, because the next fetch usually watches the partition again.
         if change == PartitionChange::HighWatermark {
@@ -296,6 +301,7 @@ impl FetchSessions {
             session: Arc::downgrade(session),
             key: Arc::downgrade(&requested.key),
         };
+
         let mut watch_table = lock(self.watch_tables.get(stripe_key(id)));
         watch_table.add(id, watch);
         if watch_table.count > watch_table.sweep_threshold {
@@ -367,6 +373,7 @@ impl FetchSessions {
         self.resume_session(request, uses_topic_ids, principal, now)
     }
 
+    /// Opens a session with the request's partitions. If the cache has no space, the fetch proceeds without one.
     fn create_session(
         &self,
         request: &FetchRequest,
@@ -380,11 +387,13 @@ impl FetchSessions {
         }
         let requested = session.all_partitions();
         let partitions = session.len();
+
         let session = Arc::new(Mutex::new(session));
         let owned = OwnedSession {
             owner: owner.principal.clone(),
             session: session.clone(),
         };
+
         let mut table = lock(&self.table);
         table.close_if_owner(request.session_id, owner.principal);
         let Some(id) = table.open(owned, owner.is_follower, partitions, now) else {
@@ -397,6 +406,7 @@ impl FetchSessions {
         }
     }
 
+    /// Checks an incremental request's epoch, and applies its added, changed and forgotten partitions to the session.
     fn resume_session(
         &self,
         request: &FetchRequest,
@@ -407,6 +417,7 @@ impl FetchSessions {
         let id = request.session_id;
         let found = self.lookup.find(id, principal);
         let shared = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+
         let updated_size = {
             let mut session = lock(&shared);
             if session.epoch != request.session_epoch {
@@ -420,6 +431,7 @@ impl FetchSessions {
             } else {
                 session.epoch + 1
             };
+
             let len_before = session.len();
             for (key, parameters) in listed_partitions(request, uses_topic_ids) {
                 session.upsert(key, parameters);
@@ -432,11 +444,13 @@ impl FetchSessions {
                 lock(&self.table).close(id);
                 return Ok(sessionless(requested_partitions(request, uses_topic_ids)));
             }
+
             session.on_request(now);
             if now >= session.full_scan_at {
                 session.full_scan_at = now + self.full_scan_interval;
                 session.mark_all_changed();
             }
+
             let is_due = session.len() != len_before
                 || now.since(session.last_used_at) >= LAST_USE_UPDATE_INTERVAL;
             if is_due {
@@ -444,6 +458,7 @@ impl FetchSessions {
             }
             is_due.then(|| session.len())
         };
+
         if let Some(partitions) = updated_size {
             lock(&self.table).record_use(id, partitions, now)?;
         }

@@ -1,4 +1,8 @@
-//! One fetch session: each partition's fetch parameters and last sent state, and the queues of partitions to read.
+//! One fetch session: each partition's fetch parameters and last sent offsets, and the queues of partitions to read.
+//!
+//! A fetch must not visit the partitions that have nothing new. Each read therefore decides when its partition needs
+//! the next one ([`NextRead`]), and the session has a queue for each such occasion. A partition that has returned
+//! records moves to the end of the read order, so that it cannot fill every response and starve the others.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -102,7 +106,9 @@ const NOTHING_SENT: SentOffsets = SentOffsets {
 impl SentOffsets {
     /// Whether this response holds anything new for the fetcher.
     fn differs_from(&self, data: &PartitionData) -> bool {
-        data.records.as_ref().is_some_and(|r| !r.is_empty())
+        data.records
+            .as_ref()
+            .is_some_and(|records| !records.is_empty())
             || data.error_code != 0
             || self.high_watermark != data.high_watermark
             || self.log_start != data.log_start_offset
@@ -118,6 +124,8 @@ struct CachedPartition {
     next_read: NextRead,
     parameters: FetchParameters,
     sent_offsets: SentOffsets,
+    /// Counts the partition's changes. Reads run without the session's lock, so this shows whether one has missed a
+    /// change.
     change_count: u64,
 }
 
@@ -177,6 +185,7 @@ impl Session {
         }
     }
 
+    /// Adds a partition or replaces its parameters. In both cases it becomes ready.
     pub fn upsert(&mut self, key: FetchKey, parameters: FetchParameters) {
         if let Some(index) = self.indexes.get(&key) {
             let entry = &mut self.partitions[*index];
@@ -186,6 +195,7 @@ impl Session {
             *sent = parameters.high_watermark.min(*sent);
             return self.queues.mark_changed(entry);
         }
+
         let index = self.partitions.len();
         let mut entry = CachedPartition {
             key: ResolvedKey::new(key.clone(), index),
@@ -211,6 +221,7 @@ impl Session {
             moved.key.set_index(index);
             self.indexes.insert(FetchKey::clone(&moved.key), index);
         }
+
         // The cache bounds the number of partitions, so a session must not keep the memory of those that have left.
         if self.partitions.len() < self.partitions.capacity() / 3 {
             self.partitions.shrink_to_fit();
@@ -273,12 +284,14 @@ impl Session {
         let to_requested =
             |(_, key): (_, &Arc<ResolvedKey>)| self.partitions[key.index()].to_requested();
         let mut page: Vec<_> = ready.chain(backlog).map(to_requested).collect();
+
         let position =
             |requested: &RequestedPartition| self.partitions[requested.key.index()].position;
         if !self.queues.get(NextRead::Backlog).is_empty() {
             page.sort_by_key(position);
             page.truncate(PAGE_PARTITIONS);
         }
+
         cursor.is_finished = page.len() < PAGE_PARTITIONS;
         if let Some(last) = page.last() {
             cursor.next_position = position(last) + 1;
@@ -286,6 +299,7 @@ impl Session {
         page
     }
 
+    /// Queues the partition as its read has decided. It stays ready if it has changed since, or has something to send.
     pub fn record_read(&mut self, result: &PartitionResult) {
         let RequestedPartition {
             key, change_count, ..
@@ -307,6 +321,7 @@ impl Session {
         let Some(entry) = entry_of(&mut self.partitions, &requested.key) else {
             return true;
         };
+
         let is_changed = entry.sent_offsets.differs_from(data);
         entry.sent_offsets = SentOffsets {
             high_watermark: match data.error_code {
@@ -315,7 +330,12 @@ impl Session {
             },
             log_start: data.log_start_offset,
         };
-        if data.records.as_ref().is_some_and(|r| !r.is_empty()) {
+
+        if data
+            .records
+            .as_ref()
+            .is_some_and(|records| !records.is_empty())
+        {
             self.queues.set_next_read(entry, NextRead::OnChange);
             entry.position = self.next_position;
             self.queues.set_next_read(entry, NextRead::Always);

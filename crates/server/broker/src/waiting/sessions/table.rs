@@ -116,6 +116,7 @@ impl SessionCache {
         if partitions == 0 || !self.evict_until_fits(usage) {
             return None;
         }
+
         let id = self.unused_session_id();
         self.insert(id, usage);
         self.lookup.stripe(id).insert(id, owned);
@@ -174,6 +175,7 @@ impl SessionCache {
         if usage.partitions > CACHED_PARTITIONS_MAX {
             return false;
         }
+
         loop {
             // The largest session frees the most partitions.
             let consumer = if self.partitions + usage.partitions > CACHED_PARTITIONS_MAX {
@@ -183,6 +185,7 @@ impl SessionCache {
             } else {
                 return true;
             };
+
             let consumer = consumer.filter(|_| usage.is_follower).map(|(_, id)| *id);
             let Some(id) = self
                 .oldest_idle_session(EVICTABLE_AFTER, usage.used_at)
