@@ -115,6 +115,14 @@ fn check_read_and_write(disk: &dyn Disk, root: &Path) {
         (bytes[10_000], bytes[14_999], bytes[15_000], bytes[19_999]),
         (7, 7, 8, 8)
     );
+    for position in [0, 9_999, 17_000] {
+        let mut part = [1; 5_000];
+        let length = file.read_uncached_at(&mut part, position as u64).unwrap();
+        assert_eq!(
+            part[..length],
+            bytes[position..bytes.len().min(position + 5_000)]
+        );
+    }
     for advice in [Advice::Sequential, Advice::WillNeed, Advice::DontNeed] {
         file.advise(0, 0, advice);
     }

@@ -132,6 +132,16 @@ pub fn is_full(error: &io::Error) -> bool {
     )
 }
 
+/// Whether the device or the file system could not deliver the bytes of a file, as at a bad sector.
+pub fn is_unreadable(error: &io::Error) -> bool {
+    let is_read = DiskError::of(error).is_some_and(|error| error.op == Op::Read);
+    let is_wrong_length = matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData
+    );
+    is_read && !is_wrong_length && !is_exhausted(error)
+}
+
 /// Classifies a sync that ran out of space as a full disk ([`is_full`]). Use this only if nothing relies on the pages
 /// that the sync may have dropped, for example because the next attempt rewrites the whole file.
 pub fn retryable_if_full(error: io::Error) -> io::Error {

@@ -29,7 +29,7 @@ pub use blocking::{
     without_blocking,
 };
 pub use conformance::disk_conformance;
-pub use error::{DiskError, Op, is_exhausted, is_full, retryable_if_full};
+pub use error::{DiskError, Op, is_exhausted, is_full, is_unreadable, retryable_if_full};
 pub use open_files::{CachedFile, OpenFiles, set_open_files_max};
 pub use os::OsDisk;
 pub use port::{Advice, DirEntry, DirLock, Disk, File, FileSystem, OpenMode, Space, Stat};

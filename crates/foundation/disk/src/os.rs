@@ -21,6 +21,8 @@ use crate::{
 
 /// The largest number of parts for one pwritev (`IOV_MAX` on Linux and macOS).
 const WRITE_PARTS_MAX: usize = 1024;
+/// A read that bypasses the page cache needs an address, a position and a length that are multiples of this.
+const BLOCK_BYTES: usize = 4096;
 
 /// The file systems of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -197,6 +199,31 @@ impl OsFile {
         }
     }
 
+    /// Reads the whole blocks around a range once. Returns whether that has filled `buf`.
+    fn read_blocks(&self, buf: &mut [u8], position: u64) -> io::Result<bool> {
+        let skipped = (position % BLOCK_BYTES as u64) as usize;
+        let end = skipped + buf.len();
+        let length = end.next_multiple_of(BLOCK_BYTES);
+        let mut memory = vec![0u8; length + BLOCK_BYTES];
+        let start = memory.as_ptr().align_offset(BLOCK_BYTES);
+        let blocks = &mut memory[start..start + length];
+
+        let read = match self.file.read_at(blocks, position - skipped as u64) {
+            // The device has larger blocks, or a signal has arrived.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidInput | io::ErrorKind::Interrupted
+                ) =>
+            {
+                0
+            }
+            read => read?,
+        };
+        buf.copy_from_slice(&blocks[skipped..end]);
+        Ok(read >= end)
+    }
+
     fn is_byte_cached(&self, position: u64) -> bool {
         is_known_cached(platform::read_cached(&self.file, &mut [0], position))
     }
@@ -245,6 +272,17 @@ impl File for OsFile {
             return Err(with_context(Op::Read, &self.path)(end));
         }
         Ok(())
+    }
+
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        if platform::bypass_cache(&self.file, true).is_ok() {
+            let is_filled = self.read_blocks(buf, position);
+            platform::bypass_cache(&self.file, false)?;
+            if is_filled.map_err(with_context(Op::Read, &self.path))? {
+                return Ok(buf.len());
+            }
+        }
+        self.read_at(buf, position)
     }
 
     fn read_from_memory(&self, buf: &mut [u8], position: u64) -> bool {

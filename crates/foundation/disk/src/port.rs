@@ -150,6 +150,12 @@ pub trait File: Send + Sync + Debug {
     /// Fills `buf`. `UnexpectedEof` if the file ends before.
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
 
+    /// Like [`File::read_at`], but bypasses the page cache if the file system can. No other thread may use this handle
+    /// meanwhile.
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.read_at(buf, position)
+    }
+
     /// Fills `buf` if that needs no device, and returns whether it did. Other readers of recent bytes are expected, so
     /// the file may keep its next small writes in memory.
     fn read_from_memory(&self, _buf: &mut [u8], _position: u64) -> bool {

@@ -24,6 +24,13 @@ pub fn read_cached(file: &File, buf: &mut [u8], position: u64) -> rustix::io::Re
     rustix::io::preadv2(file, &mut buffers, position, ReadWriteFlags::NOWAIT)
 }
 
+/// Sets whether this handle reads directly from the device. It fails if the file system cannot do that.
+pub fn bypass_cache(file: &File, is_bypassed: bool) -> rustix::io::Result<()> {
+    let mut flags = rustix::fs::fcntl_getfl(file)?;
+    flags.set(rustix::fs::OFlags::DIRECT, is_bypassed);
+    rustix::fs::fcntl_setfl(file, flags)
+}
+
 pub fn advise(file: &File, position: u64, len: u64, advice: Advice) {
     let advice = match advice {
         Advice::Sequential => OsAdvice::Sequential,

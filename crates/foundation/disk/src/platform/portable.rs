@@ -14,6 +14,17 @@ pub fn read_cached(_file: &File, _buf: &mut [u8], _position: u64) -> rustix::io:
     Err(Errno::OPNOTSUPP)
 }
 
+/// Sets whether the reads of this handle leave the page cache unchanged.
+#[cfg(target_os = "macos")]
+pub fn bypass_cache(file: &File, is_bypassed: bool) -> rustix::io::Result<()> {
+    rustix::fs::fcntl_nocache(file, is_bypassed)
+}
+
+#[cfg(not(target_os = "macos"))]
+pub fn bypass_cache(_file: &File, _is_bypassed: bool) -> rustix::io::Result<()> {
+    Err(Errno::NOTSUP)
+}
+
 /// Hints are optional, and macOS has no `posix_fadvise`.
 pub fn advise(_file: &File, _position: u64, _len: u64, _advice: Advice) {}
 
@@ -70,6 +81,10 @@ mod tests {
         file.write_all(b"record").unwrap();
         advise(&file, 0, 0, Advice::DontNeed);
         disable_access_time(&file);
+        assert_eq!(
+            bypass_cache(&file, false).is_ok(),
+            cfg!(target_os = "macos")
+        );
         sync_data(&file).unwrap();
         sync_all(&File::open(dir.path()).unwrap()).unwrap();
         assert_eq!(read_cached(&file, &mut [0], 0), Err(Errno::OPNOTSUPP));
