@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use milena_base::Offset;
+use serde::{Deserialize, Serialize};
 
 use crate::names::FileKind;
 
 /// The page of the manual that log messages about damage refer to.
-pub(crate) const MANUAL_PAGE: &str = "docs/operations/damaged-files.md";
+pub const MANUAL_PAGE: &str = "docs/operations/damaged-files.md";
 
 /// One finding in one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,12 +22,17 @@ pub struct Damage {
     pub kind: DamageKind,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum DamageKind {
     /// The log begins later than it did at the last clean shutdown.
     MissingStart,
     /// Records are missing between this segment and the next one, and compaction has not removed them.
     MissingRecords,
+    /// The log file was removed while the log was open.
+    MissingFile,
+    /// The device cannot read the log file.
+    Unreadable,
     /// A batch reaches beyond the end of the file. Either the file was cut, or the batch's length is wrong.
     PartialBatch,
     /// A header has an unknown magic byte, or an impossible length or offset.
@@ -38,11 +44,18 @@ pub enum DamageKind {
     LeaderEpoch,
     OffsetIndex,
     TimeIndex,
+    #[serde(rename = "transaction-index")]
     TxnIndex,
 }
 
 impl DamageKind {
-    fn file(self) -> FileKind {
+    pub(crate) const INDEXES: [DamageKind; 3] = [
+        DamageKind::OffsetIndex,
+        DamageKind::TimeIndex,
+        DamageKind::TxnIndex,
+    ];
+
+    pub(crate) fn file(self) -> FileKind {
         match self {
             DamageKind::OffsetIndex => FileKind::OffsetIndex,
             DamageKind::TimeIndex => FileKind::TimeIndex,
@@ -51,10 +64,30 @@ impl DamageKind {
         }
     }
 
-    fn description(self) -> &'static str {
+    /// The name in metrics and responses.
+    pub fn name(self) -> &'static str {
+        match self {
+            DamageKind::MissingStart => "missing-start",
+            DamageKind::MissingRecords => "missing-records",
+            DamageKind::MissingFile => "missing-file",
+            DamageKind::Unreadable => "unreadable",
+            DamageKind::PartialBatch => "partial-batch",
+            DamageKind::InvalidHeader => "invalid-header",
+            DamageKind::Checksum => "checksum",
+            DamageKind::OffsetOrder => "offset-order",
+            DamageKind::LeaderEpoch => "leader-epoch",
+            DamageKind::OffsetIndex => "offset-index",
+            DamageKind::TimeIndex => "time-index",
+            DamageKind::TxnIndex => "transaction-index",
+        }
+    }
+
+    pub fn description(self) -> &'static str {
         match self {
             DamageKind::MissingStart => "records are missing before this segment",
             DamageKind::MissingRecords => "records are missing after this segment",
+            DamageKind::MissingFile => "the file is missing",
+            DamageKind::Unreadable => "the file cannot be read",
             DamageKind::PartialBatch => "a batch reaches beyond the end of the file",
             DamageKind::InvalidHeader => "a batch has an invalid header",
             DamageKind::Checksum => "a batch has a wrong checksum",

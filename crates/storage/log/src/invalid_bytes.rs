@@ -3,6 +3,8 @@
 //! Recovery truncates a segment at its first invalid batch. If a coordinator's log has no other replica, that would
 //! discard all later commits for one flipped bit. A segment without its invalid batches looks as if compaction had
 //! removed them. The length of such a batch may be wrong too, so the next valid one is searched byte by byte.
+//!
+//! The verifier decides whether a segment is damaged, and reports it. This module only locates the bytes.
 
 use std::io;
 use std::ops::Range;
@@ -32,6 +34,9 @@ impl LogReader {
     /// Reads the whole log up to the end of its first damaged segment. This waits for the disk.
     pub fn find_invalid_bytes(&self) -> io::Result<Option<InvalidBytes>> {
         for segment in self.shared.segments.load_full().iter() {
+            if self.verify_batches(segment.base()).is_ok() {
+                continue;
+            }
             let ranges = invalid_ranges(segment)?;
             if let Some(last) = ranges.last() {
                 let is_at_end = last.end == segment.size();

@@ -15,6 +15,7 @@
 //! replace the old segments ([`Log::replace_segments`]).
 //!
 //! A [`Verifier`] finds [`Damage`] in a segment and its indexes. [`LogReader::scan_segment`] runs one in steps.
+//! A log keeps its findings ([`LogReader::findings`]), which a [`SegmentCheck`] confirms or ends.
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;
@@ -43,7 +44,7 @@ mod segment;
 mod verify;
 
 pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, Cleaning};
-pub use damage::{Damage, DamageKind};
+pub use damage::{Damage, DamageKind, MANUAL_PAGE};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use extent::ReadExtent;
@@ -51,8 +52,8 @@ pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
 pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
-    Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,
-    RetentionResult, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
+    CheckOutcome, Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened,
+    RemoteState, RetentionResult, SegmentCheck, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
 pub use options::{Cleanup, LogOptions, Tiering};

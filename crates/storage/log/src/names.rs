@@ -17,6 +17,8 @@ pub const SWAP: &str = ".swap";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The topic's id, in each partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
+/// The findings of a damaged log, in its partition's directory.
+pub const FINDINGS: &str = "damage.json";
 /// The topic of the metadata log, which the quorum opens and not the broker.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 

@@ -9,6 +9,7 @@ use milena_base::{Epoch, Offset, Timestamp, TopicPartition};
 use milena_disk::FileSlice;
 use milena_records::{Batch, Limits};
 
+use crate::damage::Damage;
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, ReadError};
 use crate::log::{Segments, Shared};
@@ -154,6 +155,21 @@ impl LogReader {
         segments[floor(&segments, offset)].base()
     }
 
+    /// Base offset of the segment after the one that holds `offset`, unless that is the active one.
+    pub fn next_segment_base(&self, offset: Offset) -> Option<Offset> {
+        let segments = self.shared.segments.load();
+        segments
+            .get(floor(&segments, offset) + 1)
+            .map(|next| next.base())
+    }
+
+    /// Size of the log files of the closed segments.
+    pub fn closed_bytes(&self) -> u64 {
+        let segments = self.shared.segments.load();
+        let closed = segments.iter().rev().skip(1);
+        closed.map(|segment| u64::from(segment.size())).sum()
+    }
+
     /// Reads batches from `offset` on, at most `bytes_max` bytes and below `upper_bound`. With `at_least_one`, the
     /// first batch is complete even if it is larger. Offsets below the local start offset are out of range.
     pub fn read(
@@ -215,7 +231,12 @@ impl LogReader {
         result.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ReadError::OutOfRange,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-                ReadError::Corrupt(format!("{}: {error}", self.shared.env.dir().display()))
+                match error.downcast::<Damage>() {
+                    Ok(damage) => ReadError::Damaged(damage),
+                    Err(error) => {
+                        ReadError::Corrupt(format!("{}: {error}", self.shared.env.dir().display()))
+                    }
+                }
             }
             _ => ReadError::Fault(self.shared.env.fault(error)),
         })
@@ -267,7 +288,9 @@ impl LogReader {
             }
             let scan = self.checked(segment.scan_for_timestamp(timestamp, start))?;
             let is_match = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
-            let found = self.find_record(scan, timestamp, is_match)?;
+            let found = self
+                .find_record(scan, timestamp, is_match)
+                .inspect_err(|error| suspect_if_corrupt(segment, error))?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -295,6 +318,7 @@ impl LogReader {
         };
         let scan = self.checked(segment.scan_from(offset))?;
         self.find_record(scan, timestamp, |at, _| at == timestamp)
+            .inspect_err(|error| suspect_if_corrupt(segment, error))
     }
 
     /// The first record that is `is_match`, in a batch whose largest timestamp is at least `timestamp`.
@@ -401,11 +425,21 @@ pub(crate) fn aborted_between(
 ) -> io::Result<Vec<AbortedTxn>> {
     let mut aborted = Vec::new();
     for segment in &segments[floor(segments, from)..] {
-        if segment.collect_aborted(from..to, &mut aborted)?.is_break() {
+        let collected = segment.collect_aborted(from..to, &mut aborted);
+        if collected
+            .map_err(|error| segment.txn_index_error(error))?
+            .is_break()
+        {
             break;
         }
     }
     Ok(aborted)
+}
+
+fn suspect_if_corrupt(segment: &Segment, error: &ReadError) {
+    if matches!(error, ReadError::Corrupt(_)) {
+        segment.suspect();
+    }
 }
 
 /// The last segment that begins at or before `offset`; the first one if there is none.

@@ -87,10 +87,19 @@ pub fn copy_some(
     if !slice.still_valid() {
         return Ok(0);
     }
-    let unreadable = |error: &dyn std::fmt::Display| CopyError::Unreadable(error.to_string());
+    let unreadable = |error: &dyn std::fmt::Display| {
+        from.suspect(offset);
+        CopyError::Unreadable(error.to_string())
+    };
     let bytes = Bytes::from(bytes.map_err(|error| unreadable(&error))?);
     let batches = check_replicated(bytes).map_err(|error| unreadable(&error))?;
-    let result = copy.append_as_follower(&batches, now)?;
+    let result = copy
+        .append_as_follower(&batches, now)
+        .inspect_err(|error| {
+            if matches!(error, AppendError::Refused(..)) {
+                from.suspect(offset);
+            }
+        })?;
     if let Some(flush) = result.and_then(|result| result.rolled) {
         flush.run().inspect_err(|fault| copy.flush_failed(fault))?;
         copy.finish_flush(&flush, now.mono);

@@ -89,6 +89,14 @@ impl Partition {
         })
     }
 
+    /// The followers that lack records of this leader, with the offsets of their last fetches.
+    pub fn followers_behind(&self) -> Vec<(BrokerId, Offset)> {
+        match &self.lock().role {
+            Role::Leader(leader) => leader.followers_behind(self.reader().log_end()),
+            Role::Follower(_) | Role::Offline => Vec::new(),
+        }
+    }
+
     /// Whether a replica is in the ISR, as this leader knows it.
     pub fn is_in_sync(&self, replica: BrokerId) -> bool {
         match &self.lock().role {

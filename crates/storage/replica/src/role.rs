@@ -284,6 +284,14 @@ impl Leader {
         readable.map(|(id, peer)| (*id, peer.log_end)).collect()
     }
 
+    /// The followers whose last fetch was below `log_end`, with its offset.
+    pub(crate) fn followers_behind(&self, log_end: Offset) -> Vec<(BrokerId, Offset)> {
+        let positions = self.peers.iter().map(|(id, peer)| (*id, peer.log_end));
+        positions
+            .filter(|(_, offset)| (Offset::ZERO..log_end).contains(offset))
+            .collect()
+    }
+
     /// The in-sync followers whose last fetch in this leader epoch was not beyond `offset`.
     pub(crate) fn followers_at(&self, offset: Offset) -> Vec<BrokerId> {
         let peers = self.peers.iter();

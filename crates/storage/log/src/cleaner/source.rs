@@ -12,6 +12,7 @@ pub(super) use crate::segment::scan::invalid;
 
 /// The position of a cleaning within one segment.
 pub(super) struct SegmentReader {
+    segment: Arc<Segment>,
     file: Arc<dyn File>,
     position: u32,
     end: u32,
@@ -20,8 +21,9 @@ pub(super) struct SegmentReader {
 }
 
 impl SegmentReader {
-    pub(super) fn new(segment: &Segment, position: u32) -> io::Result<SegmentReader> {
+    pub(super) fn new(segment: &Arc<Segment>, position: u32) -> io::Result<SegmentReader> {
         Ok(SegmentReader {
+            segment: Arc::clone(segment),
             file: segment.log_file()?,
             position,
             end: segment.size(),
@@ -37,6 +39,11 @@ impl SegmentReader {
     ///
     /// Errors: `InvalidData` if there is no valid batch.
     pub(super) fn next(&mut self, bytes_max: usize) -> io::Result<Vec<Batch>> {
+        self.read_batches(bytes_max)
+            .inspect_err(|error| self.segment.suspect_after(error))
+    }
+
+    fn read_batches(&mut self, bytes_max: usize) -> io::Result<Vec<Batch>> {
         // At least the header, which has the size of the first batch.
         let mut chunk = self.read(bytes_max.max(HEADER_BYTES))?;
         if let Some(size) = size_of_first(&chunk)

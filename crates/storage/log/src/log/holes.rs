@@ -7,8 +7,9 @@
 //! ([`gaps`](crate::log::gaps)) forbids. Every other gap is valid. `cleanup.policy` proves nothing: it can change, and a
 //! mirror or a restore leaves gaps in any topic.
 //!
-//! Only a read that has found no batch looks for a hole, so other reads and the opening of a log cost nothing more. A hole
-//! is always logged. Reads fail there only while another replica is in sync, because they would otherwise wait forever.
+//! Only a read that has found no batch looks for a hole, and the background scan does after a start. So other reads and
+//! the opening of a log cost nothing more. A hole is always reported. Reads fail there only while another replica is in
+//! sync, because they would otherwise wait forever.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use tracing::error;
 use super::Log;
 use crate::damage::{Damage, DamageKind, MANUAL_PAGE};
 use crate::error::ReadError;
-use crate::reader::LogReader;
+use crate::reader::{LogReader, floor};
 use crate::segment::Segment;
 
 /// What readers need in order to recognize a hole, and to decide whether to pass it.
@@ -89,6 +90,22 @@ impl LogReader {
             holes.extend(self.checked(self.find_hole(&pair[0], next_base - 1, next_base))?);
         }
         Ok(holes)
+    }
+
+    /// Reports the hole at the end of the closed segment with `offset`, if there is one. This reads its last headers.
+    pub fn probe_segment_end(&self, offset: Offset) {
+        let segments = self.shared.segments.load_full();
+        let [segment, next, ..] = &segments[floor(&segments, offset)..] else {
+            return;
+        };
+        if !segment.is_planned()
+            && self
+                .find_hole(segment, next.base() - 1, next.base())
+                .is_err()
+        {
+            segment.suspect();
+        }
+        segment.close_synced_files();
     }
 
     /// Decides whether a read from `offset` may continue at `next_base`, after it has found no batch in `segment`.

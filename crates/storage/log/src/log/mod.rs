@@ -1,16 +1,19 @@
 //! The log of one partition, as its writer uses it. The owner holds the partition's lock during each call.
 
 mod append;
+mod check;
 mod close;
 mod deferred;
 mod delete;
 mod duplicates;
+mod findings;
 mod flush;
 mod gaps;
 mod holes;
 pub(crate) mod kept_tails;
 mod open;
 mod proven_start;
+mod rebuilt_indexes;
 mod recover;
 mod replace;
 mod roll;
@@ -38,6 +41,7 @@ use crate::producers::{ProducerEntry, ProducerState};
 use crate::reader::LogReader;
 use crate::segment::{Appender, Env, Segment};
 pub use append::LogAppended;
+pub use check::{CheckOutcome, SegmentCheck};
 pub use close::{Closed, Unsynced};
 pub use delete::{Dropped, RetentionResult};
 pub use flush::Flush;
@@ -63,6 +67,7 @@ pub(crate) struct Shared {
     pub unflushed: Unflushed,
     pub holes: HoleRules,
     tiers: Tiers,
+    stored_findings: Mutex<findings::FileState>,
     log_start: AtomicI64,
     /// The records from here to `log_start` were lost, not deleted ([`proven_start`]). It is usually the largest offset.
     missing_from: AtomicI64,

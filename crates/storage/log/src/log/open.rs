@@ -23,12 +23,12 @@ mod files;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use milena_base::{Instant, Now, Offset, Plant, TopicPartition, Uuid, planted, reached};
-use milena_disk::{Disk, Generation, read_all};
+use milena_disk::{Disk, Generation, is_unreadable, read_all};
 
 use crate::checkpoint::parse_epochs;
 use crate::epochs::LeaderEpochs;
@@ -177,6 +177,9 @@ impl LogLoader<'_> {
         let log = loader.finish(partition, next, topic_id)?;
         let mut log = log.into_log(options, now.mono);
         log.kept_tails = listing.kept_tails;
+        if listing.has_findings {
+            log.restore_findings();
+        }
         Ok((log, opened))
     }
 
@@ -202,7 +205,10 @@ impl LogLoader<'_> {
     fn load_epochs(&mut self, listing: &Listing) -> io::Result<()> {
         let path = self.env.dir().join(LEADER_EPOCH_CHECKPOINT);
         let text = match listing.epochs_len {
-            Some(1..) => read_all(&*self.env.disk, &path, TEXT_BYTES_MAX)?,
+            Some(1..) => match read_all(&*self.env.disk, &path, TEXT_BYTES_MAX) {
+                Err(error) if is_unreadable(&error) => None,
+                text => text?,
+            },
             _ => None,
         };
         let parsed = text
@@ -386,7 +392,7 @@ impl LogLoader<'_> {
         if !is_within || self.hints.clean || self.producers.is_some() {
             return Ok(None);
         }
-        if self.unindexed.contains(&base) {
+        if self.unindexed.contains(&base) || !self.segments[index].are_indexes_readable(u64::MAX)? {
             // If this recovery is interrupted, the next one must not use a half-written index. Without the snapshot, it
             // begins at the start of the segment.
             let start = self.start();
@@ -443,8 +449,8 @@ impl LogLoader<'_> {
     fn find_end(&mut self) -> io::Result<Offset> {
         if let Some(last) = self.segments.last() {
             let next = match last.read_next_offset(last.size())? {
-                Some(next) => next,
-                None => {
+                Some(next) if last.are_indexes_readable(1)? => next,
+                _ => {
                     self.recover_at(self.segments.len() - 1, false)?;
                     self.segments[self.segments.len() - 1].next_offset()
                 }
@@ -547,6 +553,7 @@ impl LogLoader<'_> {
             unflushed,
             holes: HoleRules::new(self.gaps_allowed_to),
             tiers: self.tiers(start, local_start),
+            stored_findings: Mutex::default(),
             env: Arc::clone(&self.env),
             partition,
             segments: ArcSwap::from_pointee(self.segments),

@@ -77,6 +77,7 @@ impl Log {
             return;
         }
         self.shared.missing_from.store(offset.0, Ordering::Release);
+        self.shared.env.was_suspected.store(true, Ordering::Release);
         warn!(
             "{} lacks the offsets {offset} to {}, which neither retention nor DeleteRecords has removed. Other replicas \
              keep them, but consumers cannot read them while this one leads. See {MANUAL_PAGE}.",

@@ -6,16 +6,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_base::Offset;
-use milena_disk::FileSlice;
+use milena_disk::{FileSlice, is_unreadable};
 
 use super::Shared;
 use super::snapshots::read_snapshot;
 use crate::error::ReadError;
-use crate::names::FileKind;
-use crate::reader::{LogReader, end_below, floor};
+use crate::reader::{LogReader, Slice, end_below, floor};
 use crate::segment::Segment;
 use crate::segment::scan::HEADER_BYTES;
-use crate::verify::{Indexes, SegmentContext, Verified, Verifier};
+use crate::verify::{Indexes, OpenTransactions, SegmentContext, Verified, Verifier};
+
+/// The size of a read by a caller that does not need the bytes.
+const READ_BYTES: u32 = 256 << 10;
 
 /// The verification of one segment. Call [`SegmentScan::step`] until it returns `None`, and then
 /// [`SegmentScan::finish`].
@@ -126,6 +128,43 @@ impl LogReader {
         })
     }
 
+    /// Verifies and reports the batches of a segment at once.
+    pub(crate) fn verify_batches(&self, base: Offset) -> Result<(), ReadError> {
+        let mut scan = self.scan_batches(base.max(self.local_start())..Offset::MAX)?;
+        while scan.step(READ_BYTES)?.is_some() {}
+        scan.finish().map(drop)
+    }
+
+    /// Verifies the batches that a fetch of `bytes_max` bytes from `offset` gets, and makes their segment suspect if
+    /// that fails. Returns their size.
+    pub fn probe_fetch(&self, offset: Offset, bytes_max: u32) -> u32 {
+        // A read that fails has reported that itself.
+        let Ok(slice) = self.read(offset, bytes_max, Offset::MAX, true) else {
+            return 0;
+        };
+        let segments = self.shared.segments.load_full();
+        let segment = &segments[floor(&segments, slice.segment_base)];
+        if self.verify_slice(segment, &slice).is_err() {
+            segment.suspect();
+        }
+        slice.len()
+    }
+
+    fn verify_slice(&self, segment: &Arc<Segment>, slice: &Slice) -> Result<(), ReadError> {
+        let taken_at = self.shared.generation.current();
+        let (end, size) = segment.end();
+        let mut context = self.shared.context_of(segment, end);
+        context.segment = None;
+
+        // The last batch of a slice may be incomplete, so the verifier gets the rest of the segment.
+        let mut scan =
+            self.scan_positions(segment, context, slice.position.min(size)..size, taken_at)?;
+        scan.end_offset = end.min(self.log_end());
+        scan.unread = scan.unread.head(slice.len());
+        while scan.step(READ_BYTES)?.is_some() {}
+        Ok(())
+    }
+
     fn scan_positions(
         &self,
         segment: &Segment,
@@ -164,24 +203,38 @@ impl Shared {
         segment: &Segment,
         context: &mut SegmentContext,
     ) -> io::Result<Indexes> {
-        let indexes = Indexes {
-            offsets: segment.read_index(FileKind::OffsetIndex)?.into(),
-            times: segment.read_index(FileKind::TimeIndex)?.into(),
-            transactions: segment.read_index(FileKind::TxnIndex)?.into(),
-        };
-        context.indexes = Some(indexes.clone());
-
-        for producer in read_snapshot(&self.env, segment.base())?.unwrap_or_default() {
-            if let Some(first) = producer
-                .txn_first_offset
-                .filter(|first| self.has_records_at(*first))
-            {
-                context
-                    .open_transactions
-                    .insert(producer.producer_id, first);
-            }
-        }
+        let indexes = Indexes::read(|kind| match segment.read_index(kind) {
+            Err(error) if is_unreadable(&error) => Ok(None),
+            bytes => bytes.map(Some),
+        })?;
+        let open = self.transactions_open_at(segment.base())?;
+        self.set_indexes(context, indexes.clone(), open.unwrap_or_default());
         Ok(indexes)
+    }
+
+    pub(super) fn set_indexes(
+        &self,
+        context: &mut SegmentContext,
+        indexes: Indexes,
+        mut open: OpenTransactions,
+    ) {
+        open.retain(|_, first| self.has_records_at(*first));
+        context.open_transactions = open;
+        context.indexes = Some(indexes);
+    }
+
+    /// The transactions that are open where a segment begins. `None` if that is unknown, because it has no snapshot.
+    pub(super) fn transactions_open_at(
+        &self,
+        base: Offset,
+    ) -> io::Result<Option<OpenTransactions>> {
+        let Some(producers) = read_snapshot(&self.env, base)? else {
+            return Ok((base <= self.log_start()).then(OpenTransactions::new));
+        };
+        let open = producers
+            .iter()
+            .filter_map(|producer| Some((producer.producer_id, producer.txn_first_offset?)));
+        Ok(Some(open.collect()))
     }
 
     /// Whether the batch that was appended at `offset` is known to have records still. Compaction removes aborted ones,

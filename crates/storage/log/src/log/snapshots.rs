@@ -61,6 +61,7 @@ pub(crate) fn read_snapshot(env: &Env, offset: Offset) -> io::Result<Option<Vec<
     let bytes =
         match env.with_dir_locked(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            Err(error) if milena_disk::is_unreadable(&error) => None,
             other => other?,
         };
     Ok(bytes.and_then(|bytes| parse_snapshot(&bytes).ok()))

@@ -140,7 +140,7 @@ impl Segment {
             };
             if self.raise_date(entry)? {
                 check.is_index_suspect = true;
-                self.report(&self.damage(DamageKind::TimeIndex, self.base..self.next_offset()));
+                self.report_index(DamageKind::TimeIndex);
             }
             if batch.end() - start >= bytes_max {
                 check.progress = Progress::CheckedTo(batch.end());

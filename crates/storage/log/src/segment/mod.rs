@@ -1,6 +1,7 @@
 //! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without the
 //! partition's lock.
 
+mod condition;
 mod date;
 mod indexed;
 mod offset_index;
@@ -9,11 +10,10 @@ pub(crate) mod scan;
 mod search;
 mod time_index;
 mod txn_index;
+mod unreadable;
 mod write;
 
-use std::collections::BTreeSet;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -21,10 +21,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use milena_base::{Offset, Plant, Timestamp, planted};
 use milena_disk::{CachedFile, Disk, File, OpenMode, open_empty};
 
-use crate::damage::{Damage, DamageKind, MANUAL_PAGE};
+use crate::damage::DamageKind;
 use crate::error::Fault;
 use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
+use condition::Condition;
+pub(crate) use condition::Status;
 use date::DateCheck;
 use offset_index::OffsetIndex;
 pub use offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry, parse_offset_index};
@@ -40,6 +42,8 @@ pub(crate) use write::{AppendedBatch, Appender, Recovered};
 pub(crate) struct Env {
     pub disk: Arc<dyn Disk>,
     dir: RwLock<Arc<Path>>,
+    /// Whether any segment has been suspect since the log was opened.
+    pub was_suspected: AtomicBool,
 }
 
 impl Env {
@@ -47,6 +51,7 @@ impl Env {
         Env {
             disk,
             dir: RwLock::new(Arc::from(dir)),
+            was_suspected: AtomicBool::new(false),
         }
     }
 
@@ -118,8 +123,8 @@ pub(crate) struct Segment {
     txns_file: CachedFile,
     /// This lock is taken before that of `times`.
     date: Mutex<DateCheck>,
-    /// The kinds of damage that were logged.
-    reported: Mutex<BTreeSet<DamageKind>>,
+    /// No other lock is taken while this one is held.
+    condition: Mutex<Condition>,
 }
 
 /// A batch in a segment's file.
@@ -154,7 +159,7 @@ impl Segment {
             txns_len: AtomicU32::new(lens.txn_index as u32),
             txns_file: CachedFile::default(),
             date: Mutex::new(DateCheck::new(lens.log == 0)),
-            reported: Mutex::default(),
+            condition: Mutex::default(),
         };
         segment.set_end(next, lens.log as u32);
         segment
@@ -250,19 +255,24 @@ impl Segment {
 
     /// Size of the offset index and of the time index.
     pub(crate) fn index_bytes(&self) -> (u64, u64) {
-        let times = u64::from(self.times().count()) * TIME_ENTRY_BYTES as u64;
-        (self.offsets.len_bytes(), times)
+        (
+            self.index_len(FileKind::OffsetIndex),
+            self.index_len(FileKind::TimeIndex),
+        )
+    }
+
+    /// The size of all entries of an index, with those that are only in memory.
+    pub(crate) fn index_len(&self, kind: FileKind) -> u64 {
+        match kind {
+            FileKind::OffsetIndex => self.offsets.len_bytes(),
+            FileKind::TimeIndex => u64::from(self.times().count()) * TIME_ENTRY_BYTES as u64,
+            _ => self.txns_len.load(Ordering::Acquire).into(),
+        }
     }
 
     /// The entries of one of a closed segment's indexes, in the file's format.
     pub(crate) fn read_index(&self, kind: FileKind) -> io::Result<Vec<u8>> {
-        let length = match kind {
-            FileKind::OffsetIndex => self.offsets.len_bytes(),
-            FileKind::TimeIndex => {
-                u64::from(self.loaded_times()?.count()) * TIME_ENTRY_BYTES as u64
-            }
-            _ => self.txns_len.load(Ordering::Acquire).into(),
-        };
+        let length = self.index_len(kind);
         let mut bytes = vec![0; length as usize];
         if length > 0 {
             let file = self.get_or_open(kind, || self.open(kind))?;
@@ -339,7 +349,7 @@ impl Segment {
         self.open_as(kind, OpenMode::ReadWrite)
     }
 
-    fn open_as(&self, kind: FileKind, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+    pub(crate) fn open_as(&self, kind: FileKind, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.env.with_dir_locked(|dir| {
             if self.is_planned() {
                 self.create_planned_files(dir)?;
@@ -388,7 +398,7 @@ impl Segment {
     fn loaded_times(&self) -> io::Result<MutexGuard<'_, TimeIndex>> {
         let mut times = self.times();
         if !times.is_loaded() {
-            times.load(&*self.times_file()?)?;
+            self.load_times(&mut times)?;
         }
         Ok(times)
     }
@@ -401,6 +411,11 @@ impl Segment {
         {
             return Ok(Some(batch));
         }
+        self.find_in_file(offset, end)
+            .inspect_err(|error| self.suspect_after(error))
+    }
+
+    fn find_in_file(&self, offset: Offset, end: u32) -> io::Result<Option<FoundBatch>> {
         let mut scan = self.scan_near(offset, end)?;
         while let Some(batch) = scan.next()? {
             if batch.last_offset >= offset {
@@ -410,6 +425,9 @@ impl Segment {
                     size: batch.size,
                 }));
             }
+        }
+        if scan.position() < end {
+            self.suspect();
         }
         Ok(None)
     }
@@ -422,7 +440,8 @@ impl Segment {
         }
 
         let relative = (offset - self.base).min(i64::from(i32::MAX)) as u32;
-        let entry = self.index_entry(self.offsets.floor(relative, || self.offsets_file()))?;
+        let entry = self.offsets.floor(relative, || self.offsets_file());
+        let entry = self.index_entry(DamageKind::OffsetIndex, entry)?;
         let file = self.log_file()?;
         if let Some(entry) = entry.filter(|entry| entry.position < end) {
             let scan = Scan::small(Arc::clone(&file), entry.position, end);
@@ -433,21 +452,14 @@ impl Segment {
         Ok(Scan::small(file, 0, end))
     }
 
-    /// Ignores an entry that is missing because the index has become shorter.
-    fn index_entry<T>(&self, entry: io::Result<Option<T>>) -> io::Result<Option<T>> {
-        match entry {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-            other => other,
-        }
-    }
-
     /// The offset after the last batch of a file with `size` bytes. The search begins at the last index entry. `None`
     /// if the index or the end of the file is damaged.
     pub(crate) fn read_next_offset(&self, size: u32) -> io::Result<Option<Offset>> {
         if size == 0 {
             return Ok((self.offsets.count() == 0).then_some(self.base));
         }
-        let last = self.index_entry(self.offsets.last(|| self.offsets_file()))?;
+        let last = self.offsets.last(|| self.offsets_file());
+        let last = self.index_entry(DamageKind::OffsetIndex, last)?;
         let start = last.map_or(0, |entry| entry.position);
         if start >= size || last.is_none() && self.offsets.count() > 0 {
             return Ok(None);
@@ -478,18 +490,6 @@ impl Segment {
         self.set_end(next, self.size());
     }
 
-    pub(crate) fn damage(&self, kind: DamageKind, offsets: Range<Offset>) -> Damage {
-        Damage::new(&self.env.dir(), self.base, kind, offsets)
-    }
-
-    /// Logs the first finding of each kind. All damage that is found in a segment is reported here.
-    pub(crate) fn report(&self, damage: &Damage) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if reported.insert(damage.kind) {
-            tracing::warn!("Found damage in {damage}. See {MANUAL_PAGE}.");
-        }
-    }
-
     /// The time of the last write to the log file.
     pub(crate) fn written_at(&self) -> io::Result<Timestamp> {
         let stat = self.env.disk.stat(&self.path(FileKind::Log))?;
@@ -506,7 +506,8 @@ impl Segment {
             return self.scan_from(from);
         }
         let times = self.loaded_times()?;
-        let entry = self.index_entry(times.floor(timestamp, || self.times_file()))?;
+        let entry = times.floor(timestamp, || self.times_file());
+        let entry = self.index_entry(DamageKind::TimeIndex, entry)?;
         drop(times);
         let near = entry.map_or(self.base, |entry| entry.offset(self.base));
         self.scan_from(near.max(from))
@@ -527,7 +528,8 @@ impl Segment {
     pub(crate) fn upper_bound_at(&self, position: u64) -> io::Result<Option<Offset>> {
         let entry = self
             .offsets
-            .first_at_position(position, || self.offsets_file())?;
+            .first_at_position(position, || self.offsets_file());
+        let entry = self.index_entry(DamageKind::OffsetIndex, entry)?;
         Ok(entry.map(|entry| entry.offset(self.base)))
     }
 

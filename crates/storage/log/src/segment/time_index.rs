@@ -115,6 +115,12 @@ impl TimeIndex {
         Ok(())
     }
 
+    /// Continues without the last entry, which cannot be read.
+    pub(crate) fn skip_load(&mut self) {
+        self.last = Some(None);
+        self.largest = Some(None);
+    }
+
     /// The largest timestamp so far. Call [`TimeIndex::load`] before.
     pub(crate) fn largest(&self) -> Option<TimeEntry> {
         self.largest.flatten()

@@ -295,6 +295,7 @@ impl Segment {
         // The lock keeps a concurrent lookup from dating the segment by a removed batch.
         let mut date_check = self.date_check();
         date_check.restart();
+        self.truncate_findings(offset);
 
         let (next, size) = self.end();
         let position = match self.find(offset, size)? {
@@ -416,6 +417,7 @@ impl Segment {
         }
         unless_full(self.seal())?;
         self.mark_indexes_written();
+        self.clear_findings();
         Ok(Recovered {
             checked: length - u64::from(start.position),
             cut_off: length - u64::from(end),
@@ -474,8 +476,12 @@ impl Segment {
         }
         let file = self.txns_file()?;
         self.txns_file.mark_written();
-        let mut bytes = vec![0; length];
-        file.read_exact_at(&mut bytes, 0)?;
+        // An index that is rebuilt as a whole may be unreadable.
+        let mut bytes = Vec::new();
+        if from > self.base {
+            bytes.resize(length, 0);
+            file.read_exact_at(&mut bytes, 0)?;
+        }
         let retained_bytes = valid_txns_below(from, &bytes) * TXN_ENTRY_BYTES;
         self.txns_len
             .store(retained_bytes as u32, Ordering::Release);

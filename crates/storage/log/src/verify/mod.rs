@@ -16,6 +16,7 @@ mod indexes;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,11 +26,18 @@ use milena_base::{Epoch, Offset, Timestamp};
 
 use crate::damage::{Damage, DamageKind};
 use crate::epochs::LeaderEpochs;
-use crate::segment::Segment;
+use crate::names::FileKind;
 use crate::segment::scan::BatchView;
+use crate::segment::{Segment, TXN_ENTRY_BYTES};
 use batches::BatchSplitter;
 use indexes::IndexCheck;
-use transactions::TransactionCheck;
+use transactions::{TransactionCheck, TxnIndexBuilder};
+
+/// The first offset of each open transaction, by producer id.
+pub(crate) type OpenTransactions = BTreeMap<i64, Offset>;
+
+/// Stands for an index that cannot be read. It is malformed in all three formats.
+const MALFORMED_INDEX: &[u8] = &[0xff; TXN_ENTRY_BYTES];
 
 /// What a log knows about a part of one of its segments.
 #[derive(Clone, Debug)]
@@ -44,8 +52,11 @@ pub struct SegmentContext {
     pub(crate) epochs: Arc<LeaderEpochs>,
     /// `None` if only the batches are verified.
     pub(crate) indexes: Option<Indexes>,
-    /// The first offsets of the transactions that are known to be open before the first batch, by producer id.
-    pub(crate) open_transactions: BTreeMap<i64, Offset>,
+    /// The transactions that are known to have records before the first batch.
+    pub(crate) open_transactions: OpenTransactions,
+    /// Whether the start offsets of the leader epochs are verified too. A wrong one does not make the batches unfit for
+    /// an upload.
+    pub(crate) checks_epoch_starts: bool,
 }
 
 /// The contents of the index files. A missing file is empty.
@@ -54,6 +65,22 @@ pub(crate) struct Indexes {
     pub offsets: Bytes,
     pub times: Bytes,
     pub transactions: Bytes,
+}
+
+impl Indexes {
+    /// `read` returns `None` for an index that cannot be read, which then counts as damaged.
+    pub(crate) fn read(
+        read: impl Fn(FileKind) -> io::Result<Option<Vec<u8>>>,
+    ) -> io::Result<Indexes> {
+        let content = |kind| -> io::Result<Bytes> {
+            Ok(read(kind)?.map_or(Bytes::from_static(MALFORMED_INDEX), Bytes::from))
+        };
+        Ok(Indexes {
+            offsets: content(FileKind::OffsetIndex)?,
+            times: content(FileKind::TimeIndex)?,
+            transactions: content(FileKind::TxnIndex)?,
+        })
+    }
 }
 
 impl SegmentContext {
@@ -67,6 +94,7 @@ impl SegmentContext {
             epochs: Arc::default(),
             indexes: None,
             open_transactions: BTreeMap::new(),
+            checks_epoch_starts: false,
         }
     }
 
@@ -85,7 +113,7 @@ impl SegmentContext {
     }
 }
 
-/// The result for a segment whose batches and transaction index are sound.
+/// The result for a segment whose batches are sound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
     /// −1 if no batch has a timestamp.
@@ -94,6 +122,8 @@ pub struct Verified {
     pub offset_index: Option<RebuiltIndex>,
     /// Set if the time index is damaged.
     pub time_index: Option<RebuiltIndex>,
+    /// Set if the transaction index is damaged, and the verifier can rebuild it. Otherwise, that damage is an error.
+    pub(crate) txn_index: Option<RebuiltIndex>,
 }
 
 /// A damaged index, and a replacement in the file's format.
@@ -110,6 +140,7 @@ pub struct Verifier {
     previous: Option<BatchView>,
     max_timestamp: Timestamp,
     indexes: Option<(IndexCheck, TransactionCheck)>,
+    rebuilt_txns: Option<TxnIndexBuilder>,
 }
 
 impl Verifier {
@@ -127,7 +158,13 @@ impl Verifier {
             previous: None,
             max_timestamp: Timestamp::NONE,
             indexes,
+            rebuilt_txns: None,
         }
+    }
+
+    /// Builds a replacement for the transaction index. `open` has all transactions that precede the first batch.
+    pub(crate) fn rebuild_txn_index(&mut self, open: OpenTransactions) {
+        self.rebuilt_txns = Some(TxnIndexBuilder::new(open));
     }
 
     /// Checks the next bytes of the log file.
@@ -156,16 +193,20 @@ impl Verifier {
             max_timestamp: self.max_timestamp,
             offset_index: None,
             time_index: None,
+            txn_index: None,
         };
         if let Some((indexes, transactions)) = self.indexes {
             let report = |kind| self.context.report(kind, self.context.offsets.start);
-            if !transactions.is_well_formed() {
-                return Err(report(DamageKind::TxnIndex));
-            }
             let rebuilt = |kind, bytes| RebuiltIndex {
                 damage: report(kind),
                 bytes,
             };
+            if !transactions.is_sound() {
+                let builder = self
+                    .rebuilt_txns
+                    .ok_or_else(|| report(DamageKind::TxnIndex))?;
+                verified.txn_index = Some(rebuilt(DamageKind::TxnIndex, builder.into_bytes()));
+            }
             let (offsets, times) = indexes.into_replacements();
             verified.offset_index = offsets.map(|bytes| rebuilt(DamageKind::OffsetIndex, bytes));
             verified.time_index = times.map(|bytes| rebuilt(DamageKind::TimeIndex, bytes));
@@ -173,7 +214,8 @@ impl Verifier {
         Ok(verified)
     }
 
-    fn next_offset(&self) -> Offset {
+    /// The offset after the last sound batch.
+    pub(crate) fn next_offset(&self) -> Offset {
         self.previous
             .map_or(self.context.offsets.start, |batch| batch.last_offset + 1)
     }
@@ -196,20 +238,44 @@ impl Verifier {
             // A base offset that is too high shows only at the next batch, so the place is not known.
             return Err(self.context.report(DamageKind::OffsetOrder, first));
         }
-        if !self.is_epoch_possible(&batch) {
+        if !self.is_epoch_possible(&batch) || self.contradicts_epoch_start(&batch) {
             let from = self.previous.map_or(first, |previous| previous.base_offset);
             return Err(self.context.report(DamageKind::LeaderEpoch, from));
         }
 
         if let Some((indexes, transactions)) = &mut self.indexes {
             indexes.add(&batch, next);
-            if let Err(from) = transactions.add(&batch, self.splitter.first_record_bytes()) {
+            let records = self.splitter.first_record_bytes();
+            let checked = transactions.add(&batch, records);
+            if let Some(builder) = &mut self.rebuilt_txns {
+                builder.add(&batch, records);
+            } else if let Err(from) = checked {
                 return Err(self.context.report(DamageKind::TxnIndex, from));
             }
         }
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
         self.previous = Some(batch);
         Ok(())
+    }
+
+    /// Whether the batch precedes the start of its own epoch, or another epoch starts with it.
+    fn contradicts_epoch_start(&self, batch: &BatchView) -> bool {
+        if !self.context.checks_epoch_starts || batch.leader_epoch == Epoch::NONE {
+            return false;
+        }
+        let entries = self.context.epochs.entries();
+        let started = entries.partition_point(|entry| entry.start_offset <= batch.last_offset);
+        let Some(entry) = entries[..started].last() else {
+            return false;
+        };
+
+        let is_early = entries
+            .get(started)
+            .is_some_and(|next| next.epoch == batch.leader_epoch);
+        // The first entry moves with the log start offset, and can thereby pass an epoch that the checkpoint lacks.
+        let is_exact = started > 1 || entry.start_offset == Offset::ZERO;
+        let is_first_of_entry = is_exact && entry.start_offset == batch.base_offset;
+        is_early || (is_first_of_entry && entry.epoch != batch.leader_epoch)
     }
 
     /// The checkpoint can lack epochs, for example after a change of the message format. So an epoch only has to lie

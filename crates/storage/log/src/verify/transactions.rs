@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use milena_base::Offset;
 
-use super::SegmentContext;
+use super::{OpenTransactions, SegmentContext};
 use crate::marker;
 use crate::segment::scan::BatchView;
 use crate::segment::{AbortedTxn, parse_txn_index};
@@ -21,6 +22,7 @@ pub(super) struct TransactionCheck {
     open: BTreeMap<i64, Offset>,
     /// The offset of each producer's last commit marker.
     committed: BTreeMap<i64, Offset>,
+    has_wrong_entry: bool,
 }
 
 impl TransactionCheck {
@@ -36,11 +38,12 @@ impl TransactionCheck {
             log_start: context.log_start,
             open: context.open_transactions.clone(),
             committed: BTreeMap::new(),
+            has_wrong_entry: false,
         }
     }
 
-    pub(super) fn is_well_formed(&self) -> bool {
-        self.entries.is_some()
+    pub(super) fn is_sound(&self) -> bool {
+        self.entries.is_some() && !self.has_wrong_entry
     }
 
     /// Checks the next batch, whose records begin with `records`. An error is the first offset of the transaction that
@@ -77,6 +80,51 @@ impl TransactionCheck {
             self.committed.insert(batch.producer_id, batch.base_offset);
             entry.is_none()
         };
+        self.has_wrong_entry |= !is_sound;
         if is_sound { Ok(()) } else { Err(first) }
+    }
+}
+
+/// Builds a transaction index in memory, in the format of its file.
+pub(super) struct TxnIndexBuilder {
+    open: OpenTransactions,
+    entries: Vec<u8>,
+}
+
+impl TxnIndexBuilder {
+    pub(super) fn new(open: OpenTransactions) -> TxnIndexBuilder {
+        TxnIndexBuilder {
+            open,
+            entries: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, batch: &BatchView, records: &[u8]) {
+        if !batch.is_transactional() {
+            return;
+        }
+        if !batch.is_control() {
+            self.open
+                .entry(batch.producer_id)
+                .or_insert(batch.base_offset);
+            return;
+        }
+
+        if let Some(first_offset) = self.open.remove(&batch.producer_id)
+            && marker::parse(records).is_some_and(|marker| marker.abort)
+        {
+            let first_unstable = self.open.values().copied().min();
+            let txn = AbortedTxn {
+                producer_id: batch.producer_id,
+                first_offset,
+                last_offset: batch.base_offset,
+                last_stable_offset: first_unstable.unwrap_or(batch.last_offset + 1),
+            };
+            self.entries.extend(txn.to_bytes());
+        }
+    }
+
+    pub(super) fn into_bytes(self) -> Bytes {
+        self.entries.into()
     }
 }

@@ -10,7 +10,8 @@ use milena_disk::DirEntry;
 use crate::log::gaps::gaps_allowed_by;
 use crate::log::kept_tails::KeptTail;
 use crate::names::{
-    CLEANED, DELETED, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, SWAP, leading_offset,
+    CLEANED, DELETED, FINDINGS, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, SWAP,
+    leading_offset,
 };
 use crate::segment::scan::{Scan, Step};
 use crate::segment::{Env, FileLens, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES};
@@ -22,6 +23,7 @@ pub(super) struct Listing {
     pub kept_tails: Vec<KeptTail>,
     pub epochs_len: Option<u64>,
     pub metadata_len: Option<u64>,
+    pub has_findings: bool,
     /// The offset up to which gaps are allowed, if there is a gap marker file.
     pub gaps_allowed_to: Option<Offset>,
 }
@@ -82,6 +84,7 @@ fn add_entry(
         },
         None if entry.name == LEADER_EPOCH_CHECKPOINT => listing.epochs_len = Some(entry.len),
         None if entry.name == PARTITION_METADATA => listing.metadata_len = Some(entry.len),
+        None if entry.name == FINDINGS => listing.has_findings = true,
         None => listing.kept_tails.extend(KeptTail::parse(&entry.name)),
     }
 }

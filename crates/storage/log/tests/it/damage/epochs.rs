@@ -5,7 +5,7 @@ use milena_testkit::layout::{self, low_byte};
 
 use super::*;
 
-fn five_batches() -> Stopped {
+pub(super) fn five_batches() -> Stopped {
     Stopped::after(|log| {
         for _ in 0..5 {
             append(log, batch(2, 20, START));

@@ -1,5 +1,6 @@
 //! Damage to the files of a stopped log: what finds it, and what it must not delete.
 
+mod checks;
 mod dates;
 mod epochs;
 mod holes;
@@ -22,7 +23,7 @@ const START: i64 = 1_000_000;
 const RETENTION_MS: i64 = 10_000;
 
 /// The files of a log that was closed cleanly.
-struct Stopped(LogFixture);
+struct Stopped(LogFixture, SimDisk);
 
 impl Stopped {
     /// Segments at 0, 10 and 20 with five batches of two records each, and an empty one at 30.
@@ -43,11 +44,12 @@ impl Stopped {
             retention_ms: Some(RETENTION_MS),
             ..LogOptions::default()
         };
-        let fixture = LogFixture::simulated(&SimDisk::new(1), options);
+        let disk = SimDisk::new(1);
+        let fixture = LogFixture::simulated(&disk, options);
         let mut log = fixture.open_new();
         write(&mut log);
         log.close_cleanly(at(START)).unwrap();
-        Stopped(fixture)
+        Stopped(fixture, disk)
     }
 
     fn path(&self, kind: FileKind, base: i64) -> PathBuf {
@@ -117,6 +119,13 @@ pub fn assert_sound(reader: &LogReader, context: &str) {
     assert_eq!(findings(reader, 1_000), [], "{context}");
     assert_eq!(reader.find_holes().unwrap(), [], "{context}");
     assert_eq!(reader.missing_start(), None, "{context}");
+    for (base, _) in reader.segment_sizes() {
+        assert!(
+            checks::run_check(reader, base).is_sound(),
+            "{context}: segment {base}"
+        );
+    }
+    assert_eq!(reader.findings(), [], "{context}");
 }
 
 /// Looks for false alarms in what another release has written. It changes the directories, so name copies.

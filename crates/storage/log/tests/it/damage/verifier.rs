@@ -120,7 +120,7 @@ fn wrong_offset_and_time_indexes_are_found() {
 }
 
 /// Segment 0 has a committed and an aborted transaction, and the record of one whose abort marker is in segment 5.
-fn with_transactions() -> Stopped {
+pub(super) fn with_transactions() -> Stopped {
     Stopped::after(|log| {
         for sequence in 0..3 {
             append(log, producer_batch(1, 0, sequence, 1, true));

@@ -1,0 +1,217 @@
+//! The findings of a log, and the file that keeps them across restarts.
+//!
+//! The file is in the partition's directory, so it leaves with a replica that is deleted or set aside, and never
+//! describes a new copy. It exists only while there are findings. An operator or another release may change the segments
+//! while the broker is stopped, so a restored finding is unconfirmed until its segment is checked again.
+
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
+
+use milena_base::Offset;
+use milena_disk::{read_all, replace};
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::open::TEXT_BYTES_MAX;
+use super::{Log, Shared};
+use crate::damage::{Damage, DamageKind};
+use crate::error::Fault;
+use crate::names::FINDINGS;
+use crate::reader::{LogReader, floor};
+use crate::segment::{Segment, Status, remove_files};
+
+const VERSION: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct FindingsFile {
+    version: u32,
+    findings: Vec<Entry>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// The base offset of the segment.
+    segment: i64,
+    kind: DamageKind,
+    first_offset: i64,
+    end_offset: i64,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum FileState {
+    #[default]
+    Absent,
+    Holds(Vec<Entry>),
+}
+
+impl LogReader {
+    /// False if the log has had no finding and no suspect segment since it was opened. This takes no lock.
+    pub fn was_suspected(&self) -> bool {
+        self.shared.env.was_suspected.load(Ordering::Acquire)
+    }
+
+    /// Requests a check of the segment that holds `offset`. A caller that cannot parse a slice calls this.
+    pub fn suspect(&self, offset: Offset) {
+        // At a gap, a read continues in the next segment.
+        let slice = self.read(offset, 0, Offset::MAX, false);
+        if let Ok(slice) = slice {
+            let segments = self.shared.segments.load();
+            segments[floor(&segments, slice.segment_base)].suspect();
+        }
+    }
+
+    /// The base offsets of the segments that wait for a check.
+    pub fn suspect_segments(&self) -> Vec<Offset> {
+        let segments = self.shared.segments.load();
+        let suspects = segments
+            .iter()
+            .filter(|segment| segment.condition().status == Status::Suspect);
+        suspects.map(|segment| segment.base()).collect()
+    }
+
+    /// The known damage, in the order of the segments.
+    pub fn findings(&self) -> Vec<Damage> {
+        let dir = self.shared.env.dir();
+        let damage =
+            |entry: Entry| Damage::new(&dir, Offset(entry.segment), entry.kind, entry.offsets());
+        self.entries().into_iter().map(damage).collect()
+    }
+
+    /// Whether the log has confirmed damage that only a copy from another replica removes.
+    pub fn needs_repair(&self) -> bool {
+        let is_damaged = |segment: &Segment| {
+            let status = segment.condition().status;
+            status == Status::Damaged && !self.entries_of(segment).is_empty()
+        };
+        self.missing_start().is_some()
+            || self
+                .shared
+                .segments
+                .load()
+                .iter()
+                .any(|segment| is_damaged(segment))
+    }
+
+    /// Writes or removes the file of the findings, if they have changed. This waits for the disk.
+    pub fn store_findings(&self) -> Result<(), Fault> {
+        let entries = self.entries();
+        let current = if entries.is_empty() {
+            FileState::Absent
+        } else {
+            FileState::Holds(entries)
+        };
+
+        let mut stored = self.shared.lock_stored_findings();
+        if *stored != current {
+            self.shared
+                .write_findings(&current)
+                .map_err(|error| self.shared.env.fault(error))?;
+            *stored = current;
+        }
+        Ok(())
+    }
+
+    fn entries(&self) -> Vec<Entry> {
+        let segments = self.shared.segments.load();
+        let start = self
+            .missing_start()
+            .map(|missing| Entry::new(&segments[0], missing.kind, &missing.offsets));
+        let in_segments = segments.iter().flat_map(|segment| self.entries_of(segment));
+        start.into_iter().chain(in_segments).collect()
+    }
+
+    /// Damage below the log start offset affects no record.
+    fn entries_of(&self, segment: &Segment) -> Vec<Entry> {
+        let condition = segment.condition();
+        let current = condition
+            .findings
+            .iter()
+            .filter(|(_, offsets)| offsets.end > self.log_start());
+        current
+            .map(|(kind, offsets)| Entry::new(segment, *kind, offsets))
+            .collect()
+    }
+}
+
+impl Entry {
+    fn new(segment: &Segment, kind: DamageKind, offsets: &Range<Offset>) -> Entry {
+        Entry {
+            segment: segment.base().0,
+            kind,
+            first_offset: offsets.start.0,
+            end_offset: offsets.end.0,
+        }
+    }
+
+    fn offsets(&self) -> Range<Offset> {
+        Offset(self.first_offset)..Offset(self.end_offset)
+    }
+}
+
+impl Shared {
+    fn lock_stored_findings(&self) -> MutexGuard<'_, FileState> {
+        self.stored_findings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_findings(&self, state: &FileState) -> io::Result<()> {
+        let path = self.env.dir().join(FINDINGS);
+        let FileState::Holds(entries) = state else {
+            return remove_files(&*self.env.disk, &[path]);
+        };
+        let file = FindingsFile {
+            version: VERSION,
+            findings: entries.clone(),
+        };
+        replace(&*self.env.disk, &path, &milena_stored_json::to_bytes(&file))
+    }
+
+    fn read_findings(&self) -> io::Result<Vec<Entry>> {
+        let path = self.env.dir().join(FINDINGS);
+        let bytes = read_all(&*self.env.disk, &path, TEXT_BYTES_MAX)?.unwrap_or_default();
+        let file: FindingsFile = milena_stored_json::parse(&bytes)?;
+        if file.version != VERSION {
+            return Err(io::Error::other(format!(
+                "version {} is unknown",
+                file.version
+            )));
+        }
+        Ok(file.findings)
+    }
+}
+
+impl Log {
+    /// Reads the file of a log that was just opened.
+    pub(super) fn restore_findings(&mut self) {
+        let segments = self.shared.segments.load_full();
+        let entries = self.shared.read_findings().unwrap_or_else(|error| {
+            let path = self.dir().join(FINDINGS);
+            warn!(
+                "Cannot read {}, so all segments of its log are checked: {error}",
+                path.display()
+            );
+            segments.iter().for_each(|segment| segment.suspect());
+            Vec::new()
+        });
+
+        for entry in &entries {
+            let offsets = entry.offsets();
+            let segment = &segments[floor(&segments, Offset(entry.segment))];
+            if entry.kind == DamageKind::MissingStart {
+                if offsets.start >= Offset::ZERO && offsets.end == self.log_start() {
+                    self.mark_missing_from(offsets.start);
+                }
+            } else if segment.base().0 == entry.segment {
+                segment.condition().findings.insert(entry.kind, offsets);
+                segment.suspect();
+            }
+        }
+
+        // Even if no entry applies any more, the file has to be removed.
+        self.shared.env.was_suspected.store(true, Ordering::Release);
+        *self.shared.lock_stored_findings() = FileState::Holds(entries);
+    }
+}

@@ -1,0 +1,97 @@
+//! What is known about the damage in one segment.
+//!
+//! A reader holds no lock, so its error can also come from a concurrent truncation or deletion. It therefore only makes
+//! the segment *suspect*. A [`SegmentCheck`](crate::SegmentCheck) then confirms the damage or clears the segment. The
+//! findings are part of the segment, so they end when retention, compaction or a truncation removes it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
+
+use milena_base::Offset;
+
+use super::Segment;
+use crate::damage::{Damage, DamageKind, MANUAL_PAGE};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Status {
+    #[default]
+    Trusted,
+    Suspect,
+    /// A check has found damage that cannot be repaired from the log's own files.
+    Damaged,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Condition {
+    pub status: Status,
+    /// The offsets of the first finding of each kind.
+    pub findings: BTreeMap<DamageKind, Range<Offset>>,
+}
+
+impl Segment {
+    pub(crate) fn condition(&self) -> MutexGuard<'_, Condition> {
+        self.condition
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn damage(&self, kind: DamageKind, offsets: Range<Offset>) -> Damage {
+        Damage::new(&self.env.dir(), self.base, kind, offsets)
+    }
+
+    /// Requests a check.
+    pub(crate) fn suspect(&self) {
+        let mut condition = self.condition();
+        condition.status = condition.status.max(Status::Suspect);
+        self.env.was_suspected.store(true, Ordering::Release);
+    }
+
+    /// Requests a check if a read has failed because a file is invalid, too short or missing.
+    pub(crate) fn suspect_after(&self, error: &io::Error) {
+        use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+        if matches!(error.kind(), InvalidData | UnexpectedEof | NotFound) {
+            self.suspect();
+        }
+    }
+
+    /// Keeps and logs the first finding of each kind. All damage that is found in a segment is reported here.
+    pub(crate) fn report(&self, damage: &Damage) {
+        self.condition()
+            .findings
+            .entry(damage.kind)
+            .or_insert_with(|| {
+                tracing::warn!("Found damage in {damage}. See {MANUAL_PAGE}.");
+                damage.offsets.clone()
+            });
+        self.suspect();
+    }
+
+    pub(crate) fn report_index(&self, kind: DamageKind) -> Damage {
+        let damage = self.damage(kind, self.base..self.next_offset());
+        self.report(&damage);
+        damage
+    }
+
+    /// Replaces the findings by that of a check.
+    pub(crate) fn confirm_damage(&self, damage: &Damage) {
+        self.report(damage);
+        *self.condition() = Condition {
+            status: Status::Damaged,
+            findings: BTreeMap::from([(damage.kind, damage.offsets.clone())]),
+        };
+    }
+
+    pub(crate) fn clear_findings(&self) {
+        *self.condition() = Condition::default();
+    }
+
+    /// A truncation may remove the damage even if a finding begins earlier, so the rest needs another check.
+    pub(super) fn truncate_findings(&self, end: Offset) {
+        let mut condition = self.condition();
+        condition.findings.retain(|_, offsets| offsets.start < end);
+        condition.status = condition.status.min(Status::Suspect);
+    }
+}
