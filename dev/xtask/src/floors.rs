@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "api",
             "quorum metadata coordinators replication remote_uploads maintenance lag_sampler",
             "broker",
-            "shares lag telemetry",
+            "shares lag damage telemetry",
             "remote_reads",
             "waiting",
             "partitions",

@@ -7,6 +7,7 @@ use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
 use milena_connection::IncomingRequest;
 
+use crate::damage::Findings;
 use crate::events::caller::{Caller, ClientConnection, Operation, Resource};
 use crate::events::reply::ConnectionId;
 use crate::lag::LagSamples;
@@ -41,6 +42,7 @@ pub struct Broker {
     /// The same, striped by connection, because every fetch holds a reference to it.
     pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
+    pub damage: Arc<Findings>,
     pub lag_samples: Arc<LagSamples>,
     pub telemetry: Arc<Telemetry>,
 }
@@ -55,6 +57,7 @@ impl Broker {
         let remote_reads = Arc::new(RemoteReads::new(remote.clone(), &waiting));
         Broker {
             view,
+            damage: Arc::new(Findings::new(partitions.clone())),
             partitions,
             remote,
             shares: Arc::new(Shares::new(waiting.clone(), remote_reads.clone())),

@@ -11,6 +11,7 @@ mod api;
 mod broker;
 mod coordinators;
 mod counters;
+mod damage;
 mod events;
 pub mod lag;
 mod lag_sampler;
@@ -39,11 +40,12 @@ pub mod mailbox {
     pub use crate::coordinators::groups::Groups;
     pub use crate::coordinators::share_state::ShareStates;
     pub use crate::coordinators::transactions::Transactions;
+    pub use crate::damage::Scanner;
     pub use crate::events::coordinators::{CoordinatorEvent, GroupsKind, MarkerCallback, TxnKind};
     pub use crate::events::lag_sampler::LagSamplerEvent;
     pub use crate::events::mailbox::{Action, Mailbox};
     pub use crate::events::maintenance::{
-        CheckpointKind, CleanerEvent, DirJob, HousekeepingTask, MovesEvent,
+        CheckpointKind, CleanerEvent, DirJob, HousekeepingTask, MovesEvent, ScannerEvent,
     };
     pub use crate::events::metadata::{
         ActiveController, HealthEvent, LifecycleEvent, MetadataEvent, QuorumEvent,
@@ -113,6 +115,7 @@ pub mod settings {
 
 /// Hosted partitions, log directories and their health, remote storage, and metadata backups.
 pub mod storage {
+    pub use crate::damage::{DamagedReplica, Findings};
     pub use crate::events::task::RemoteTask;
     pub use crate::partitions::Partitions;
     pub use crate::partitions::dir_calls::{DiskThreads, DiskWork};

@@ -124,6 +124,13 @@ macro_rules! each_mailbox {
                 stop: $crate::mailbox::TieringEvent::Stop,
                 new: |s| $crate::mailbox::Tiering::new(s.broker.clone(), s.prng.fork()),
             }
+            scanner: $crate::mailbox::Sharded<$crate::mailbox::Scanner> {
+                action: Scanner($crate::mailbox::ScannerEvent),
+                thread: "scanner",
+                runs: DedicatedShards,
+                stop: $crate::mailbox::ScannerEvent::Stop,
+                new: |s| $crate::mailbox::Scanner::sharded(&s.broker.damage, s.now),
+            }
         }
     };
 }

@@ -1,10 +1,11 @@
 //! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
-//! report the state of tiered storage, stuck threads, waits for memory, and problems of the JMX exporter.
+//! report the state of tiered storage, damage, stuck threads, waits for memory, and problems of the JMX exporter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
+use milena_config::keys;
 use milena_log::{LogDir, LogReader};
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LostLog,
@@ -63,7 +64,7 @@ pub(super) fn handle(
                 None if is_responsive => count_stray_directories(&dir.log_dir),
                 _ => 0,
             },
-            ..DescribeLogDirsResult::default()
+            ..broker.damage.describe_dir(index, caller.now)
         }
     });
     let backup = broker.view.counts.backup.get();
@@ -71,6 +72,7 @@ pub(super) fn handle(
     let memory_wait = broker.view.counts.memory_wait_seconds.max(caller.now.mono);
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
+        is_repair_enabled: broker.view.layers().current().get(keys::LOG_REPAIR_ENABLE),
         stuck_threads: stuck_threads(broker, caller.now),
         awaits_peers: broker.view.status.read(|it| it.awaits_peers()),
         refusing_brokers: broker.view.refusing_brokers(caller.now.mono),

@@ -1,4 +1,4 @@
-//! The events of the mailboxes in `maintenance/`.
+//! The events of the mailboxes in `maintenance/` and `damage/`.
 
 use std::path::PathBuf;
 
@@ -87,6 +87,15 @@ pub enum CleanerEvent {
     /// A cleaning in another log directory has ended, and this shard has waited for that.
     Scan {
         shard: usize,
+    },
+    Stop,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum ScannerEvent {
+    /// The shard of this log directory posts this to itself after a read, to learn how long that took.
+    ReadEnded {
+        dir: usize,
     },
     Stop,
 }

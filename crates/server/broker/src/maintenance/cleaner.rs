@@ -8,7 +8,7 @@
 
 mod claims;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -62,8 +62,6 @@ struct SharedState {
     claims: Mutex<Claims>,
     /// The highest dirty ratio in each directory, in percent.
     dirtiest_percent: Mutex<BTreeMap<usize, i64>>,
-    /// Logs that cannot be cleaned. Each is reported once.
-    uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -97,7 +95,6 @@ impl Cleaner {
             scan_locks: (0..dirs).map(|_| Mutex::default()).collect(),
             claims: Mutex::new(Claims::new(broker.partitions.clone())),
             dirtiest_percent: Mutex::default(),
-            uncleanable: Mutex::default(),
         });
         let shard = |owner| {
             let prng = shard_prng(owner, &mut prng);
@@ -171,10 +168,12 @@ impl Cleaner {
 
     /// Updates the metrics with the results of the last scan.
     fn update_metrics(&self, now: Now) {
-        let dir = |id: &TopicIdPartition| self.broker.partitions.dir_index(*id);
         let counts = &self.broker.view.counts.cleaner;
-        let uncleanable = lock(&self.shared.uncleanable).clone();
-        counts.record_scan(now.mono, uncleanable.iter().filter_map(dir));
+        let uncleanable = self
+            .broker
+            .partitions
+            .open_partitions_where(Hosted::is_uncleanable);
+        counts.record_scan(now.mono, uncleanable.iter().map(|(_, hosted)| hosted.dir()));
         let dirtiest_percent = lock(&self.shared.dirtiest_percent).values().copied().max();
         counts.dirtiest_percent.set(dirtiest_percent.unwrap_or(0));
     }
@@ -184,9 +183,6 @@ impl Cleaner {
         let mut found = Vec::new();
         let mut is_checkpoint_stale = false;
         let mut max_dirty_ratio = 0.0;
-        let is_hosted =
-            |id: &TopicIdPartition| self.broker.partitions.hosted_if_open(*id).is_some();
-        lock(&self.shared.uncleanable).retain(is_hosted);
         let mut logs = self.broker.partitions.hosted_in(self.dir);
         logs.retain(|(_, hosted)| hosted.is_compacted() && hosted.dir() == self.dir);
         for (id, hosted) in logs {
@@ -194,7 +190,7 @@ impl Cleaner {
                 lock(&self.shared.claims).contains(id) || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
-            if is_busy || is_unavailable || lock(&self.shared.uncleanable).contains(&id) {
+            if is_busy || is_unavailable || hosted.is_uncleanable() {
                 continue;
             }
             self.flush_closed_segments(id, &hosted, now, out);
@@ -228,7 +224,7 @@ impl Cleaner {
                     }
                 }
                 None => {}
-                Some(Err(error)) => self.on_error(id, &hosted, error, out),
+                Some(Err(error)) => self.on_error(&hosted, error, out),
             }
         }
         if is_checkpoint_stale {
@@ -329,7 +325,7 @@ impl Cleaner {
                     dedupe_bytes,
                 });
             }
-            Some(Err(error)) => self.on_error(id, &hosted, error, out),
+            Some(Err(error)) => self.on_error(&hosted, error, out),
             None => {}
         }
     }
@@ -463,7 +459,7 @@ impl Cleaner {
             ..
         } = job;
         let abandoned = cleaning.abandon();
-        self.on_error(id, &hosted, error, out);
+        self.on_error(&hosted, error, out);
         lock(&self.shared.claims).release(id);
         if let Err(fault) = abandoned {
             self.broker.partitions.on_fault(fault, out);
@@ -474,13 +470,7 @@ impl Cleaner {
         self.broker.view.counts.cleaner.dedupe_bytes.add(change);
     }
 
-    fn on_error(
-        &mut self,
-        id: TopicIdPartition,
-        hosted: &Hosted,
-        error: CleanError,
-        out: &mut Outbox,
-    ) {
+    fn on_error(&mut self, hosted: &Hosted, error: CleanError, out: &mut Outbox) {
         match error {
             // The log was deleted or truncated. The next scan reconsiders it.
             CleanError::LogChanged => {}
@@ -488,7 +478,7 @@ impl Cleaner {
             CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
                 warn!(partition = %name, "the log will not be cleaned until the next restart: {reason}");
-                lock(&self.shared.uncleanable).insert(id);
+                hosted.set_uncleanable(true);
             }
         }
     }

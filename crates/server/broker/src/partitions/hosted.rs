@@ -24,6 +24,8 @@ pub struct Hosted {
     future_replica: ArcSwapOption<FutureReplica>,
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
+    /// Whether a cleaning has failed on the content of the log, so that no other is started.
+    is_uncleanable: AtomicBool,
     held_tombstones: Mutex<HeldTombstones>,
     pub(crate) load_failure: ArcSwapOption<LoadFailure>,
     pub(super) removable_end: Mutex<DelayedOffset>,
@@ -56,6 +58,7 @@ impl Hosted {
             dir: AtomicUsize::new(dir),
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
+            is_uncleanable: AtomicBool::new(false),
             held_tombstones: Mutex::default(),
             load_failure: ArcSwapOption::empty(),
             removable_end: Mutex::default(),
@@ -117,6 +120,14 @@ impl Hosted {
 
     pub(crate) fn set_cleaned_to(&self, offset: Offset) {
         self.cleaned_to.store(offset.0, Ordering::Release);
+    }
+
+    pub(crate) fn is_uncleanable(&self) -> bool {
+        self.is_uncleanable.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_uncleanable(&self, is_uncleanable: bool) {
+        self.is_uncleanable.store(is_uncleanable, Ordering::Release);
     }
 
     pub(crate) fn held_tombstones(&self) -> MutexGuard<'_, HeldTombstones> {

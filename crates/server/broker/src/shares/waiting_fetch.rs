@@ -459,7 +459,10 @@ impl WaitingFetch {
         (records_max, scan_max): (i64, i64),
         now: Now,
     ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
-        let scanned = scan_batches(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
+        let scanned = scan_batches(read, from, scan_max).map_err(|_| {
+            leader.hosted.partition.reader().suspect(Offset(from));
+            ErrorCode::CorruptMessage
+        })?;
         let request = AcquireRequest {
             member: &self.parameters.member,
             records_max,

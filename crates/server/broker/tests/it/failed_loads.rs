@@ -110,7 +110,11 @@ fn has_gap_marker(dir: &Path) -> bool {
 fn check_repair(damage: fn(&mut [Vec<u8>]), lost_groups: &[usize]) {
     let root = temp_dir();
     let dir = root.path().join("Ann's data");
-    let steps = remedy(&mut start_damaged(&dir, damage)).unwrap();
+    let mut node = start_damaged(&dir, damage);
+    assert_eq!(node.parts.broker.damage.damaged_replicas().len(), 1);
+    let steps = remedy(&mut node).unwrap();
+    drop(node);
+
     let command = steps.split('`').nth(1).unwrap();
     let run = || Command::new("bash").args(["-c", command]).status().unwrap();
     assert!(run().success(), "{command}");

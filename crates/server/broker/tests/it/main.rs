@@ -6,6 +6,7 @@ mod bounded_steps;
 mod catch_up;
 mod cleaner_panic;
 mod cold_reads;
+mod damage_scan;
 mod demotion;
 mod disks;
 mod failed_loads;

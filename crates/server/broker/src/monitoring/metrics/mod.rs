@@ -9,6 +9,7 @@ mod audit;
 mod backup;
 mod broker_topics;
 mod controller;
+mod damage;
 mod demotions;
 mod followers;
 mod groups;
@@ -53,6 +54,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     broker_topics::collect(broker, sink);
     remote_reads::collect(broker, now.mono, sink);
     log_dirs::collect(broker, now.mono, sink);
+    damage::collect(broker, sink);
     let replicas = replicas::snapshot(broker);
     replica_manager::collect(broker, &replicas, sink);
     partitions::collect(&replicas, sink);

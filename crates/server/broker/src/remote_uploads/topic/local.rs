@@ -139,7 +139,11 @@ fn read(
         .file
         .as_ref()
         .map_or(Ok(Vec::new()), |file| file.read());
-    bytes.ok().map(Bytes::from)
+    let bytes = Bytes::from(bytes.ok()?);
+    if milena_records::check_replicated(bytes.clone()).is_err() {
+        reader.suspect(range.start);
+    }
+    Some(bytes)
 }
 
 /// Waits until a high watermark passes its offset.

@@ -195,6 +195,7 @@ impl OriginalRecords {
         let mut last_read_offset = None;
         for batch in batches(bytes.into()).map_while(Result::ok) {
             if !self.add_batch(&batch, first, bytes_max) {
+                partition.reader().suspect(Offset(from));
                 warn!(partition = %partition.name, offset = batch.header().base_offset().0,
                     "A record batch is corrupt, so its dead letters may have only headers.");
             }
