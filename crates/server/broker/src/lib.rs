@@ -23,6 +23,7 @@ mod partitions;
 mod quorum;
 mod remote_reads;
 mod remote_uploads;
+mod repair;
 mod replication;
 mod shares;
 pub mod start;
@@ -115,6 +116,7 @@ pub mod settings {
 
 /// Hosted partitions, log directories and their health, remote storage, and metadata backups.
 pub mod storage {
+    pub use crate::counters::repairs::RepairState;
     pub use crate::damage::{DamagedReplica, Findings};
     pub use crate::events::task::RemoteTask;
     pub use crate::partitions::Partitions;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
 use milena_config::keys;
-use milena_log::{LogDir, LogReader};
+use milena_log::LogReader;
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LostLog,
 };
@@ -15,6 +15,7 @@ use milena_tiered::store::StoreHealth;
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::partitions::hosted::Hosted;
+use crate::repair::{describe_repairs, kept_folders};
 
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
@@ -61,7 +62,7 @@ pub(super) fn handle(
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
             stray_directories: match filter {
-                None if is_responsive => count_stray_directories(&dir.log_dir),
+                None if is_responsive => count_stray_directories(broker, index),
                 _ => 0,
             },
             ..broker.damage.describe_dir(index, caller.now)
@@ -73,6 +74,7 @@ pub(super) fn handle(
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         is_repair_enabled: broker.view.layers().current().get(keys::LOG_REPAIR_ENABLE),
+        repairs: describe_repairs(&broker.partitions),
         stuck_threads: stuck_threads(broker, caller.now),
         awaits_peers: broker.view.status.read(|it| it.awaits_peers()),
         refusing_brokers: broker.view.refusing_brokers(caller.now.mono),
@@ -116,9 +118,12 @@ fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {
     (!stuck.is_empty()).then(|| descriptions.join("; ").into())
 }
 
-/// An operator can remove these at any time, so the directory is listed.
-fn count_stray_directories(dir: &LogDir) -> i32 {
-    dir.count_strays().unwrap_or(0) as i32
+/// An operator can remove these at any time, so the directory is listed. The folders that repairs have kept are
+/// reported with those repairs instead.
+fn count_stray_directories(broker: &Broker, dir: usize) -> i32 {
+    let kept = kept_folders::existing_in(&broker.partitions, dir);
+    let strays = broker.partitions.dirs.get(dir).log_dir.count_strays();
+    strays.unwrap_or(0).saturating_sub(kept.len()) as i32
 }
 
 /// A response with only the health of tiered storage.

@@ -95,6 +95,14 @@ impl Findings {
         self.stats[dir].passes.get()
     }
 
+    /// The number of indexes that were rebuilt since the start, in all log directories.
+    pub fn rebuilt_indexes(&self) -> u64 {
+        self.stats
+            .iter()
+            .map(|stats| stats.rebuilt_indexes.get())
+            .sum()
+    }
+
     pub(crate) fn stats(&self, dir: usize) -> &ScanStats {
         &self.stats[dir]
     }

@@ -9,6 +9,8 @@ use milena_disk::{DiskError, Op};
 use milena_log::{DamageKind, MANUAL_PAGE};
 use tracing::{debug, error, info};
 
+use crate::events::mailbox::Action;
+use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
@@ -36,6 +38,13 @@ impl Reports {
                 hosted.set_uncleanable(false);
             }
         } else if reader.needs_repair() {
+            // One event covers all replicas of a poll.
+            if !matches!(
+                out.actions.last(),
+                Some(Action::Metadata(MetadataEvent::DamageConfirmed))
+            ) {
+                out.post(MetadataEvent::DamageConfirmed);
+            }
             let logged = self.logged.entry(hosted.partition.id).or_default();
             for damage in findings {
                 // Compaction would write a segment in which other damage no longer shows.

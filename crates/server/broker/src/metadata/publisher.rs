@@ -27,6 +27,7 @@ mod losses;
 mod name_conflicts;
 mod opening;
 mod preload;
+mod repairs;
 mod retry;
 mod roles;
 mod tiering;
@@ -54,6 +55,7 @@ use crate::events::replication::{FollowerAssignment, FollowersEvent, InSyncEvent
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
 use crate::partitions::dir_calls::LateResult;
+use crate::repair::Repairs;
 use crate::view::topics;
 
 /// The mailbox that applies committed metadata to this broker.
@@ -74,6 +76,7 @@ pub struct Publisher {
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     partitions_per_dir: Vec<usize>,
     retries: retry::PendingRetries,
+    repairs: Repairs,
     empty_logs: BTreeMap<TopicIdPartition, empty_logs::EmptyLog>,
     /// Directories that were set aside since the last log line about them.
     stray_dirs: Vec<PathBuf>,
@@ -87,6 +90,7 @@ pub struct Publisher {
 impl Publisher {
     pub fn new(broker: Broker, incarnation: Option<Uuid>, prng: Prng) -> Publisher {
         Publisher {
+            repairs: Repairs::new(broker.clone()),
             broker,
             loader: Loader::default(),
             prng,
@@ -155,6 +159,8 @@ impl Publisher {
         self.notify_tiering(delta, out);
         notify_deleted_topics(delta, out);
         self.report_unassigned_replicas(delta, out);
+        self.readmit_withdrawn_followers(delta, out);
+        self.repairs.on_metadata_changed(now.mono);
         self.notify_lifecycle(delta, out);
         if !self.published_once {
             self.published_once = true;
@@ -260,9 +266,11 @@ impl Publisher {
             let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id());
             let leader = leader.map(|p| (p.leader, Epoch(p.leader_epoch)));
             let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id()));
+            let is_paused =
+                local.is_some_and(|assigned| self.repairs.pauses_fetching(id, assigned));
             assignments.push(FollowerAssignment {
                 id,
-                leader,
+                leader: leader.filter(|_| !is_paused),
                 in_sync,
                 dir: dir.unwrap_or_default(),
             });
@@ -401,6 +409,7 @@ impl Mailbox for Publisher {
             MetadataEvent::EmptyLogResumed(id, epoch) => {
                 return self.on_empty_log_resumed(id, epoch, now, out);
             }
+            MetadataEvent::DamageConfirmed => return self.repairs.on_damage_confirmed(now.mono),
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));
@@ -425,12 +434,13 @@ impl Mailbox for Publisher {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.run_repairs(now, out);
         self.retry_due(now, out);
         self.log_stray_dirs();
     }
 
     fn deadline(&self) -> Instant {
-        self.retries.retry_at()
+        self.retries.retry_at().min(self.repairs.deadline())
     }
 
     fn is_finished(&self) -> bool {

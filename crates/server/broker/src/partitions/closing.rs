@@ -129,6 +129,11 @@ impl Partitions {
             record_starts(&dir.log_dir, &rows);
             check_fully_written(&dir.log_dir, &rows)
         });
+        if self.is_incomplete_copy_eligible() {
+            return warn!(
+                "the shutdown is not marked as clean, so that a replica that is being repaired is not elected"
+            );
+        }
         self.write_clean_marker(dir, written);
     }
 

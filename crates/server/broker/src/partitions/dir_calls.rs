@@ -27,7 +27,7 @@ pub trait DiskThreads: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DirCaller {
     Metadata,
-    /// The metadata mailbox, while it looks for a replica's directory. This changes no open log.
+    /// The metadata mailbox, while it looks for a replica's directory or for room. This changes no open log.
     Search,
     InSync,
     MoveSteps,

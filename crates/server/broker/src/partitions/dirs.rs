@@ -88,6 +88,14 @@ impl Dir {
         self.reserve.is_full()
     }
 
+    /// How many more bytes of records fit. This is 0 if the space cannot be measured.
+    pub(crate) fn free_bytes_for_records(&self) -> u64 {
+        let usage = self.reserve.usage().ok().filter(|_| !self.is_full());
+        usage.map_or(0, |usage| {
+            usage.available.saturating_sub(self.reserve.bytes())
+        })
+    }
+
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
@@ -458,7 +466,7 @@ impl Partitions {
     }
 
     /// Reports the directories of replicas to the controller (KIP-858). It commits one request before it reads the next,
-    /// so they are sent together.
+    /// so they are sent together. A withdrawn replica is left out.
     pub(crate) fn report_directories(
         &self,
         replicas: &[(TopicIdPartition, usize)],
@@ -472,6 +480,8 @@ impl Partitions {
         {
             return;
         }
+        let mut replicas = replicas.to_vec();
+        replicas.retain(|(id, _)| !self.is_withdrawn(*id));
         for replicas in replicas.chunks(REQUEST_ASSIGNMENTS_MAX) {
             let directories = self.dirs.all().iter().enumerate().map(|(index, dir)| {
                 let in_dir = replicas.iter().filter(|(_, dir)| *dir == index);
@@ -521,7 +531,9 @@ impl Partitions {
     }
 }
 
-fn assigned_topics(replicas: impl Iterator<Item = TopicIdPartition>) -> Vec<assign::TopicData> {
+pub(super) fn assigned_topics(
+    replicas: impl Iterator<Item = TopicIdPartition>,
+) -> Vec<assign::TopicData> {
     let mut topics: Vec<assign::TopicData> = Vec::new();
     for id in replicas {
         let partition = assign::PartitionData {

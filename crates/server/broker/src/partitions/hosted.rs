@@ -31,7 +31,7 @@ pub struct Hosted {
     pub(super) removable_end: Mutex<DelayedOffset>,
     /// How often `delete.retention.ms` has changed.
     retention_changes: AtomicU64,
-    /// The number of committed records that this follower lacks, as of the last fetch response.
+    /// The number of committed records that this follower lacks, as of the last fetch response. −1 before the first.
     lag: AtomicI64,
     /// The broker whose replica was demoted and has not been in sync since. −1 if there is none.
     pub(super) demoted_replica: AtomicI32,
@@ -63,7 +63,7 @@ impl Hosted {
             load_failure: ArcSwapOption::empty(),
             removable_end: Mutex::default(),
             retention_changes: AtomicU64::new(0),
-            lag: AtomicI64::new(0),
+            lag: AtomicI64::new(-1),
             demoted_replica: AtomicI32::new(-1),
             has_lost_records: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
@@ -79,7 +79,12 @@ impl Hosted {
 
     /// This follower's lag, in records.
     pub(crate) fn lag(&self) -> i64 {
-        self.lag.load(Ordering::Relaxed)
+        self.lag.load(Ordering::Relaxed).max(0)
+    }
+
+    /// Whether this follower has reached the high watermark in its leader's last response.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.lag.load(Ordering::Relaxed) == 0
     }
 
     pub(crate) fn set_lag(&self, lag: i64) {

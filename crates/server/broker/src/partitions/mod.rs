@@ -22,6 +22,7 @@ pub(crate) mod reserve;
 mod throttle;
 pub(crate) mod unopened;
 pub(crate) mod watchdog;
+mod withdrawal;
 pub(crate) mod workers;
 
 use std::collections::BTreeMap;
@@ -68,6 +69,8 @@ pub struct Partitions {
     metadata_stalls_at: AtomicU64,
     workers: OnceLock<Arc<dyn Workers>>,
     dir_calls: DirCalls,
+    /// See `withdrawal`.
+    withdrawn: Mutex<Option<TopicIdPartition>>,
     stopping: AtomicBool,
 }
 
@@ -92,6 +95,7 @@ impl Partitions {
             metadata_stalls_at: AtomicU64::new(milena_base::Instant::NEVER.0),
             workers: OnceLock::new(),
             dir_calls: DirCalls::default(),
+            withdrawn: Mutex::default(),
             stopping: AtomicBool::new(false),
             view,
         };

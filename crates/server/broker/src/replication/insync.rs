@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Plant, TopicIdPartition, planted};
+use milena_base::{
+    BrokerId, Epoch, ErrorCode, Instant, Now, Plant, TopicIdPartition, Uuid, planted,
+};
 use milena_controller::ControllerResponse;
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use milena_protocol::alter_partition_response::PartitionData as PartitionResult;
@@ -298,7 +300,15 @@ fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox)
     let image = broker.view.image();
     let partition = &hosted.partition;
     let min_isr = hosted.rules().min_isr;
+    let assigned = image
+        .topics
+        .partition(partition.id.topic_id, partition.id.partition);
     let is_eligible = |follower: BrokerId, epoch: i64| {
+        // A replica that has withdrawn for a repair may have discarded its log since its last fetch.
+        if assigned.and_then(|assigned| assigned.directory(follower)) == Some(Uuid::DIRECTORY_LOST)
+        {
+            return false;
+        }
         let registration = image.cluster.broker(follower);
         registration.is_some_and(|b| {
             let is_live = !b.fenced && !b.in_controlled_shutdown;

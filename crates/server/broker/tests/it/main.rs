@@ -36,6 +36,7 @@ mod power;
 mod publisher;
 mod quorum;
 mod quotas;
+mod repair;
 /// That of `storage`: some tests here begin with what a controller has written.
 #[allow(dead_code)]
 #[path = "../../../../cluster/node-dirs/tests/it/replica.rs"]

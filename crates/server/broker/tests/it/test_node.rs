@@ -39,7 +39,7 @@ pub struct TestNode {
     responses: BTreeMap<(ConnectionId, u64), Frame>,
     last_connection_id: u64,
     last_sequence: u64,
-    is_serving: bool,
+    pub is_serving: bool,
     /// The claimed syncs, if the test runs them itself. With `None`, they run immediately.
     pub held_syncs: Option<VecDeque<LogSync>>,
     /// Selects the actions that wait in `held` until the test runs them with [`TestNode::run_held`].

@@ -187,7 +187,10 @@ impl Moves {
         let is_confirmed = |id: TopicIdPartition| {
             let assigned = recorded_dir(id);
             !supports_assignment
-                || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
+                || current_dir(id).is_none_or(|dir| {
+                    assigned == Some(partitions.dirs.get(dir).id)
+                        && !awaits_election(&partitions, id)
+                })
         };
         let due = self
             .unconfirmed_assignments
@@ -403,6 +406,22 @@ impl Moves {
             self.unconfirmed_assignments.add(id);
         }
     }
+}
+
+/// Whether a partition has no leader although this replica could lead, as after all its replicas have withdrawn at once.
+/// A controller elects a leader when it handles an assignment, but judges by the previous directory. The assignment
+/// therefore has to be sent once more after it has taken effect.
+fn awaits_election(partitions: &Partitions, id: TopicIdPartition) -> bool {
+    let node = partitions.view.node();
+    let image = partitions.view.image();
+    let Some(assigned) = image.topics.partition(id.topic_id, id.partition) else {
+        return false;
+    };
+    let is_eligible = assigned.isr.contains(&node) || assigned.elr.contains(&node);
+    let is_complete = partitions
+        .hosted_if_open(id)
+        .is_some_and(|hosted| !hosted.has_lost_records());
+    !assigned.has_leader() && assigned.replicas.len() > 1 && is_eligible && is_complete
 }
 
 impl Mailbox for Moves {

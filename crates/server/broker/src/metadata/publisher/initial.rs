@@ -33,6 +33,7 @@ impl Publisher {
         self.find_lost_directories(&full_delta);
         self.publish(&full_delta, now, out);
         self.retire_stray_dirs(now, out);
+        self.repairs.resume(now.mono);
         let offset = self.loader.image().provenance.offset.0;
         info!(offset, "metadata caught up");
     }

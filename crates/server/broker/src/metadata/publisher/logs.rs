@@ -13,12 +13,13 @@ use super::Publisher;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
+use crate::repair::kept_folders;
 
 /// The maximum number of stray directories named in the warning.
 const LOGGED_STRAY_DIRS_MAX: usize = 3;
 
 impl Publisher {
-    /// The metadata may name the directory of a move that was cancelled since.
+    /// The metadata may name the directory of a move that was cancelled since, or show a withdrawal that has ended.
     pub(super) fn reconcile_directory(
         &self,
         id: TopicIdPartition,
@@ -29,9 +30,10 @@ impl Publisher {
         let dirs = &self.broker.partitions.dirs;
         let actual_dir = dirs.get(hosted.dir()).id;
         let recorded_dir = assigned.directory(self.node_id());
+        let was_reported = |id: Uuid| id == Uuid::DIRECTORY_LOST || dirs.index_of(id).is_some();
         if hosted.future_replica().is_some() {
             out.post(MovesEvent::RecheckMoves);
-        } else if recorded_dir.is_some_and(|id| id != actual_dir && dirs.index_of(id).is_some()) {
+        } else if recorded_dir.is_some_and(|id| id != actual_dir && was_reported(id)) {
             out.post(MovesEvent::ReportDirectory(id));
         }
     }
@@ -62,7 +64,10 @@ impl Publisher {
                         dir: dir_index,
                         path: entry.path,
                     }),
-                    DirectoryKind::Stray => {}
+                    DirectoryKind::Stray => {
+                        let image = self.loader.image();
+                        kept_folders::recognize(&broker.partitions, image, dir_index, entry);
+                    }
                 }
             }
         }

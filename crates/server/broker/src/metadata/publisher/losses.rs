@@ -9,6 +9,7 @@
 //! - The directory is missing, and the metadata places it in a log directory that this broker no longer has.
 //! - The directory has records, but is set aside because `partition.metadata` names another topic id.
 //! - The log ends below the high watermark of a clean shutdown.
+//! - The log is empty, and the replica has withdrawn for a repair. This also marks the new log of a running broker.
 //!
 //! Such a replica is marked (`partitions/lost_records.rs`). If the controller still considers it complete, the broker
 //! also registers again before it is unfenced, this time without a clean shutdown. Apache Kafka's controller
@@ -41,6 +42,7 @@ pub(super) enum Loss {
     MissingDirectory,
     OtherTopicId,
     ShorterLog,
+    Repair,
     /// An earlier process has marked the replica.
     Marked,
 }
@@ -53,6 +55,7 @@ impl Loss {
                 "partition.metadata names another topic id. This is expected if the topic was recreated"
             }
             Loss::ShorterLog => "their logs are shorter than at the last shutdown",
+            Loss::Repair => "a repair has set their damaged logs aside",
             Loss::Marked => "they have not been in sync since an earlier loss",
         }
     }
@@ -164,6 +167,11 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let id = hosted.partition.id;
+        let is_empty = hosted.partition.reader().log_end() == Offset::ZERO;
+        if is_empty && self.is_withdrawn(id, assigned) && !self.losses.unmarked.contains(&id) {
+            self.note_loss(id, &hosted.partition.name, assigned, Loss::Repair);
+        }
+
         if self.losses.unmarked.remove(&id) {
             let lost = hosted.clone();
             let mark =

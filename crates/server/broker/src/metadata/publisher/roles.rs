@@ -88,7 +88,9 @@ impl Publisher {
             return;
         }
         let should_truncate = planted(Plant::Kip101) && (is_new_epoch || self.was_leader(id));
-        let is_in_sync = assigned.has_leader() && assigned.isr.contains(&self.node_id());
+        let is_in_sync = assigned.has_leader()
+            && assigned.isr.contains(&self.node_id())
+            && !self.is_withdrawn(id, assigned);
         let apply = move |broker: &Broker, out: &mut Outbox| {
             let _io_guard = broker.partitions.begin_io(&hosted);
             if is_in_sync {
