@@ -270,6 +270,11 @@ impl World {
                 is_everywhere,
                 time,
             } => self.break_store((!is_everywhere).then_some(node), fault, time),
+            Kind::DamageFile {
+                topic,
+                harm,
+                selector,
+            } => self.damage_file(node, topic, harm, selector),
             Kind::CorruptSnapshots => self.corrupt_snapshots(node),
             Kind::Damage { selector, time } => self.damage_objects(selector, time),
             Kind::LingerCalls { calls, time } => self.linger_calls(node, calls, time),

@@ -21,6 +21,7 @@ mod clients;
 mod comparison;
 mod coordinator_checks;
 mod corruption;
+mod damage;
 mod disk_checks;
 mod disk_faults;
 mod election_checks;

@@ -199,6 +199,12 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
         ));
         settings.push(("log.retention.check.interval.ms", "1000".into()));
     }
+    if shape.scans {
+        settings.push(("log.scan.interval.ms", "500".into()));
+    }
+    if shape.repairs {
+        settings.push(("log.repair.enable", "true".into()));
+    }
     if shape.expires_early {
         settings.push(("log.initial.task.delay.ms", "0".into()));
     }

@@ -173,9 +173,14 @@ impl PartitionChecks {
     /// Forgets a replica that was moved away and has started again, so that its new log is verified from the start.
     fn reset_if_recreated(&mut self, key: (usize, TopicIdPartition), hosted: &Hosted) {
         if self.moved_away.contains(&key) && hosted.partition.offsets().log_end == Offset::ZERO {
-            self.replicas.remove(&key);
-            self.cleaned.remove(&key);
+            self.forget_replica(key.0, key.1);
         }
+    }
+
+    /// Allows a replica's offsets to fall, and verifies its log from the start.
+    pub fn forget_replica(&mut self, node: usize, id: TopicIdPartition) {
+        self.replicas.remove(&(node, id));
+        self.cleaned.remove(&(node, id));
     }
 
     pub fn is_deleted(&self, topic: Uuid) -> bool {

@@ -33,6 +33,8 @@ impl World {
         let checked = checked.and_then(|()| self.deleted_dirs_stay());
         let checked = checked.and_then(|()| self.only_the_sick_are_demoted());
         let checked = checked.and_then(|()| self.writes_resume());
+        let checked = checked.and_then(|()| self.damage_is_found());
+        let checked = checked.and_then(|()| self.no_false_alarm());
         self.check(checked);
         match self.phase {
             Phase::Starting => self.check_started(),
@@ -167,6 +169,7 @@ impl World {
         }
         self.pending_moves()
             .or_else(|| self.incomplete_registration())
+            .or_else(|| self.unrepaired())
             .or_else(|| self.misplaced())
             .or_else(|| self.lagging())
             .or_else(|| self.unsettled_in_bucket())
@@ -230,6 +233,7 @@ impl World {
         self.scaling_is_complete()?;
         self.partition_checks.check_replicas_equal(&self.nodes)?;
         self.no_replica_revives_a_key()?;
+        self.damaged_logs_are_kept()?;
         let ops = self.clients.iter().flat_map(|c| c.actor.history());
         let ops: Vec<Op> = ops.cloned().collect();
         let rules = Rules {

@@ -5,6 +5,7 @@ mod backups;
 mod catalog;
 mod changes;
 mod comparison;
+mod damage;
 mod directed;
 mod disks;
 mod extras;
@@ -21,12 +22,14 @@ mod tiered;
 use std::fmt;
 
 use milena_base::{Plant, Prng};
+use milena_broker::storage::RepairState;
 use milena_metadata::MetadataVersion;
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
 pub use catalog::Scene;
 pub use comparison::COMPARED_TOPICS;
+pub use damage::Harm;
 pub use disks::{DiskScene, SOLE_TOPIC};
 pub use levels::Levels;
 pub use mirrors::{COPY_PREFIX, INPUT_TOPIC, Mirroring, Promotion, RESULTS_TOPIC};
@@ -129,6 +132,10 @@ pub struct Shape {
     pub tiered: Option<Tiered>,
     /// Set if the plan is one of the scenes about disks.
     pub disk_scene: Option<DiskScene>,
+    /// Whether the closed segments are verified twice a second, instead of once a week.
+    pub scans: bool,
+    /// `log.repair.enable`.
+    pub repairs: bool,
     /// Whether the brokers are in two racks.
     pub has_racks: bool,
     /// Set if the plan is one of the scenes about a sick broker. They have the default timeouts.
@@ -236,6 +243,8 @@ pub enum Trigger {
     Deletes(u64),
     /// A replica deletes local copies of uploaded segments, or starts from the bucket.
     Offloads,
+    /// A node's repair is in this state.
+    Repairs(RepairState),
 }
 
 /// The kind of fault. Times are durations.
@@ -291,6 +300,12 @@ pub enum Kind {
     LyingDisk { time: Time },
     /// A bit flips in a closed segment. The disk is replaced after a while.
     Corrupt { selector: u64, time: Time },
+    /// A closed segment of this topic, or an index of one, is damaged. The node has to find and repair that itself.
+    DamageFile {
+        topic: &'static str,
+        harm: Harm,
+        selector: u64,
+    },
     /// A bit flips in each producer snapshot that a tiered log can rebuild from its local segments.
     CorruptSnapshots,
     /// The object store misbehaves, for this node or for all.
@@ -494,6 +509,7 @@ impl Kind {
             | Kind::Voter
             | Kind::Scale(_)
             | Kind::Copy
+            | Kind::DamageFile { .. }
             | Kind::CorruptSnapshots
             | Kind::Recreate { .. }
             | Kind::DeleteRecords { .. }
@@ -563,6 +579,8 @@ fn shape(prng: &mut Prng) -> Shape {
         mirroring: None,
         tiered: None,
         disk_scene: None,
+        scans: false,
+        repairs: false,
         has_racks: false,
         sick_scene: None,
     }

@@ -91,6 +91,9 @@ impl World {
     }
 
     fn check_invariants(&mut self, node: usize) {
+        let replaced = self.only_excluded_logs_are_replaced(node);
+        self.check(replaced);
+
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
@@ -175,6 +178,7 @@ impl World {
             METADATA => {
                 self.check(deposed_leaders_stop(&self.nodes[node]));
                 self.detect_triggers();
+                self.detect_repair(node);
             }
             FOLLOWERS | CATCH_UP => {
                 self.detect_follower_ahead(node);

@@ -11,6 +11,7 @@ use milena_broker::requests::{Reply, ReplyTo};
 use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::guest::PublishedAcls;
+use crate::damage::DamagedFile;
 use crate::disk_checks::DeletedDirs;
 use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
@@ -150,6 +151,8 @@ pub struct Stats {
     pub shared: u64,
     /// Records that mirrors copied.
     pub copied: u64,
+    /// Damaged replicas that were replaced.
+    pub repairs: u64,
     pub elections: u64,
     pub leader_epochs: u64,
     pub images_compared: u64,
@@ -159,7 +162,7 @@ impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} copied, {} quorum leaders, {} partition leaders, {} images compared",
+            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} copied, {} repairs, {} quorum leaders, {} partition leaders, {} images compared",
             self.events,
             self.messages,
             self.faults,
@@ -169,6 +172,7 @@ impl fmt::Display for Stats {
             self.offset_commits,
             self.shared,
             self.copied,
+            self.repairs,
             self.elections,
             self.leader_epochs,
             self.images_compared
@@ -196,6 +200,7 @@ pub struct World {
     pub triggers: Triggers,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_corruption: bool,
+    pub damaged_files: Vec<DamagedFile>,
     /// The number of topics that were deleted and recreated.
     pub recreated_topics: usize,
     pub pending_elections: PendingElections,
@@ -241,6 +246,7 @@ impl World {
             scaling: Scaling::default(),
             triggers: Triggers::default(),
             has_corruption: false,
+            damaged_files: Vec::new(),
             recreated_topics: 0,
             pending_elections: PendingElections::new(),
             deleted_dirs: DeletedDirs::new(),

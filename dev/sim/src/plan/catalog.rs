@@ -4,7 +4,7 @@
 use milena_base::Prng;
 
 use super::{
-    DiskScene, Fault, MILLI, Mistake, Plan, Roles, SECOND, Shape, SickScene, Time, changes,
+    DiskScene, Fault, MILLI, Mistake, Plan, Roles, SECOND, Shape, SickScene, Time, changes, damage,
     directed, extras, levels, losses, scenes, shape, standalone, tiered,
 };
 use Source::{Backup, Disk, Extra, Faults, Plans, Sick, Tiered};
@@ -34,6 +34,11 @@ enum Source {
 const SCENES: &[(&str, Source)] = &[
     ("random", Plans(Plan::of_seed)),
     ("mirrors", Plans(Plan::with_mirrors)),
+    (
+        "damage",
+        Plans(|seed| alone(seed, |shape, prng| damage::draw(seed, shape, prng))),
+    ),
+    ("scanned", Plans(damage::scanned)),
     ("older-levels", Plans(older_levels)),
     ("oldest-level", Faults(levels::oldest_level)),
     ("slow-syncs", Plans(slow_syncs)),

@@ -6,6 +6,7 @@
 mod backups;
 mod checks;
 mod command;
+mod damage;
 mod invariants;
 mod levels;
 mod mirrors;

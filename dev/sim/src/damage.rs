@@ -1,0 +1,279 @@
+//! Damages closed segments and their indexes, and checks that the scan finds exactly those and that they are repaired.
+//!
+//! The checks read the disks instead of trusting a node's reports. Numbers in brackets refer to INVARIANTS.md.
+
+use std::path::{Path, PathBuf};
+
+use milena_base::{Prng, TopicIdPartition};
+use milena_disk::{Disk, OpenMode};
+
+use crate::node::{Corruption, Node};
+use crate::partition_checks::{Check, violation};
+use crate::plan::{Harm, SECOND, Time, Trigger};
+use crate::world::World;
+
+/// A pass begins every half second. The rest allows for a node that is paused, or waits for a controller as it starts.
+const FOUND_WITHIN: Time = 15 * SECOND;
+
+/// A file that the plan has damaged.
+pub struct DamagedFile {
+    node: usize,
+    id: TopicIdPartition,
+    path: PathBuf,
+    /// Its content after the damage.
+    bytes: Vec<u8>,
+    is_segment: bool,
+    at: Time,
+    is_set_aside: bool,
+}
+
+impl DamagedFile {
+    fn folder(&self) -> &Path {
+        self.path.parent().expect("it is in a partition's folder")
+    }
+
+    fn is_in(&self, folder: &Path, node: &Node) -> bool {
+        let mut files = node.disk.files(folder).into_iter();
+        files.any(|(name, bytes)| self.path.ends_with(name) && bytes == self.bytes)
+    }
+
+    fn is_in_use(&self, nodes: &[Node]) -> bool {
+        self.is_in(self.folder(), &nodes[self.node])
+    }
+
+    fn kept_folders(&self, node: &Node) -> Vec<PathBuf> {
+        let dir = self.folder().parent().expect("it is in a log directory");
+        let entries = node.disk.list(dir).unwrap_or_default().into_iter();
+        let strays = entries.filter(|entry| entry.name.ends_with("-stray"));
+        let paths = strays.map(|entry| dir.join(entry.name));
+        paths
+            .filter(|path| path.with_extension("") == self.folder())
+            .collect()
+    }
+
+    fn describe(&self) -> String {
+        format!("{} on n{}", self.path.display(), self.node + 1)
+    }
+}
+
+/// Returns the file of a segment that the harm applies to, and the bytes that overwrite its beginning.
+fn apply(harm: Harm, segment: PathBuf, mut bytes: Vec<u8>, prng: &mut Prng) -> (PathBuf, Vec<u8>) {
+    let size = bytes.len();
+    match harm {
+        Harm::FlippedBit => bytes[size - 1 - prng.below(7) as usize] ^= 1 << prng.below(8),
+        Harm::Zeros => bytes[size / 2..].fill(0),
+        // The entry points into the header of the first batch.
+        Harm::OffsetIndex => {
+            return (
+                segment.with_extension("index"),
+                vec![0, 0, 0, 1, 0, 0, 0, 5],
+            );
+        }
+        // The entry is older than all records.
+        Harm::TimeIndex => {
+            return (
+                segment.with_extension("timeindex"),
+                vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0],
+            );
+        }
+    }
+    (segment, bytes)
+}
+
+impl World {
+    pub fn damage_file(&mut self, node: usize, topic: &str, harm: Harm, seed: u64) {
+        let mut prng = Prng::new(seed);
+        let mut segments = self.committed_segments(node, topic);
+        prng.shuffle(&mut segments);
+        let Some((id, segment, bytes)) = segments.pop() else {
+            return self.note_node(node, "has no closed segment");
+        };
+
+        let (path, bytes) = apply(harm, segment, bytes, &mut prng);
+        let file = self.nodes[node]
+            .disk
+            .open(&path, OpenMode::Create)
+            .expect("the disk works");
+        let written = file
+            .write_all_at(&[&bytes], 0)
+            .and_then(|()| file.sync_all());
+        written.expect("the disk works");
+
+        let mut bytes = vec![0; file.len().expect("the disk works") as usize];
+        file.read_exact_at(&mut bytes, 0).expect("the disk works");
+        self.note_node(node, format!("{} is damaged", path.display()));
+
+        self.nodes[node].corruption = Corruption::Corrupt;
+        self.has_corruption = true;
+        self.damaged_files.push(DamagedFile {
+            node,
+            id,
+            path,
+            bytes,
+            is_segment: matches!(harm, Harm::FlippedBit | Harm::Zeros),
+            at: self.now,
+            is_set_aside: false,
+        });
+    }
+
+    /// The closed segments of a topic that are flushed, and that all replicas have.
+    fn committed_segments(
+        &self,
+        node: usize,
+        topic: &str,
+    ) -> Vec<(TopicIdPartition, PathBuf, Vec<u8>)> {
+        let target = &self.nodes[node];
+        let mut segments = Vec::new();
+        let replicas = target
+            .live
+            .iter()
+            .flat_map(|live| live.broker.partitions.all_open());
+        for (id, hosted) in replicas.filter(|(_, hosted)| hosted.partition.name.topic == topic) {
+            let folder =
+                target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let mut files = target.disk.files(&folder);
+            let reader = hosted.partition.reader();
+            let end = hosted
+                .partition
+                .high_watermark()
+                .min(reader.recovery_point());
+
+            for (base, size) in reader.segment_sizes() {
+                let name = format!("{:020}.log", base.0);
+                if size > 0 && base < reader.segment_base_of(end) {
+                    segments.extend(
+                        files
+                            .remove(&name)
+                            .map(|bytes| (id, folder.join(name), bytes)),
+                    );
+                }
+            }
+        }
+        segments
+    }
+
+    /// \[72\]: a log is set aside only while its replica is neither in sync nor eligible. The other checks then verify
+    /// the new log from its start.
+    pub fn only_excluded_logs_are_replaced(&mut self, node: usize) -> Check {
+        let target = &self.nodes[node];
+        let files = self.damaged_files.iter_mut();
+        for file in files.filter(|file| file.node == node && !file.is_set_aside) {
+            // The recovery after a crash may truncate the log at the damage.
+            let Some(live) = target.live.as_ref().filter(|live| live.unfenced) else {
+                self.partition_checks.forget_replica(node, file.id);
+                file.is_set_aside = !file.kept_folders(target).is_empty();
+                continue;
+            };
+            if file.kept_folders(target).is_empty() {
+                continue;
+            }
+            file.is_set_aside = true;
+            self.partition_checks.forget_replica(node, file.id);
+
+            let image = live.broker.view.image();
+            let assigned = image
+                .topics
+                .partition(file.id.topic_id, file.id.partition)
+                .expect("no topic is deleted");
+            let mut eligible = assigned.isr.iter().chain(&assigned.elr);
+            if assigned.isr.len() < crate::partition_checks::MIN_IN_SYNC
+                || eligible.any(|id| *id == target.id())
+            {
+                return violation(
+                    "only-excluded-logs-are-replaced",
+                    format!("{}: {assigned:?}", file.describe()),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub fn detect_repair(&mut self, node: usize) {
+        let live = self.nodes[node].live.as_ref();
+        if let Some((_, state)) = live.and_then(|live| live.broker.view.counts.repairs.current()) {
+            self.trigger_on_node(Trigger::Repairs(state), node);
+        }
+    }
+
+    /// \[71\]: a damaged segment is reported, and a damaged index is rebuilt. A plan damages one file of a node at most,
+    /// so the node is checked strictly again once that segment is gone.
+    pub fn damage_is_found(&mut self) -> Check {
+        for file in &self.damaged_files {
+            if !file.is_in_use(&self.nodes) {
+                // A power cut can undo the replacement of an index.
+                if file.is_segment {
+                    self.nodes[file.node].corruption = Corruption::Intact;
+                }
+                continue;
+            }
+            let node = &self.nodes[file.node];
+            let is_due = self.now > file.at.max(node.booted_at) + FOUND_WITHIN;
+            if is_due
+                && node
+                    .live
+                    .as_ref()
+                    .is_some_and(|live| !live.broker.damage.needs_repair(file.id))
+            {
+                return violation("damage-is-found", file.describe());
+            }
+        }
+        Ok(())
+    }
+
+    /// \[73\]: in every plan, only a replica that was damaged has a finding, and no sound index is rebuilt.
+    pub fn no_false_alarm(&self) -> Check {
+        for node in &self.nodes {
+            let injected = self
+                .damaged_files
+                .iter()
+                .find(|file| file.node == node.index);
+            let has_other_corruption = injected.is_none() && node.corruption == Corruption::Corrupt;
+            let Some(live) = node.live.as_ref().filter(|_| !has_other_corruption) else {
+                continue;
+            };
+            if injected.is_none() && live.broker.damage.rebuilt_indexes() > 0 {
+                return violation(
+                    "no-false-alarm",
+                    format!("n{} has rebuilt an index", node.id()),
+                );
+            }
+            for replica in live.broker.damage.damaged_replicas() {
+                let is_expected = injected.is_some_and(|file| {
+                    file.id == replica.hosted.partition.id
+                        && !file.is_set_aside
+                        && (file.is_segment || !replica.needs_repair)
+                });
+                if !is_expected {
+                    return violation(
+                        "no-false-alarm",
+                        format!("n{}: {:?}", node.id(), replica.findings),
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// \[72\]: describes a damaged file that is still in use.
+    pub fn unrepaired(&self) -> Option<String> {
+        let file = self
+            .damaged_files
+            .iter()
+            .find(|file| file.is_in_use(&self.nodes))?;
+        Some(format!("{} is still damaged", file.describe()))
+    }
+
+    /// \[72\]: a repair keeps one folder, which still has the damaged file unless local retention has just removed it.
+    pub fn damaged_logs_are_kept(&mut self) -> Check {
+        for file in self.damaged_files.iter().filter(|file| file.is_set_aside) {
+            let node = &self.nodes[file.node];
+            let is_tiered = self.plan.shape.tiered.is_some();
+            if !matches!(&file.kept_folders(node)[..], [kept] if is_tiered || file.is_in(kept, node))
+            {
+                return violation("damaged-logs-are-kept", file.describe());
+            }
+            self.stats.repairs += 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,39 @@
+//! Damaged files, with a fast scan and repairs.
+
+use milena_sim::plan::Scene;
+use milena_sim::{Transcript, run};
+
+/// Returns the number of repairs.
+fn run_scene(name: &str, seed: u64) -> u64 {
+    let outcome = run(
+        &Scene::named(name).unwrap().plan(seed),
+        Transcript::default(),
+    );
+    assert_eq!(
+        outcome.failure, None,
+        "cargo xtask sim --scene {name} --seed {seed}"
+    );
+    outcome.stats.repairs
+}
+
+#[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
+fn damage_is_found_and_repaired_without_losing_a_record() {
+    assert_eq!(run_scene("damage", 1), 0, "indexes are rebuilt");
+    for (first, topic) in (2..).zip(["transactional", "compacted", "internal", "tiered"]) {
+        // Retention or a recovery can remove a damaged segment first. Every sixth seed has the same case.
+        let is_repaired = (first..24)
+            .step_by(6)
+            .any(|seed| run_scene("damage", seed) > 0);
+        assert!(is_repaired, "no {topic} topic was repaired");
+    }
+    assert_eq!(run_scene("damage", 6), 2, "two replicas of one partition");
+}
+
+#[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
+fn a_fast_scan_raises_no_false_alarm() {
+    for seed in [1, 2] {
+        run_scene("scanned", seed);
+    }
+}
