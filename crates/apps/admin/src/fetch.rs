@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::configs::Configs;
+use crate::damage::DamageReport;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
     BackupHealth, Broker, Fetched, LoadFailure, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
@@ -234,6 +235,10 @@ async fn broker(
             .as_ref()
             .map_or(Vec::new(), |it| it.exporter_problems.clone()),
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
+        damage: log_dirs
+            .as_ref()
+            .map(DamageReport::from_response)
+            .unwrap_or_default(),
         log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
     }
 }

@@ -47,6 +47,7 @@ pub fn broker(id: i32) -> Broker {
         memory: Default::default(),
         exporter_problems: Vec::new(),
         backup: Default::default(),
+        damage: Default::default(),
     }
 }
 

@@ -7,6 +7,7 @@
 pub mod balance;
 pub mod configs;
 pub mod controller;
+pub mod damage;
 pub mod demotion;
 mod fetch;
 pub mod fixtures;

@@ -13,6 +13,7 @@ pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaS
 
 use crate::Replica;
 use crate::configs::Configs;
+use crate::damage::DamageReport;
 use crate::reassignments::Reassignments;
 
 /// A part of a snapshot, or why it could not be fetched.
@@ -73,6 +74,7 @@ pub struct Broker {
     /// A failure of tiered storage or of backups that has not ended. Apache Kafka never reports one.
     pub remote_failure: Option<RemoteFailure>,
     pub backup: BackupHealth,
+    pub damage: DamageReport,
     /// Describes the threads that make no progress. Apache Kafka never reports any.
     pub stuck_threads: Option<String>,
     /// Why the audit log cannot be written. Apache Kafka has none.

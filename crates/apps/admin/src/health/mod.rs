@@ -9,6 +9,7 @@ mod brokers;
 mod compaction;
 mod connections;
 mod coordinators;
+mod damage;
 mod demotions;
 mod disks;
 mod jmx_exporter;
@@ -35,6 +36,8 @@ pub use report::{Finding, Level, Report, Unchecked};
 pub use safe_to_stop::safe_to_stop;
 
 use crate::Snapshot;
+use crate::configs::{self, Configs};
+use crate::snapshot::Broker;
 pub use crate::wording::{abbreviated, pluralize};
 
 /// Writes the command line for a tool, given its name (`kafka-topics`, `balance`) and its arguments. It adds the
@@ -57,6 +60,18 @@ pub fn command_line(program: &str, options: &str, arguments: &str) -> String {
     }
 }
 
+/// The command that sets a key for all brokers, or for `broker` if its own value would override that.
+fn set_key_command(command: CommandLine<'_>, broker: &Broker, key: &str, value: &str) -> String {
+    let has_own_value = |configs: &Configs| configs.set_at(configs::Level::Broker, key).is_some();
+    let entity = if broker.configs.as_ref().is_ok_and(has_own_value) {
+        format!("--entity-name {}", broker.id)
+    } else {
+        "--entity-default".to_owned()
+    };
+    let arguments = format!("--alter --entity-type brokers {entity} --add-config {key}={value}");
+    command("kafka-configs", &arguments)
+}
+
 /// Runs all checks. The quorum comes first because its loss explains most other findings.
 pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     quorum::check(snapshot, command, report);
@@ -66,6 +81,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     connections::check(snapshot, report);
     memory::check(snapshot, report);
     jmx_exporter::check(snapshot, report);
+    damage::check(snapshot, command, report);
     coordinators::check(snapshot, report);
     replication::check(snapshot, command, report);
     compaction::check(snapshot, command, report);

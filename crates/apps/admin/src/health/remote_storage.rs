@@ -6,9 +6,9 @@ use milena_base::TopicPartition;
 
 use super::losses::is_failure_a_loss;
 use super::report::partitions_have;
-use super::{CommandLine, Report, abbreviated};
+use super::{CommandLine, Report, abbreviated, set_key_command};
 use crate::Snapshot;
-use crate::configs::{Configs, Level};
+use crate::configs::Configs;
 use crate::snapshot::Broker;
 
 const CHECK: &str = "remote storage";
@@ -182,13 +182,6 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
     let Some(first) = disabled.first() else {
         return;
     };
-    let configs = first.configs.as_ref();
-    let entity = if configs.is_ok_and(|configs| configs.set_at(Level::Broker, DELETION).is_some()) {
-        format!("--entity-name {}", first.id)
-    } else {
-        "--entity-default".to_owned()
-    };
-    let arguments = format!("--alter --entity-type brokers {entity} --add-config {DELETION}=true");
     report.advice(
         CHECK,
         format!(
@@ -197,7 +190,7 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
         ),
         format!(
             "A restore or a quorum recovery sets this. After you have checked the topics and their retention, run `{}`.",
-            command("kafka-configs", &arguments)
+            set_key_command(command, first, DELETION, "true")
         ),
     );
 }

@@ -9,6 +9,7 @@ use milena_admin::snapshot::{Broker, LogDir, Partition};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
 use milena_web::path;
 
+use super::broker_damage::damage_sections;
 use super::brokers::{self, broker_state, disk_usage_cell};
 use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, display_value, source_label};
 use crate::load::LoadHistory;
@@ -51,6 +52,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             a href="#partitions" { "Partitions" }
         }
         (summary_tiles(broker, &hosted))
+        (damage_sections(&broker.damage))
         div.charts.grid { (throughput_chart(&load)) (produce_latency_chart(&load, "Produce p99")) }
         @for omission in load.omission_notices() { p.soft { (omission) } }
         h2 id="directories" { "Log directories" }

@@ -84,6 +84,7 @@ pub fn broker_state(broker: &Broker) -> Markup {
             " " span.soft { "(" (demotion.evidence.as_str()) ")" }
         }
         @else if broker.connectivity.is_err() { span.bad { "unreachable" } }
+        @else if !broker.damage.replicas.is_empty() { span.bad { "damaged files" } }
         @else if broker.is_cordoned() { "cordoned" }
         @else { span.good { "online" } }
     }

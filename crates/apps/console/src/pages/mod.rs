@@ -3,6 +3,7 @@
 mod acls;
 mod balance;
 mod broker;
+mod broker_damage;
 mod brokers;
 mod dashboard;
 mod group;

@@ -1,0 +1,151 @@
+//! What a broker reports about damaged files, about its scan for them, and about its repairs.
+//!
+//! All of it arrives in tagged fields of DescribeLogDirs, so it is empty for Apache Kafka and for older releases.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use milena_base::TopicPartition;
+use milena_protocol::DescribeLogDirsResponse;
+use milena_protocol::describe_log_dirs_response::{DescribeLogDirsResult, ReplicaRepair};
+
+#[derive(Clone, Debug, Default)]
+pub struct DamageReport {
+    /// The first findings of each damaged replica, in the order of their offsets.
+    pub replicas: BTreeMap<TopicPartition, Vec<DamagedFile>>,
+    pub scans: Vec<Scan>,
+    pub is_repair_enabled: bool,
+    /// A completed repair is listed until its kept folder is deleted, so a partition can have several.
+    pub repairs: Vec<Repair>,
+}
+
+#[derive(Clone, Debug)]
+pub struct DamagedFile {
+    pub path: String,
+    pub offsets: Range<i64>,
+    /// A clause such as "a batch has a wrong checksum".
+    pub description: String,
+}
+
+/// The background scan of one log directory.
+#[derive(Clone, Debug, Default)]
+pub struct Scan {
+    pub log_dir: String,
+    /// The configured limit. It is 0 if the scan is off.
+    pub bytes_per_second: u64,
+    /// The rate at which a pass would take two weeks.
+    pub required_bytes_per_second: u64,
+    /// How long the current pass has been running, if there is one.
+    pub pass_age: Option<Duration>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Repair {
+    pub partition: TopicPartition,
+    pub state: RepairState,
+    /// Why the repair makes no progress, as a clause.
+    pub obstacle: Option<String>,
+    /// The path of the damaged copy, once it is set aside.
+    pub kept_folder: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RepairState {
+    Waiting,
+    /// The replica is leaving the ISR. Its files are unchanged.
+    Withdrawing,
+    Fetching,
+    /// The new copy is in sync.
+    Done,
+    Abandoned,
+    /// A state of a later release.
+    Other(String),
+}
+
+impl DamageReport {
+    pub(crate) fn from_response(response: &DescribeLogDirsResponse) -> DamageReport {
+        let mut replicas: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for file in response.results.iter().flat_map(|dir| &dir.damaged_files) {
+            let partition = TopicPartition::new(file.topic.as_str(), file.partition_index);
+            replicas.entry(partition).or_default().push(DamagedFile {
+                path: file.file.to_string(),
+                offsets: file.first_offset..file.end_offset,
+                description: file.description.to_string(),
+            });
+        }
+
+        DamageReport {
+            replicas,
+            scans: response.results.iter().filter_map(Scan::of_dir).collect(),
+            is_repair_enabled: response.is_repair_enabled,
+            repairs: response.repairs.iter().map(Repair::from_wire).collect(),
+        }
+    }
+}
+
+impl DamagedFile {
+    /// The affected offsets, as in `180 to 279`, if there are any.
+    pub fn offsets_text(&self) -> Option<String> {
+        let Range { start, end } = self.offsets;
+        (start < end).then(|| format!("{start} to {}", end - 1))
+    }
+}
+
+impl fmt::Display for DamagedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.path, self.description)?;
+        match self.offsets_text() {
+            Some(offsets) => write!(f, " (offsets {offsets})"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Scan {
+    fn of_dir(dir: &DescribeLogDirsResult) -> Option<Scan> {
+        let pass_age_ms = u64::try_from(dir.scan_pass_age_ms).ok();
+        Some(Scan {
+            log_dir: dir.log_dir.to_string(),
+            bytes_per_second: dir.scan_bytes_per_second.try_into().ok()?,
+            required_bytes_per_second: dir.scan_required_bytes_per_second.try_into().ok()?,
+            pass_age: pass_age_ms.map(Duration::from_millis),
+        })
+    }
+}
+
+impl Repair {
+    fn from_wire(repair: &ReplicaRepair) -> Repair {
+        let state = match repair.state.as_str() {
+            "waiting" => RepairState::Waiting,
+            "withdrawing" => RepairState::Withdrawing,
+            "fetching" => RepairState::Fetching,
+            "done" => RepairState::Done,
+            "abandoned" => RepairState::Abandoned,
+            other => RepairState::Other(other.to_owned()),
+        };
+        Repair {
+            partition: TopicPartition::new(repair.topic.as_str(), repair.partition_index),
+            state,
+            obstacle: repair.reason.as_deref().map(str::to_owned),
+            kept_folder: repair.kept_folder.as_deref().map(str::to_owned),
+        }
+    }
+
+    /// The state and its reason, as words that can follow "The repair is".
+    pub fn progress(&self) -> String {
+        let state = match &self.state {
+            RepairState::Waiting => "waiting",
+            RepairState::Withdrawing => "taking the replica out of the ISR",
+            RepairState::Fetching => "fetching a new copy",
+            RepairState::Done => "complete",
+            RepairState::Abandoned => "abandoned",
+            RepairState::Other(name) => name.as_str(),
+        };
+        match &self.obstacle {
+            Some(obstacle) => format!("{state}: {obstacle}"),
+            None => state.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! Damaged replicas, their repairs, and scans that are too slow to find damage in time.
+//!
+//! Brokers report these with their log directories, so `disks` names the brokers that could not be checked.
+
+use std::time::Duration;
+
+use milena_base::TopicPartition;
+
+use super::{CommandLine, Report, abbreviated, pluralize, set_key_command};
+use crate::Snapshot;
+use crate::damage::{DamagedFile, Repair, RepairState, Scan};
+use crate::snapshot::Broker;
+
+const CHECK: &str = "damage";
+const MANUAL_PAGE: &str = "docs/operations/damaged-files.md";
+const REPAIR_KEY: &str = "log.repair.enable";
+const RATE_KEY: &str = "log.scan.max.bytes.per.second";
+/// The level of `metadata.version` 3.7-IV2.
+const REPAIRS_SINCE: i16 = 17;
+/// A failing disk can damage thousands of replicas. Beyond this many of one broker, they share a finding.
+const DETAILED_REPLICAS_MAX: usize = 20;
+const PASS_AGE_MAX: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+
+pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
+    for broker in snapshot.live_brokers() {
+        let check = BrokerCheck {
+            snapshot,
+            broker,
+            command,
+        };
+        check.damaged_replicas(report);
+        check.new_copies(report);
+        check.completed_repairs(report);
+        for scan in &broker.damage.scans {
+            check.slow_scan(scan, report);
+        }
+    }
+    disabled_scans(snapshot, report);
+}
+
+struct BrokerCheck<'a> {
+    snapshot: &'a Snapshot,
+    broker: &'a Broker,
+    command: CommandLine<'a>,
+}
+
+impl BrokerCheck<'_> {
+    fn damaged_replicas(&self, report: &mut Report) {
+        let id = self.broker.id;
+        let replicas = &self.broker.damage.replicas;
+        for (partition, files) in replicas.iter().take(DETAILED_REPLICAS_MAX) {
+            let files = Vec::from_iter(files.iter().map(DamagedFile::to_string)).join("; ");
+            let remedy = self.remedy(partition);
+            let demotion = self.demotion_advice(partition).unwrap_or_default();
+            report.problem(
+                CHECK,
+                format!("The replica of {partition} on broker {id} is damaged: {files}."),
+                format!("{remedy}{demotion} See {MANUAL_PAGE}."),
+            );
+        }
+
+        let others = Vec::from_iter(replicas.keys().skip(DETAILED_REPLICAS_MAX));
+        if !others.is_empty() {
+            let count = pluralize(
+                others.len(),
+                "more damaged replica",
+                "more damaged replicas",
+            );
+            report.problem(
+                CHECK,
+                format!("Broker {id} has {count}: {}.", abbreviated(others)),
+                "Its log and its page in the console name the files. Replace the disk: see docs/operations/replace.md.",
+            );
+        }
+    }
+
+    fn remedy(&self, partition: &TopicPartition) -> String {
+        let assignment = self.snapshot.partition(partition);
+        if assignment.is_some_and(|assignment| assignment.replicas.len() == 1) {
+            return "This is the only replica, so it cannot be repaired. Put back a copy of the file, or accept the loss.".into();
+        }
+        if self.snapshot.feature("metadata.version") < REPAIRS_SINCE {
+            return "A repair needs metadata.version 3.7-IV2. Raise it, or replace the replica by hand.".into();
+        }
+        if !self.broker.damage.is_repair_enabled {
+            let enable = set_key_command(self.command, self.broker, REPAIR_KEY, "true");
+            return format!("To repair it from the other replicas, run `{enable}`.");
+        }
+
+        // A repair that has kept a folder belongs to an earlier copy.
+        let mut repairs = self.broker.damage.repairs.iter();
+        match repairs.find(|repair| repair.partition == *partition && repair.kept_folder.is_none())
+        {
+            Some(repair) => format!("The repair is {}.", repair.progress()),
+            None => "The broker repairs it after it has confirmed the finding.".into(),
+        }
+    }
+
+    /// A sentence to append, if the damaged replica leads although one without a finding could.
+    fn demotion_advice(&self, partition: &TopicPartition) -> Option<String> {
+        let id = self.broker.id;
+        let assignment = self.snapshot.partition(partition)?;
+        let can_take_over = |other: &Broker| {
+            assignment.isr.contains(&other.id) && !other.damage.replicas.contains_key(partition)
+        };
+        if assignment.leader != Some(id) || !self.snapshot.live_brokers().any(can_take_over) {
+            return None;
+        }
+
+        let demote = (self.command)("demote", &format!("--broker {id}"));
+        Some(format!(
+            " Consumers and followers read this replica until its leadership moves, as with `{demote}`."
+        ))
+    }
+
+    fn repairs_in(&self, state: RepairState) -> Vec<&Repair> {
+        let repairs = self.broker.damage.repairs.iter();
+        repairs.filter(|repair| repair.state == state).collect()
+    }
+
+    fn new_copies(&self, report: &mut Report) {
+        for repair in self.repairs_in(RepairState::Fetching) {
+            let message = format!(
+                "The repair of {} on broker {} is {}.",
+                repair.partition,
+                self.broker.id,
+                repair.progress()
+            );
+            let folder = repair.kept_folder.as_deref().unwrap_or("the damaged copy");
+            if repair.obstacle.is_some() {
+                let remedy = format!(
+                    "Keep {folder}. If the leader is damaged too, move its leadership. See {MANUAL_PAGE}."
+                );
+                report.problem(CHECK, message, remedy);
+            } else {
+                let remedy = format!(
+                    "Keep {folder}, and stop no other replica until the new copy is in sync."
+                );
+                report.advice(CHECK, message, remedy);
+            }
+        }
+    }
+
+    fn completed_repairs(&self, report: &mut Report) {
+        for repair in self.repairs_in(RepairState::Done) {
+            let partition = &repair.partition;
+            let folder = repair.kept_folder.as_deref().unwrap_or("the damaged copy");
+            let is_damaged = |broker: &Broker| broker.damage.replicas.contains_key(partition);
+            let remedy = if self.snapshot.live_brokers().any(is_damaged) {
+                format!("Keep {folder}, because a replica of this partition is still damaged.")
+            } else {
+                format!(
+                    "Check the disk. Delete {folder} once you have read the affected offsets. That needs no restart."
+                )
+            };
+            let id = self.broker.id;
+            let message =
+                format!("Broker {id} has repaired {partition}, and the new copy is in sync.");
+            report.advice(CHECK, message, remedy);
+        }
+    }
+
+    fn slow_scan(&self, scan: &Scan, report: &mut Report) {
+        let rate = scan.bytes_per_second;
+        if rate == 0 {
+            return;
+        }
+
+        let subject = format!("The scan of {} on broker {}", scan.log_dir, self.broker.id);
+        let required = scan.required_bytes_per_second;
+        if required > rate {
+            // The margin covers growth, and the time in which the scan gives way to clients.
+            let raise = set_key_command(
+                self.command,
+                self.broker,
+                RATE_KEY,
+                &required.saturating_mul(2).to_string(),
+            );
+            report.advice(
+                CHECK,
+                format!("{subject} needs {required} bytes/s for a pass in two weeks, but is limited to {rate}."),
+                format!("If the disk has that capacity, run `{raise}`."),
+            );
+        } else if scan.pass_age > Some(PASS_AGE_MAX) {
+            report.advice(
+                CHECK,
+                format!("{subject} began its pass more than two weeks ago, and has not completed it."),
+                "Unless the broker or the scan was off, the disk is too busy. Move partitions to other disks.",
+            );
+        }
+    }
+}
+
+fn disabled_scans(snapshot: &Snapshot, report: &mut Report) {
+    let is_off = |scan: &Scan| scan.bytes_per_second == 0;
+    let brokers = snapshot.live_brokers();
+    let disabled = brokers.filter(|broker| broker.damage.scans.iter().any(is_off));
+    let ids = Vec::from_iter(disabled.map(|broker| broker.id));
+    if !ids.is_empty() {
+        report.advice(
+            CHECK,
+            format!(
+                "{RATE_KEY} is 0 on broker {}, so damaged records can go unnoticed.",
+                abbreviated(ids)
+            ),
+            format!("Remove that setting to scan closed segments again. See {MANUAL_PAGE}."),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_base::BrokerId;
+
+    use super::*;
+    use crate::damage::DamageReport;
+    use crate::fixtures;
+
+    /// Broker 1 leads `t-0`.
+    fn cluster(replicas: &[i32]) -> Snapshot {
+        let mut snapshot = fixtures::cluster(3);
+        let topic = fixtures::topic(vec![fixtures::partition(replicas, replicas)], "2");
+        snapshot.topics.insert("t".into(), topic);
+        snapshot.features.insert("metadata.version".into(), 17);
+        snapshot
+    }
+
+    fn report_of(snapshot: &mut Snapshot, broker: i32) -> &mut DamageReport {
+        &mut snapshot.brokers.get_mut(&BrokerId(broker)).unwrap().damage
+    }
+
+    fn damage(snapshot: &mut Snapshot, broker: i32, index: i32) {
+        let file = DamagedFile {
+            path: "/data/0.log".into(),
+            offsets: 5..10,
+            description: "it is cut".into(),
+        };
+        let partition = TopicPartition::new("t", index);
+        report_of(snapshot, broker)
+            .replicas
+            .insert(partition, vec![file]);
+    }
+
+    fn set_repair(snapshot: &mut Snapshot, state: RepairState, obstacle: Option<&str>) {
+        let report = report_of(snapshot, 2);
+        report.is_repair_enabled = true;
+        report.repairs = vec![Repair {
+            partition: TopicPartition::new("t", 0),
+            kept_folder: (state != RepairState::Waiting).then(|| "/data/old".into()),
+            state,
+            obstacle: obstacle.map(str::to_owned),
+        }];
+    }
+
+    fn output(snapshot: &Snapshot) -> String {
+        let mut report = Report::default();
+        check(
+            snapshot,
+            &|tool, arguments| format!("{tool} {arguments}"),
+            &mut report,
+        );
+        let findings = report.findings.iter();
+        let lines = findings.map(|finding| {
+            format!(
+                "{:?}: {} {}",
+                finding.level, finding.message, finding.remedy
+            )
+        });
+        Vec::from_iter(lines).join("\n")
+    }
+
+    #[track_caller]
+    fn assert_reports(snapshot: &Snapshot, text: &str) {
+        let output = output(snapshot);
+        assert!(output.contains(text), "{output}");
+    }
+
+    #[test]
+    fn the_remedy_depends_on_what_prevents_the_repair() {
+        let mut snapshot = cluster(&[1, 2, 3]);
+        assert_eq!(output(&snapshot), "");
+        damage(&mut snapshot, 2, 0);
+        assert_reports(
+            &snapshot,
+            "Problem: The replica of t-0 on broker 2 is damaged: /data/0.log: it is cut (offsets 5 to 9).",
+        );
+        assert_reports(
+            &snapshot,
+            "--entity-default --add-config log.repair.enable=true`",
+        );
+
+        set_repair(&mut snapshot, RepairState::Waiting, Some("it needs room"));
+        assert_reports(&snapshot, "The repair is waiting: it needs room.");
+        snapshot.features.insert("metadata.version".into(), 16);
+        assert_reports(&snapshot, "needs metadata.version 3.7-IV2");
+        snapshot.topics = cluster(&[2]).topics;
+        assert_reports(&snapshot, "This is the only replica");
+    }
+
+    #[test]
+    fn a_demotion_is_advised_only_if_a_sound_replica_can_lead() {
+        let mut snapshot = cluster(&[1, 2]);
+        damage(&mut snapshot, 1, 0);
+        assert_reports(&snapshot, "`demote --broker 1`");
+        damage(&mut snapshot, 2, 0);
+        assert!(!output(&snapshot).contains("demote"));
+    }
+
+    #[test]
+    fn the_old_folder_is_kept_until_no_replica_is_damaged() {
+        let mut snapshot = cluster(&[1, 2, 3]);
+        set_repair(&mut snapshot, RepairState::Fetching, None);
+        assert_reports(
+            &snapshot,
+            "Advice: The repair of t-0 on broker 2 is fetching a new copy. Keep /data/old",
+        );
+        set_repair(&mut snapshot, RepairState::Fetching, Some("it is stalled"));
+        assert_reports(&snapshot, "Problem: The repair of t-0");
+
+        set_repair(&mut snapshot, RepairState::Done, None);
+        assert_reports(&snapshot, "Delete /data/old");
+        damage(&mut snapshot, 3, 0);
+        assert_reports(&snapshot, "the new copy is in sync. Keep /data/old");
+    }
+
+    #[test]
+    fn many_damaged_replicas_share_a_finding() {
+        let mut snapshot = cluster(&[1, 2, 3]);
+        for index in 0..22 {
+            damage(&mut snapshot, 2, index);
+        }
+        assert_eq!(output(&snapshot).lines().count(), 21);
+        assert_reports(&snapshot, "has 2 more damaged replicas: t-20, t-21.");
+    }
+
+    #[test]
+    fn a_scan_is_reported_if_a_pass_takes_over_two_weeks() {
+        let with_scan = |bytes_per_second, pass_age| {
+            let mut snapshot = cluster(&[1]);
+            report_of(&mut snapshot, 1).scans.push(Scan {
+                log_dir: "/data".into(),
+                bytes_per_second,
+                required_bytes_per_second: 100,
+                pass_age,
+            });
+            snapshot
+        };
+        assert_eq!(output(&with_scan(100, Some(PASS_AGE_MAX))), "");
+        assert_reports(&with_scan(99, None), "log.scan.max.bytes.per.second=200`");
+        assert_reports(&with_scan(100, Some(2 * PASS_AGE_MAX)), "two weeks ago");
+        assert_reports(&with_scan(0, None), "is 0 on broker 1");
+    }
+}

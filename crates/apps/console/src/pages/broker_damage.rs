@@ -1,0 +1,55 @@
+//! The damaged files and the repairs on a broker's page. A broker without any has no such sections.
+
+use maud::{Markup, html};
+use milena_admin::damage::{DamageReport, DamagedFile, Repair};
+use milena_base::TopicPartition;
+use milena_web::path;
+
+use crate::parts::{table, text_column};
+
+pub fn damage_sections(damage: &DamageReport) -> Markup {
+    html! {
+        @if !damage.replicas.is_empty() {
+            h2 id="damage" { "Damaged files" }
+            (files_table(damage))
+            p.soft { "The " a href="/" { "dashboard" } " shows what to do." }
+        }
+        @if !damage.repairs.is_empty() {
+            h2 id="repairs" { "Repairs" }
+            (repairs_table(&damage.repairs))
+        }
+    }
+}
+
+fn partition_link(partition: &TopicPartition) -> Markup {
+    html! { a href=(path(&["topics", partition.topic.as_str()])) { (partition.to_string()) } }
+}
+
+fn files_table(damage: &DamageReport) -> Markup {
+    let replicas = damage.replicas.iter();
+    let rows = replicas
+        .flat_map(|(partition, files)| files.iter().map(move |file| file_row(partition, file)));
+    let columns = ["Partition", "File", "Offsets", "Damage"].map(text_column);
+    table(&columns, rows)
+}
+
+fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Markup> {
+    vec![
+        partition_link(partition),
+        html! { code { (file.path) } },
+        html! { @if let Some(offsets) = file.offsets_text() { (offsets) } @else { "–" } },
+        html! { span.bad { (file.description) } },
+    ]
+}
+
+fn repairs_table(repairs: &[Repair]) -> Markup {
+    let row = |repair: &Repair| {
+        vec![
+            partition_link(&repair.partition),
+            html! { (repair.progress()) },
+            html! { @if let Some(folder) = &repair.kept_folder { code { (folder) } } @else { "–" } },
+        ]
+    };
+    let columns = ["Partition", "State", "Damaged copy"].map(text_column);
+    table(&columns, repairs.iter().map(row))
+}
