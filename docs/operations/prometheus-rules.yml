@@ -44,6 +44,24 @@ groups:
           severity: critical
         annotations:
           summary: A log directory has failed.
+      - alert: ReplicaDamaged
+        # metrics.hide.names leaves only the second metric.
+        expr: milena_log_damaged_file > 0 or on (instance) milena_log_damaged_replicas > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: A replica on {{ $labels.instance }} is damaged.
+          description: >-
+            {{ if $labels.file }}{{ $labels.topic }}-{{ $labels.partition }}, {{ $labels.file }}: {{ $labels.kind }},
+            offsets {{ $labels.first_offset }} to {{ $labels.last_offset }}.{{ else }}The doctor names the files.{{ end }}
+      - alert: DamageRepaired
+        expr: increase(milena_log_repairs_total[1h]) > 0 or increase(milena_log_rebuilt_indexes_total[1h]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: A broker has replaced a damaged replica or index, so its disk may be failing.
       - alert: PartitionsUnderReplicated
         expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 15m

@@ -9,8 +9,10 @@ use crate::tools::tool;
 const RULES: &str = include_str!("../../../../docs/operations/prometheus-rules.yml");
 const DASHBOARD: &str = include_str!("../../../../docs/operations/grafana-dashboard.json");
 
-/// These have series only with TLS, after a disk was observed for some time, or while a replica is absent or sick.
-const CONDITIONAL: [&str; 4] = [
+/// These have series only with TLS, after a disk was observed for some time, or while a replica is absent, sick or
+/// damaged.
+const CONDITIONAL: [&str; 5] = [
+    "milena_log_damaged_file",
     "milena_broker_sick",
     "kafka_certificate_expiry_timestamp_seconds",
     "kafka_log_directory_full_in_days",

@@ -61,6 +61,8 @@ operators see during a failure.
 |---|---|---|
 | An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
 | The disk of a leader's metadata log hangs for 2 s | acknowledges `acks=1` writes at once | waits for its in-sync followers |
+| A closed segment is damaged | serves it, and finds the damage only in compaction or recovery | [finds it](docs/operations/damaged-files.md) in a background scan of up to 10 MB/s for each log directory; with `log.repair.enable=true`, fetches the replica again |
+| An index does not match its closed segment | uses it | rebuilds it when the scan reaches it |
 | A disk returns an I/O error while fetched records are sent (KAFKA-16304) | only closes the connection | also takes the log directory offline at the partition's next fetch |
 | Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
 | A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
