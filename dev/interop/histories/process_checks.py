@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 from history import ALLOWED, Anomalies, Event, History
+from launcher import scan
 
 # A JVM exits with 143 after SIGTERM. A node that has not installed its handler yet is ended by the signal.
 CLEAN_STATUSES = (0, 143, -signal.SIGTERM)
@@ -50,6 +51,8 @@ def nodes(history: History) -> Anomalies:
             yield "unexpected-exit", str(event)
     for line in crash_lines(history.folder):
         yield "panic-or-invariant", line
+    for line in scan.findings(sorted(history.folder.glob("[0-9].log"))):
+        yield "false-alarm", line
 
 
 def _has_timed_out(history: History, event: Event) -> bool:

@@ -13,11 +13,13 @@ from pathlib import Path
 
 import launcher
 from launcher import Node, free_port
+from launcher.scan import FAST_SCAN_AND_REPAIR, findings
 
 MILENA = launcher.milena().start[0]
 TIMEOUT_S = float(os.environ.get("WALK_TIMEOUT_S", "90"))
 """The seconds after which something that has to happen counts as a failure."""
 SETTINGS = [
+    *(f"{key}={value}" for key, value in FAST_SCAN_AND_REPAIR.items()),
     "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
@@ -77,6 +79,12 @@ def end(process: subprocess.Popen[bytes] | None, how: signal.Signals = signal.SI
             process.wait(2 * TIMEOUT_S)
         except subprocess.TimeoutExpired:
             raise Failure(f"{process.args!r} does not stop") from None
+
+
+def require_no_false_alarm() -> None:
+    """No step damages a segment, so no broker may report one."""
+    if lines := findings(log for cluster in _clusters for log in cluster.folder.glob("[0-9]*.log")):
+        raise Failure(f"a false alarm: {lines[0]}")
 
 
 def end_all() -> None:

@@ -30,7 +30,7 @@ import mistakes  # noqa: F401 (it registers its steps)
 from clients import Unavailable
 from confluent_kafka import KafkaException
 from launcher import DIES_WITH_CALLER, LaunchError
-from nodes import Failure, Shell, encryption_settings, end_all
+from nodes import Failure, Shell, encryption_settings, end_all, require_no_false_alarm
 from world import STEPS, NotNow, World
 
 Line = tuple[str, int]
@@ -81,6 +81,7 @@ def walk(seed: int, lines: Iterable[Line], count: int, is_shrinking: bool = Fals
                 done.pop()
                 continue
             world.site.check()
+            require_no_false_alarm()
             print(f"{len(done):4} {name} {result} ({time.monotonic() - began:.0f} s)", flush=True)
             if len(done) == count:
                 break
@@ -88,6 +89,7 @@ def walk(seed: int, lines: Iterable[Line], count: int, is_shrinking: bool = Fals
             raise Failure(f"only {len(done)} of {count} steps could be taken")
         done.append(("drain", 0))
         disasters.drain(world)
+        require_no_false_alarm()
     except (Failure, KafkaException, LaunchError, OSError, Unavailable) as failure:
         (shell.folder / "script").write_text(render(seed, [line for line in done if line[0] in STEPS]))
         print(f"FAILED: seed {seed}, step {len(done)} {done[-1][0] if done else 'begin'}: {failure}", flush=True)

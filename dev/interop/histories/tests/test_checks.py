@@ -299,6 +299,10 @@ class ChecksTest(unittest.TestCase):
         (self.folder / "1.log").write_text("thread 'a' panicked at log.rs:1\n")
         self.expect("unexpected-exit", "panic-or-invariant")
 
+    def test_false_alarm(self):
+        (self.folder / "1.log").write_text("WARN Found damage in 0.log. See docs/operations/damaged-files.md.\n")
+        self.expect("false-alarm")
+
     def test_client_errors(self):
         self.add("share-0", "error", error="KafkaException: Unexpected error code 15 while fetching")
         self.add("rd_send-0", "error", error="OUT_OF_ORDER_SEQUENCE_NUMBER: Broker received an out of order sequence")

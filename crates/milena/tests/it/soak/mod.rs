@@ -64,6 +64,11 @@ const SHORT_EXPIRY_KEYS: &[(&str, &str)] = &[
     ("remote.log.manager.task.interval.ms", "1000"),
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
 ];
+/// The soak damages no file, so whatever this scan finds is a false alarm.
+const FAST_SCAN_KEYS: &[(&str, &str)] = &[
+    ("log.scan.interval.ms", "1000"),
+    ("log.repair.enable", "true"),
+];
 /// The time for all state to expire and for deleted files to be removed.
 const EXPIRY: Duration = Duration::from_secs(150);
 const REMOVAL: Duration = Duration::from_secs(30);
@@ -80,7 +85,7 @@ fn transient_clients_leak_no_resources() {
     let bucket = milena_testkit::temp_dir();
     let url = format!("file://{}", bucket.path().display());
     let store = [("remote.storage.url", url.as_str())];
-    let mut nodes = Nodes::start(count, &[SHORT_EXPIRY_KEYS, &store].concat());
+    let mut nodes = Nodes::start(count, &[SHORT_EXPIRY_KEYS, FAST_SCAN_KEYS, &store].concat());
     let client = nodes.client();
     stream::create(&client, count);
     workloads::prepare(&client, count);
@@ -97,6 +102,7 @@ fn transient_clients_leak_no_resources() {
         workloads::delete(&client, topic).expect("the topic is deleted");
     }
     thread::sleep(REMOVAL);
+    nodes.assert_no_damage_is_reported();
     let late = Sample::of_all(&nodes);
     let grown = early.iter().filter_map(|(id, early)| {
         println!("node {id}\n  early   {early:?}\n  settled {:?}", late[id]);

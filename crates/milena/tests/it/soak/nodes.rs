@@ -12,6 +12,8 @@ const KEYS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "200"),
     ("transaction.state.log.num.partitions", "2"),
 ];
+/// Parts of the log messages about damage, a rebuilt index and a repair.
+const FINDING_TEXTS: [&str; 3] = ["damaged-files.md", " from its segment", "Repairing "];
 
 pub enum Nodes {
     One { node_dir: NodeDir, node: Node },
@@ -53,6 +55,18 @@ impl Nodes {
         match self {
             Nodes::One { node_dir, .. } => vec![(1, node_dir)],
             Nodes::Three(cluster) => (1..).zip(&cluster.node_dirs).collect(),
+        }
+    }
+
+    pub fn assert_no_damage_is_reported(&self) {
+        let is_finding = |line: &&str| FINDING_TEXTS.iter().any(|text| line.contains(text));
+        for (id, node_dir) in self.node_dirs() {
+            let log = node_dir.log();
+            assert_eq!(
+                log.lines().find(is_finding),
+                None,
+                "a false alarm on node {id}"
+            );
         }
     }
 
