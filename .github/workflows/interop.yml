@@ -39,7 +39,7 @@ jobs:
       # A part that cannot run fails. These runners have no cgroups v1, no jars of Strimzi and no previous release.
       - id: list
         run: |
-          runnable='[inputs] - ["kubelet", "kubernetes", "overload", "strimzi", "upgrade"]'
+          runnable='[inputs] - ["damage-rollback", "kubelet", "kubernetes", "overload", "strimzi", "upgrade"]'
           parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output "$runnable")
           echo "parts=$parts" >> "$GITHUB_OUTPUT"
 
@@ -72,7 +72,7 @@ jobs:
       - name: Install the prerequisites
         run: |
           sudo apt-get update
-          sudo apt-get install --yes debian-archive-keyring xfsprogs
+          sudo apt-get install --yes btrfs-progs debian-archive-keyring xfsprogs
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
       # Several parts create namespaces and mounts. PART is not quoted, because it can end in `--long`.
       - name: Run the part

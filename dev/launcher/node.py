@@ -4,7 +4,9 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
+from http.client import HTTPConnection
 from pathlib import Path
 
 from .metadata import Partition, fetch_metadata
@@ -130,6 +132,18 @@ class Node:
     def partitions(self) -> list[Partition]:
         """All partitions in this node's own view. There are none if it does not respond."""
         return fetch_metadata(self.host, self.port, with_topics=True).partitions
+
+    def page(self, listener_key: str, path: str) -> str:
+        """A page of the HTTP listener that this key of `settings` configures."""
+        with closing(HTTPConnection(str(self.settings[listener_key]), timeout=60)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+
+    def metric(self, name: str) -> dict[str, float]:
+        """The values of a metric by their labels. `settings` must have `metrics.listener`."""
+        lines = self.page("metrics.listener", f"/metrics?name[]={name}").splitlines()
+        series = (line.removeprefix(name).rpartition(" ") for line in lines if line.startswith(name))
+        return {labels: float(value) for labels, _, value in series}
 
     def await_serving(self, timeout_s: float = 300, pause_s: float = 0.05) -> None:
         def serves() -> bool:

@@ -21,6 +21,8 @@ const PYTHON_PACKAGE: &str = "packages/python/milena";
 const JAVASCRIPT_DIRS: [&str; 3] = ["packages", "dev/interop/embedded", "dev/interop/backlogs"];
 /// The harness of the histories. It is a program with tests of its own, so it needs type annotations.
 const HISTORIES: &str = "dev/interop/histories";
+/// The harnesses in `dev/interop` that mypy checks.
+const TYPED_HARNESSES: [&str; 2] = [HISTORIES, "dev/interop/damage"];
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
 /// Before Python 3.12, `python3 -m unittest` succeeds if it finds no test.
@@ -63,9 +65,10 @@ fn is_python(path: &str, text: &str) -> bool {
     path.ends_with(".py") || first_line.starts_with("#!") && first_line.contains("python")
 }
 
-/// Tests need no type annotations. Everything in `dev/interop` is a test, except for the histories' harness.
+/// Tests need no type annotations. Everything in `dev/interop` is a test, except for the typed harnesses.
 fn is_test(path: &str) -> bool {
-    path.starts_with("dev/interop/") && !path.starts_with(HISTORIES) || path.contains("/tests/")
+    let is_typed = TYPED_HARNESSES.iter().any(|dir| path.starts_with(dir));
+    path.starts_with("dev/interop/") && !is_typed || path.contains("/tests/")
 }
 
 fn lint_python(paths: &[&str]) -> Result<(), String> {

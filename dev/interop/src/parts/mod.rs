@@ -12,6 +12,7 @@ mod class_archive;
 pub mod configs;
 mod console;
 mod crashes;
+mod damage;
 mod dashboards;
 mod differential;
 mod dirs;
@@ -137,6 +138,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "power-cuts",
         "three power cuts of one node on ext4, the last during transactions on flushed topics",
         power_cuts::run,
+    ),
+    (
+        "damage",
+        "three damaged files of one broker: the log, the metrics, the doctor and the console; then their repair",
+        damage::run,
     ),
     (
         "histories",
@@ -388,6 +394,11 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
         power_cuts::run_long,
     ),
     (
+        "damage --long",
+        "all faults in a replica's files, and no finding in logs of Apache Kafka 1.0 to 4.4. MILENA_DAMAGE selects cases",
+        damage::run_long,
+    ),
+    (
         "histories --long",
         "all faults, on the clusters of ten seeds or of those in MILENA_HISTORIES",
         histories::run_long,
@@ -630,6 +641,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "older-dirs",
         "directories of Apache Kafka 3.6, 3.7 and 3.9, moved to Milena and back",
         dirs::run_older,
+    ),
+    (
+        "damage-rollback",
+        "a broker is killed at each step of a repair, and returns with MILENA_PREVIOUS_BIN",
+        damage::run_rollback,
     ),
     (
         "upgrade",

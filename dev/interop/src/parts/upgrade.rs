@@ -11,7 +11,7 @@ use super::replace::{self, Load, NODES, PROPERTIES, Workload};
 use super::server::{End, Vendor, milena};
 
 /// Names the binary of the previous release.
-const PREVIOUS_BIN: &str = "MILENA_PREVIOUS_BIN";
+pub const PREVIOUS_BIN: &str = "MILENA_PREVIOUS_BIN";
 /// The number of records by which each client must advance between restarts.
 const RECORDS_BETWEEN: u64 = 300;
 

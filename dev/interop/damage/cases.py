@@ -1,0 +1,276 @@
+"""The cases in which files are damaged. Each has a cluster of its own, and most damage many topics at once."""
+
+import os
+import shutil
+import signal
+from functools import partial
+
+from confluent_kafka import TopicPartition
+from faults import FAULTS, Fault, Verdict, make_unreadable, select
+from launcher import apache_kafka, machines, milena, run
+from records import KAFKA, JavaConsumer, Values
+from results import TIMEOUT_S, expect, require
+from testbed import SMALL_SEGMENTS, Testbed, await_pass, folder_of, kept_folders
+from verdicts import Damage, DamagedFile
+
+RATE_KEY = "log.scan.max.bytes.per.second"
+OFFSETS, TRANSACTIONS, REMOTE_METADATA = "__consumer_offsets", "__transaction_state", "__remote_log_metadata"
+FEW_FAULTS = select("control", "payload", "cut", "txnindex-bit")
+
+
+def damage_running_node(testbed: Testbed, faults: dict[str, Fault]) -> None:
+    testbed.begin(faults)
+    damage = Damage(testbed, faults)
+    damage.check_reports()
+    damage.repair_and_verify()
+
+
+def short(testbed: Testbed) -> None:
+    damage_running_node(testbed, FEW_FAULTS)
+
+
+def running(testbed: Testbed) -> None:
+    testbed.victim.log_dirs.append(testbed.folder / "second-directory")
+    damage_running_node(testbed, FAULTS)
+    for log_dir in testbed.victim.log_dirs:
+        require(any(log_dir.glob("*-stray")), f"nothing was repaired in {log_dir}")
+
+
+def stopped(testbed: Testbed) -> None:
+    testbed.begin(FAULTS)
+    with testbed.victim_stopped():
+        damage = Damage(testbed, FAULTS)
+    damage.check_reports()
+
+    # Without passes, the findings after the kill can only be the stored ones.
+    testbed.set_default(f"{RATE_KEY}=0")
+    testbed.restart_victim(signal.SIGKILL)
+    damage.await_findings()
+    damage.repair_and_verify()
+    JavaConsumer(testbed.records, FAULTS).verify()
+
+
+def readers(testbed: Testbed) -> None:
+    """The scan is off, so each fault has to be reported by the reader that meets it."""
+    testbed.settings[RATE_KEY] = 0
+    enable_remote_storage(testbed)
+    faults = {topic: FAULTS["payload"] for topic in ("cleaned", "uploaded", "copied")} | select("cut")
+    testbed.begin(faults)
+    with testbed.victim_stopped():
+        damage = Damage(testbed, faults)
+    testbed.lead(faults, 1)
+
+    waiting = JavaConsumer(testbed.records, ["cut"])
+    expect("Java's consumer reads the records before the hole", lambda: waiting.values()["cut"])
+    testbed.alter_topic("cleaned", "cleanup.policy=compact")
+    testbed.alter_topic("uploaded", "remote.storage.enable=true")
+    testbed.assign(["copied"], [1, 2])
+    expect("node 3 deletes its replica", lambda: not (testbed.nodes[3].data / "copied-0").exists())
+    # Node 3 cannot get past the damage, so only one other replica is in sync.
+    testbed.alter_topic("copied", "min.insync.replicas=1")
+    testbed.assign(["copied"], [1, 2, 3])
+    damage.await_findings()
+
+    damage.enable_repair()
+    damage.await_repairs()
+    waiting.verify()
+    await_compaction(testbed, "cleaned")
+    testbed.alter_topic("uploaded", "local.retention.bytes=1")
+    await_local_deletion(testbed, "uploaded", segments=1)
+    testbed.verify_replicas(faults)
+
+
+def enable_remote_storage(testbed: Testbed) -> None:
+    (testbed.folder / "bucket").mkdir()
+    testbed.settings |= {
+        "remote.storage.url": f"file://{testbed.folder}/bucket",
+        "remote.log.manager.task.interval.ms": 300,
+        "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
+    }
+
+
+def await_compaction(testbed: Testbed, topic: str) -> None:
+    checkpoint = testbed.victim.data / "cleaner-offset-checkpoint"
+    expect(f"{topic} is compacted", lambda: checkpoint.exists() and f"\n{topic} 0 " in checkpoint.read_text())
+
+
+def await_local_deletion(testbed: Testbed, topic: str, segments: int) -> None:
+    folder = folder_of(testbed.victim, topic)
+    expect(f"{topic} deletes its uploaded segments", lambda: len(list(folder.glob("*.log"))) <= segments)
+
+
+def topic_kinds(testbed: Testbed) -> None:
+    """The damaged segments are already compacted, follow segments that are only in the bucket, or are internal."""
+    enable_remote_storage(testbed)
+    internal = [OFFSETS, TRANSACTIONS, REMOTE_METADATA]
+    testbed.begin(["compacted", "tiered"])
+    testbed.alter_topic("compacted", "cleanup.policy=compact")
+    testbed.alter_topic("tiered", "remote.storage.enable=true,local.retention.bytes=25000")
+    commit_offset(testbed, "idle", 77)
+    await_compaction(testbed, "compacted")
+    await_local_deletion(testbed, "tiered", segments=3)
+
+    # The next record of each internal topic closes its first segment.
+    testbed.alter_topic("tiered", "local.retention.bytes=-2")
+    for topic in internal:
+        testbed.alter_topic(topic, "segment.ms=1000,min.compaction.lag.ms=3600000")
+
+    def have_rolled() -> bool:
+        commit_offset(testbed, "busy", 1)
+        testbed.records.write_transactions(["tiered"], 8)
+        return all(len(list(folder_of(testbed.victim, topic).glob("*.log"))) > 1 for topic in internal)
+
+    expect("the internal topics have closed segments", have_rolled)
+    testbed.lead(internal, 1)
+    damage = Damage(testbed, dict.fromkeys(["compacted", "tiered", *internal], FAULTS["first-payload"]))
+    damage.check_reports()
+    damage.repair_and_verify()
+
+    testbed.lead(internal, 1)
+    with testbed.records.consumer("idle") as consumer:
+        (committed,) = consumer.committed([TopicPartition("tiered", 0)], TIMEOUT_S)
+    require(committed.offset == 77, f"the group's offset is {committed.offset}")
+    testbed.records.write_transactions(["tiered"], 4)
+    testbed.verify_replicas(["tiered"], [1])
+
+
+def commit_offset(testbed: Testbed, group: str, offset: int) -> None:
+    with testbed.records.consumer(group) as consumer:
+        # This waits until the coordinator has loaded.
+        consumer.committed([TopicPartition("tiered", 0)], TIMEOUT_S)
+        consumer.commit(offsets=[TopicPartition("tiered", 0, offset)], asynchronous=False)
+
+
+def two_replicas(testbed: Testbed) -> None:
+    """Nodes 1 and 2 are damaged in different segments, first as followers, and then while one of them leads."""
+    topics = {"followers": 3, "leader": 1}
+    testbed.begin(topics)
+    for topic, leader in topics.items():
+        testbed.set_default("log.repair.enable=false")
+        testbed.lead([topic], leader)
+        first = Damage(testbed, {topic: FAULTS["payload"]})
+        second = Damage(testbed, {topic: FAULTS["first-payload"]}, testbed.nodes[2])
+        first.check_reports()
+        second.check_reports()
+
+        first.enable_repair()
+        demote_damaged_leader(testbed, topic)
+        first.await_repairs()
+        second.await_repairs()
+    testbed.verify_replicas(topics)
+
+
+def demote_damaged_leader(testbed: Testbed, topic: str) -> None:
+    """The first new copy cannot get past its leader's damage, so the manual says to move the leadership."""
+    expect("one replica is set aside", lambda: any(kept_folders(node, topic) for node in testbed.running()))
+    leader = testbed.views()[-1][topic].leader
+    if leader != 3:
+        require(f"--broker {leader}`" in testbed.doctor(), "the doctor does not advise a demotion")
+        testbed.tool("demote", "--broker", leader)
+        testbed.tool("demote", "--broker", leader, "--undo")
+
+
+def only_reported(testbed: Testbed) -> None:
+    """Neither an only replica nor one at an old `metadata.version` is touched. The manual's remedies work."""
+    testbed.settings["log.repair.enable"] = "true"
+    testbed.begin(["old-level"], "--release-version", "3.6")
+    testbed.create(dict.fromkeys(["only", "lost"], SMALL_SEGMENTS), [1])
+    testbed.records.write(["only", "lost"], 21)
+    backup = shutil.copytree(folder_of(testbed.victim, "only"), testbed.folder / "backup")
+    damage = Damage(testbed, dict.fromkeys(["old-level", "only", "lost"], FAULTS["payload"]))
+    damage.check_reports()
+    report = testbed.doctor()
+    require("only replica" in report and "3.7-IV2" in report, f"the doctor lacks a reason: {report}")
+
+    failing = JavaConsumer(testbed.records, ["only"])
+    failing.await_exit()
+    require("is corrupt" in failing.output.read_text(), "Java's consumer has not noticed the wrong checksum")
+    damage.require_untouched()
+
+    testbed.tool("kafka-features", "upgrade", "--release-version", "3.7")
+    expect("the repair begins at the new level", lambda: kept_folders(testbed.victim, "old-level"))
+    testbed.verify_replicas(["old-level"])
+    require(not kept_folders(testbed.victim, "only"), "the only replica was set aside")
+
+    segment = damage.files["only"].path
+    with testbed.victim_stopped():
+        shutil.copy(backup / segment.name, segment)
+        accept_loss(damage.files["lost"], testbed.records.committed["lost"])
+    await_pass(testbed.victim)
+    expect("the remedies end the findings", lambda: not damage.findings())
+    testbed.records.compare("librdkafka", testbed.records.read(["only", "lost"]))
+
+
+def accept_loss(file: DamagedFile, committed: Values) -> None:
+    """Follows the manual, which gives up the records from the damaged batch to the end of its segment."""
+    folder = file.path.parent
+    for path in (folder / "damage.json", *folder.glob("09*.txnindex"), file.path.with_suffix(".index")):
+        path.unlink()
+
+    next_segment = min(path for path in folder.glob("*.log") if path > file.path)
+    for offset in range(file.offset, int(next_segment.stem)):
+        del committed[offset]
+
+
+def mixed(testbed: Testbed) -> None:
+    """Apache Kafka is the only controller, and the leader from which the new copies are fetched."""
+    testbed.nodes[2].server = apache_kafka(KAFKA)
+    testbed.nodes[1].is_controller = False
+    testbed.nodes[3].is_controller = False
+    damage_running_node(testbed, FEW_FAULTS)
+
+
+def unreadable(testbed: Testbed) -> None:
+    disk = machines.Disk(testbed.folder / "disk", "btrfs", "400M")
+    run(["mount", "-o", "remount,max_inline=0", disk.root])
+    testbed.victim.log_dirs = [disk.root / "data"]
+    change = partial(make_unreadable, disk.image)
+    faults = {kind: Fault(Verdict.REBUILT, change, f"00*.{kind}") for kind in ("index", "timeindex", "txnindex")}
+    faults["segment"] = Fault(Verdict.REPAIRED, change)
+
+    testbed.begin(faults)
+    with testbed.victim_stopped():
+        damage = Damage(testbed, faults)
+    damage.check_reports()
+    damage.repair_and_verify()
+    testbed.stop()
+    disk.unmount()
+
+
+def crashes(testbed: Testbed, binary: str | None = None) -> None:
+    """Kills the victim as soon as it logs each step of a repair. It returns with `binary`, and then with this build."""
+    steps = {
+        "withdrawn": "Repairing withdrawn-0: the replica withdraws",
+        "set-aside": "Repairing set-aside-0: the damaged copy is kept",
+        "repaired": "Repaired repaired-0",
+    }
+    victim = testbed.victim
+    testbed.begin(steps)
+    # This records the segments as flushed. Otherwise, the recovery after a kill would already cut the damage away.
+    testbed.restart_victim()
+    testbed.lead(steps, 1)
+    testbed.set_default("log.repair.enable=true")
+    for topic, message in steps.items():
+        damage = Damage(testbed, {topic: FAULTS["payload"]})
+        await_log(testbed, message)
+        with testbed.victim_stopped(signal.SIGKILL):
+            victim.server = milena(binary)
+        testbed.records.write([topic], 2)
+        testbed.await_in_sync(steps)
+
+        if binary:
+            # Until it is set aside, the victim's copy is still damaged.
+            testbed.verify_replicas([topic], [1 if kept_folders(victim, topic) else 2])
+            with testbed.victim_stopped():
+                victim.server = milena()
+        damage.await_repairs()
+        testbed.lead(steps, 1)
+    testbed.verify_replicas(steps)
+
+
+def await_log(testbed: Testbed, message: str) -> None:
+    expect(f"the victim logs '{message}'", lambda: message in testbed.victim.log.read_text(), pause_s=0.005)
+
+
+def rollback(testbed: Testbed) -> None:
+    crashes(testbed, os.environ["MILENA_PREVIOUS_BIN"])
