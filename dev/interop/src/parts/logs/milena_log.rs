@@ -365,6 +365,17 @@ fn verify_segments(log: &Log) -> Result<(), ReadError> {
         if let Some(index) = verified.offset_index.or(verified.time_index) {
             return Err(index.damage.into());
         }
+
+        // The background scan has stricter rules than an upload.
+        let mut check = reader.check_segment(base);
+        while !check.is_complete() {
+            check.step(1 << 20);
+        }
+        if !check.is_sound() {
+            return Err(ReadError::Corrupt(format!(
+                "the scan rejects segment {base}"
+            )));
+        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::*;
 pub(super) fn run_check(reader: &LogReader, base: Offset) -> SegmentCheck {
     let mut check = reader.check_segment(base);
     while !check.is_complete() {
-        check.step(300);
+        check.step(1_000);
     }
     check
 }
