@@ -1,4 +1,12 @@
-//! `kafka-server-start`: a server from a properties file, or one with defaults.
+//! `kafka-server-start`: starts a server from a properties file, or one with defaults.
+//!
+//! 1. `start` parses the arguments and sets up logging. If they request a local cluster, `local` takes over.
+//! 2. `run` builds the configuration from the file and the overrides. Without a file, it also formats the data
+//!    directory on first use.
+//! 3. `serve` runs the node until it stops. Once the node is ready, a callback starts the schema registry and the
+//!    console, prints the *ready line* with the address for clients, and starts the balancer.
+//!
+//! These three services are clients of the node. That is why they start after it, and here rather than in `node`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -50,9 +58,11 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     if let Some(nodes) = arguments.local.cluster_size() {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
+
     let log = Log::init();
     if let Err(error) = milena_node::log_threads_on_sigquit() {
         warn!("SIGQUIT will end the process instead of logging its threads: {error}");
@@ -61,6 +71,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     for ignored in settings::system_properties().ignored {
         warn!("{ignored}");
     }
+
     match run(&arguments, log) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
@@ -70,7 +81,8 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// An error's commands have Kafka's script name and the placeholder `CONFIG`. This substitutes what applies here.
+/// Makes the commands that an error message suggests ready to run. The lower crates know neither how the tools are
+/// invoked here nor the name of the properties file, so they write `kafka-storage.sh` and the placeholder `CONFIG`.
 fn complete_commands(reason: &str, arguments: &ServerArguments) -> String {
     const CONFIG: &str = "-c CONFIG";
     let reason = reason.replace("kafka-storage.sh", &milena_tools::command("kafka-storage"));
@@ -114,6 +126,7 @@ struct ServerArguments {
     local: local::Options,
 }
 
+/// Returns `None` if the arguments request the help text.
 fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
     let mut arguments = ServerArguments {
         file: None,
@@ -145,22 +158,27 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
             _ => arguments.file = Some(PathBuf::from(arg)),
         }
     }
+
     arguments.local.check_combination()?;
     if arguments.file.is_some() {
         arguments.local.refuse_with_file()?;
     }
+
     if has_registry && arguments.local.has_free_ports {
         arguments.local.has_registry_on_free_port = true;
     } else if has_registry {
+        // The default comes first, so that the user's own override of the listener wins.
         arguments.overrides.insert(0, DEFAULT_REGISTRY.into());
     }
     Ok(Some(arguments))
 }
 
+/// Builds the configuration, and serves until the node stops.
 fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
     if arguments.local.exits_on_stdin_close {
         local::parent::watch_stdin(true, drop)?;
     }
+
     let mut properties = match &arguments.file {
         Some(path) => settings::read(path)?,
         None => arguments.local.default_broker(&arguments.overrides)?,
@@ -170,10 +188,14 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
             .set_override(text)
             .map_err(|error| error.to_string())?;
     }
+
     strimzi::prepare(&properties, &log.loggers)?;
+    // Resolving replaces the `${provider:...}` references of config providers. The node gets both forms.
     let unresolved = properties.clone();
     settings::resolve(&mut properties)?;
     milena_tools::apply_jaas_file(&mut properties)?;
+
+    // With a configuration for ZooKeeper, the node's final settings result from joining its cluster.
     if let Some((mut start, warnings)) =
         ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?
     {
@@ -186,6 +208,7 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
         let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
         return serve(config, unresolved, Some(migration), log).map_err(|error| error.to_string());
     }
+
     let (config, warnings) =
         NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
     for warning in warnings {
@@ -194,6 +217,7 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
     if arguments.file.is_none() {
         format_if_new(&config)?;
     }
+
     let dir = config.log_dirs()[0].clone();
     serve(config, unresolved, None, log).map_err(|error| {
         let remedy = match &arguments.file {
@@ -216,6 +240,7 @@ pub fn dry_run(config: &NodeConfig, unresolved: Properties) -> Result<(), Refusa
     })
 }
 
+/// The advice for a log directory that another process has locked.
 fn dir_remedy(file: &Path) -> String {
     let file = milena_tools::shell_word(&file.to_string_lossy());
     format!(
@@ -224,6 +249,7 @@ fn dir_remedy(file: &Path) -> String {
     )
 }
 
+/// Runs the node and its services until the node stops.
 fn serve(
     config: NodeConfig,
     unresolved: Properties,
@@ -233,6 +259,7 @@ fn serve(
     let config = config.with_system_properties(settings::system_properties());
     let data = config.log_dirs()[0].display().to_string();
     let announce = log.announcer();
+
     let (apps_sender, apps_receiver) = std::sync::mpsc::channel();
     let node_config = config.clone();
     let ready = move |ready: &ReadyNode| {
@@ -246,9 +273,11 @@ fn serve(
             Ok(None) | Err(_) => {}
         }
         announce_start(&node_config, ready, announce);
-        // The other end lives until the node has stopped.
+        // The services must outlive this callback. Nothing reads the channel: it only owns them until the receiver is
+        // dropped, after the node has stopped.
         let _ = apps_sender.send((console, registry, start_balancer(&node_config, ready)));
     };
+
     let result = milena_node::run_with(config, unresolved, migration, ready, None, log.loggers);
     drop(apps_receiver);
     result
@@ -276,7 +305,7 @@ fn start_balancer(config: &NodeConfig, ready: &ReadyNode) -> Option<Balancer> {
         .ok()
 }
 
-/// The node serves without them, too.
+/// Starts the schema registry and the console, if they are configured. A failure is logged and does not stop the node.
 fn start_apps(
     config: &NodeConfig,
     ready: &ReadyNode,
@@ -285,9 +314,11 @@ fn start_apps(
     let own_listeners = listeners
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
     let own_listeners: Vec<NodeListener> = own_listeners.collect();
+
     let registry = registry::start(config, &own_listeners, ready)
         .map_err(|reason| format!("{REGISTRY_FAILED}{reason}"))
         .inspect_err(|error| tracing::error!("{error}"));
+
     let schemas = registry.iter().flatten().next().map(registry::source);
     let console = Console::start(config, &own_listeners, ready.broker.clone(), schemas).transpose();
     let console = console.inspect_err(|reason| warn!("{CONSOLE_FAILED}{reason}"));
@@ -300,11 +331,13 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
     if dir.join("meta.properties").exists() {
         return Ok(());
     }
+
     let seed =
         milena_node::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let mut prng = Prng::new(seed);
     let mut request = FormatRequest::new(config, Uuid::random(&mut prng).to_string());
     request.initial_controllers = InitialControllers::Standalone;
+
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let now = Clock::start().now().wall;
     format(&disk, &request, &mut prng, now).map_err(|error| error.to_string())?;
@@ -313,7 +346,10 @@ fn format_if_new(config: &NodeConfig) -> Result<(), String> {
 }
 
 fn ready_line(config: &NodeConfig, ready: &ReadyNode, data: &str, console: Option<&str>) -> String {
-    let for_clients = config.listeners().iter().position(|l| !l.controller);
+    let for_clients = config
+        .listeners()
+        .iter()
+        .position(|listener| !listener.controller);
     let (tool, arguments) = match for_clients {
         Some(_) => ("kafka-topics", "--create --topic test --bootstrap-server"),
         // A node that is only a controller has no client listener.
@@ -321,6 +357,7 @@ fn ready_line(config: &NodeConfig, ready: &ReadyNode, data: &str, console: Optio
     };
     let (host, port) = &ready.addresses[for_clients.unwrap_or(0)];
     let address = milena_client::Address::new(host, *port);
+
     let millis = ready.startup_time.as_millis();
     let console = console.map(|url| format!(" Console: {url}"));
     let console = console.unwrap_or_default();

@@ -1,4 +1,9 @@
-//! The active controller. Its inputs are requests, the current time, and appended records.
+//! The controller's state and entry points. Its inputs are requests, the current time, and appended records.
+//!
+//! A decision must see the ones before it, or two requests could create the same topic. Waiting for each commit would
+//! allow only one change for each round trip of the quorum, so the controller replays records as soon as they are
+//! appended. Its state can therefore include records that will never be committed. It does not undo them: it discards
+//! the state when it resigns, and rebuilds it from the committed image when it is elected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,16 +86,20 @@ pub struct Controller {
     dynamic_values: [BTreeMap<String, String>; 2],
     pub(crate) state: ControllerState,
     pub(crate) heartbeats: Heartbeats,
+    /// What the brokers have reported about their own health and that of their peers.
     pub(crate) reports: Reports,
+    /// The state of demotions, which move leaderships away from unhealthy brokers (`demotions.rs`).
     pub(crate) demotions: DemotionState,
-    /// When this controller last resigned because its broker was sick. It outlives the controller's epoch.
+    /// When this controller last resigned because the broker on its node was unhealthy. Elections do not reset it.
     pub(crate) resigned_at: Option<Instant>,
     pub(crate) log_comparison: LogComparison,
     pub(crate) tokens: TokenIndex,
     pub(crate) prng: Prng,
-    /// The broker whose last heartbeat began its controlled shutdown, until the end of the batch is known.
+    /// The broker whose heartbeat has just begun its controlled shutdown. `batch_end` records the offset of that
+    /// decision's last record, which is not known while it is being decided.
     pub(crate) stopping_broker: Option<BrokerId>,
     pub(crate) timers: Timers,
+    /// The quorum epoch in which this controller is active, or `None` on a standby.
     epoch: Option<i32>,
     /// The known active controller, while this node is a standby.
     leader: Option<BrokerId>,
@@ -147,13 +156,13 @@ impl Controller {
             let values = self.state.image.configs.get(&resource);
             values
                 .iter()
-                .map(|(k, v)| (k.to_string(), v.to_string()))
+                .map(|(key, value)| (key.to_string(), value.to_string()))
                 .collect()
         };
         let default = configs(ConfigResource::default_broker());
         let per_broker = configs(ConfigResource::broker(self.node_id));
 
-        // Building the layers validates every key of the node again.
+        // Building the layers validates every key of the node again, so it is skipped if no value has changed.
         if self.dynamic_values.each_ref() != [&default, &per_broker] {
             self.layers = Arc::new(self.layers.with_dynamic(&default, &per_broker).0);
             self.dynamic_values = [default, per_broker];
@@ -174,6 +183,7 @@ impl Controller {
         self.reset(committed, next_offset, now.mono);
         self.epoch = Some(epoch);
         self.leader = Some(self.node_id);
+
         self.timers = Timers::start(self, now.mono);
         if self.log_comparison.is_needed() {
             self.timers.compare_logs_at(now.mono);
@@ -181,6 +191,7 @@ impl Controller {
         if self.has_demotions() {
             self.timers.review_demotions_at(now.mono);
         }
+
         self.activation(in_transaction)
     }
 
@@ -216,6 +227,7 @@ impl Controller {
         if self.epoch.is_none() {
             return error_responses::whole_request(request, &self.not_controller(), ctx.version);
         }
+
         let decision = self.decide(request, ctx, voters, allowance, now);
         match decision {
             Err(error) => error_responses::whole_request(request, &error, ctx.version),
@@ -282,6 +294,7 @@ impl Controller {
         self.schedule_comparison_after(record);
         self.replay_for_demotions(record);
         self.tokens.replay(record);
+
         match record {
             R::RegisterBroker(r) => {
                 self.heartbeats.remove(BrokerId(r.broker_id));
@@ -290,7 +303,7 @@ impl Controller {
             R::UnregisterBroker(r) => self.heartbeats.remove(BrokerId(r.broker_id)),
             R::BrokerRegistrationChange(r) => {
                 let broker = self.state.broker(BrokerId(r.broker_id));
-                let fenced = broker.is_some_and(|b| b.fenced);
+                let fenced = broker.is_some_and(|broker| broker.fenced);
                 self.heartbeats.register(BrokerId(r.broker_id), fenced);
             }
             // Milena's keys of topics and groups are stored as broker configs. There can be several for each topic, and
@@ -325,6 +338,8 @@ impl Controller {
         self.state.check();
     }
 
+    /// The brokers on which new replicas may be placed: they are not shutting down, and have a log directory that is
+    /// not cordoned. They may be fenced.
     pub(crate) fn usable_brokers(&self) -> Vec<UsableBroker> {
         let usable = |(id, fenced)| {
             let broker = self.state.broker(id)?;

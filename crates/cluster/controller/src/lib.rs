@@ -1,10 +1,13 @@
-//! `controller` implements the active controller, which decides on metadata changes. A decision consists of records and
-//! a response. It has no effect until the records are replayed. There is one file per subject: topics, partitions,
-//! leaders, brokers, log directories, configs, features, ACLs and tokens.
+//! `controller` implements the active controller, which decides on metadata changes. There is one file per subject:
+//! topics, partitions, leaders, brokers, log directories, configs, features, ACLs and tokens.
 //!
-//! The crate does no I/O, reads no clock and publishes no image. Its owner appends the records of a [`Decision`],
-//! passes each one to [`Controller::replay`], calls [`Controller::batch_end`], and responds once the records are
-//! committed. Broker sessions are in memory only and restart after each election.
+//! Every node must arrive at the same metadata by reading the metadata log, so a request never changes the metadata
+//! directly. It yields a [`Decision`], which consists of records and a response. Only *replaying* the records applies
+//! them to the *image*, the metadata in memory.
+//!
+//! The crate does no I/O, reads no clock and publishes no image. Its *owner*, the quorum mailbox in `broker`, appends
+//! the records of a decision, passes each one to [`Controller::replay`], calls [`Controller::batch_end`], and responds
+//! once the records are committed. Broker sessions are in memory only and restart after each election.
 //!
 //! Start at [`Controller::handle`]. Error codes and messages match Kafka 4.4.0.
 #![forbid(unsafe_code)]

@@ -108,6 +108,7 @@ enum Rule {
     Down,
 }
 
+/// Whether a partition gets its leader now, or waits for more reports.
 enum Outcome {
     Elect(BrokerId),
     Wait {
@@ -255,7 +256,8 @@ impl Election<'_> {
         last_leader(self.partition)
     }
 
-    /// A report proves that offsets were committed, even after its broker has become unavailable.
+    /// Whether `other` has reported a log that starts beyond the candidate's end. The offsets below that start were
+    /// committed, so the candidate lacks records. That stays true if the broker of `other` has become unavailable.
     fn is_stale_against(&self, candidate: BrokerId, other: BrokerId) -> bool {
         let logs = self
             .log_end(candidate)
@@ -281,7 +283,7 @@ impl Election<'_> {
         self.disk(replica) == DiskState::Replaced
     }
 
-    /// A replica that reports a loss is treated like one on a replaced disk.
+    /// Whether the replica still has the disk that it had before. One that reports lost records counts as replaced.
     fn disk(&self, replica: BrokerId) -> DiskState {
         if self
             .log_end(replica)
@@ -294,7 +296,8 @@ impl Election<'_> {
             .map_or(DiskState::Unknown, |history| history.disk_state(directory))
     }
 
-    /// If the replica was not queried yet, this is the current time, so that its timeout does not run.
+    /// When the replica was first queried. If it was not queried yet, this is the current time, so that its timeout
+    /// does not run.
     fn first_query(&self, replica: BrokerId) -> Instant {
         let queried_at = self.leaderless.queried_at.get(&replica);
         queried_at.copied().unwrap_or(self.now)
@@ -308,6 +311,7 @@ impl Election<'_> {
         self.controller.may_lead(self.partition, replica)
     }
 
+    /// The live replicas that have not reported their logs.
     fn unreported(&self) -> impl Iterator<Item = BrokerId> {
         self.controller.unreported(self.partition, self.leaderless)
     }

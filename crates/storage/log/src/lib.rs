@@ -2,20 +2,28 @@
 //! snapshots, leader epochs and checkpoints. It also manages the log directory that holds all partitions.
 //!
 //! It decides where a batch goes, whether a producer can append it, what survives a crash, and which segments are too
-//! old. It does not decide who leads, what is committed, or what a client can read: the caller tells it offsets and
-//! leader epochs. It opens no socket, starts no thread and reads no clock. It waits for the disk only where a
-//! function's documentation says so.
+//! old. It does not decide which replica leads, what is committed, or what a client can read: the caller passes those
+//! offsets and leader epochs as arguments. It opens no socket, starts no thread and reads no clock.
 //!
-//! Start at [`Log::open`] and [`Log::append_as_leader`]. Readers use [`LogReader::read`]. A [`LogDir`] is one directory
-//! of `log.dirs`. Tools can read the files without a log: [`parse_offset_index`], [`parse_time_index`],
-//! [`parse_txn_index`], [`parse_snapshot`], [`checkpoint`], [`partition_metadata`], [`meta_properties`],
-//! [`clean_shutdown`].
+//! # One writer, many readers
 //!
-//! Compaction is a [`Cleaning`]. Its owner calls it step by step without the partition's lock, and takes the lock to
-//! replace the old segments ([`Log::replace_segments`]).
+//! A [`Log`] is the only writer of its files. `replica` keeps it behind a mutex, which this crate calls *the
+//! partition's lock*. Any number of [`LogReader`]s work without that lock, on the segments and offsets that the writer
+//! has published. Start at [`Log::open`], [`Log::append_as_leader`] and [`LogReader::read`]. A [`LogDir`] is one
+//! directory of `log.dirs`.
 //!
-//! A [`Verifier`] finds [`Damage`] in a segment and its indexes. [`LogReader::scan_segment`] runs one in steps.
-//! A log keeps its findings ([`LogReader::findings`]), which a [`SegmentCheck`] confirms or ends.
+//! Slow work would block producers if it held the lock, so it is a separate value that the caller runs without it:
+//! - A [`Flush`] syncs files to disk.
+//! - A [`Cleaning`] compacts segments step by step. The caller takes the lock to replace the old segments
+//!   ([`Log::replace_segments`]).
+//! - A [`Verifier`] finds [`Damage`] in a segment and its indexes. [`LogReader::scan_segment`] runs one in steps. The
+//!   damage that is known in a log forms its *findings* ([`LogReader::findings`]), which a [`SegmentCheck`] confirms or
+//!   clears.
+//!
+//! # File formats
+//!
+//! Tools can read the files without opening a log: [`parse_offset_index`], [`parse_time_index`], [`parse_txn_index`],
+//! [`parse_snapshot`], [`checkpoint`], [`partition_metadata`], [`meta_properties`], [`clean_shutdown`].
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;

@@ -1,5 +1,11 @@
-//! Readers of a log. They do not take the partition's lock: the list of segments never changes once it is published,
-//! and the end of a segment is one atomic word.
+//! Reads a log without the partition's lock, so that consumers and producers do not wait for each other.
+//!
+//! The writer never changes a published list of segments, but replaces it, and the end of a segment is one atomic word.
+//! A reader therefore sees only completely written batches.
+//!
+//! A read returns a range of a file instead of bytes, so that they can be sent without a copy. A truncation could
+//! change those bytes before they are sent. Each slice therefore records the log's *generation*, a counter that
+//! truncations advance, and is invalid once the counter has changed.
 
 use std::io;
 use std::sync::Arc;
@@ -182,6 +188,7 @@ impl LogReader {
         // Load the generation first. Then a truncation during this read makes the slice invalid.
         let taken_at = self.shared.generation.current();
         self.checked(self.shared.generation.check_readable())?;
+
         let log_end = self.log_end();
         if offset < self.log_start() || offset > log_end {
             return Err(ReadError::OutOfRange);
@@ -189,14 +196,19 @@ impl LogReader {
         if offset >= upper_bound || offset == log_end {
             return Ok(Slice::empty(offset));
         }
+
         let segments = self.shared.segments.load_full();
-        // This follows the load, because the local start offset rises before segments are removed.
+        // The local start offset rises before segments are removed. Checking it after the list was loaded therefore
+        // detects an offset whose segment is no longer in the list.
         if offset < self.local_start() {
             return Err(ReadError::OutOfRange);
         }
+
         for (index, segment) in segments.iter().enumerate().skip(floor(&segments, offset)) {
             let end = self.checked(end_below(segment, upper_bound))?;
             let Some(first) = self.checked(segment.find(offset, end))? else {
+                // Compaction leaves gaps, so the read continues in the next segment, unless `check_gap` finds that
+                // records have been lost here.
                 if let Some(next) = segments
                     .get(index + 1)
                     .filter(|_| segment.base() < upper_bound)
@@ -205,6 +217,7 @@ impl LogReader {
                 }
                 continue;
             };
+
             let bytes = if at_least_one {
                 bytes_max.max(first.size)
             } else {
@@ -226,7 +239,8 @@ impl LogReader {
         Ok(Slice::empty(offset))
     }
 
-    /// A missing file was deleted or truncated after the list of segments was loaded. Its records are out of range.
+    /// Converts an I/O error of a read. A missing file is no fault of the disk: its segment was deleted or truncated
+    /// after the list of segments was loaded, so its records are out of range.
     pub(crate) fn checked<T>(&self, result: io::Result<T>) -> Result<T, ReadError> {
         result.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ReadError::OutOfRange,
@@ -256,10 +270,13 @@ impl LogReader {
         let Some(segments) = &slice.view else {
             return Ok(Vec::new());
         };
-        let at = floor(segments, slice.segment_base);
+
+        // The slice's last offset is unknown without reading it, so use an upper bound: from the offset index, or else
+        // the end of the segment.
+        let index = floor(segments, slice.segment_base);
         let slice_end = u64::from(slice.position) + u64::from(slice.len());
-        let indexed = self.checked(segments[at].upper_bound_at(slice_end))?;
-        let next = segments.get(at + 1).map(|next| next.base());
+        let indexed = self.checked(segments[index].upper_bound_at(slice_end))?;
+        let next = segments.get(index + 1).map(|next| next.base());
         let upper_bound = indexed.or(next).unwrap_or(self.log_end());
         self.checked(aborted_between(segments, offset, upper_bound))
     }
@@ -282,7 +299,7 @@ impl LogReader {
         let start = self.log_start();
         let segments = self.shared.segments.load();
         for segment in segments.iter() {
-            // An empty segment has no record, and its date would cost a `stat`.
+            // Skip an empty segment first, because its `age_timestamp` would cost a `stat`.
             if segment.size() == 0 || self.checked(segment.age_timestamp())? < timestamp {
                 continue;
             }
@@ -313,6 +330,7 @@ impl LogReader {
                 best = Some((timestamp, offset, segment));
             }
         }
+
         let Some((timestamp, offset, segment)) = best else {
             return Ok(None);
         };
@@ -321,7 +339,7 @@ impl LogReader {
             .inspect_err(|error| suspect_if_corrupt(segment, error))
     }
 
-    /// The first record that is `is_match`, in a batch whose largest timestamp is at least `timestamp`.
+    /// The first record that satisfies `is_match`, in a batch whose largest timestamp is at least `timestamp`.
     fn find_record(
         &self,
         mut scan: Scan<SmallWindow>,
@@ -357,6 +375,7 @@ impl LogReader {
             record_bytes_max: u32::MAX,
             batch_bytes_max: BATCH_DECOMPRESSED_BYTES_MAX,
         };
+
         for record in batch.scan(limits) {
             let record = record.map_err(|error| corrupt(&error))?;
             if is_match(record.timestamp, record.offset) {
@@ -436,13 +455,14 @@ pub(crate) fn aborted_between(
     Ok(aborted)
 }
 
+/// Requests a verification of the segment if a read has found invalid bytes in it.
 fn suspect_if_corrupt(segment: &Segment, error: &ReadError) {
     if matches!(error, ReadError::Corrupt(_)) {
         segment.suspect();
     }
 }
 
-/// The last segment that begins at or before `offset`; the first one if there is none.
+/// The index of the last segment that begins at or before `offset`, or 0 if there is none.
 pub(crate) fn floor(segments: &[Arc<Segment>], offset: Offset) -> usize {
     segments
         .partition_point(|segment| segment.base() <= offset)

@@ -1,4 +1,11 @@
 //! Appends as the leader of a partition, and DeleteRecords.
+//!
+//! Whether a batch may be appended depends on the role, the ISR and the producer's earlier batches, which other threads
+//! change. `append_locked` therefore checks all of them and writes the batch under one hold of the partition's lock.
+//!
+//! An append waits neither for followers nor for a sync. It returns the batch's end offset and leader epoch, with which
+//! the caller later polls [`Partition::replicated`] and [`Partition::synced`]. The epoch is needed because, after an
+//! election, the same offsets may hold another leader's records.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Timestamp, reached};
 use milena_log::{
@@ -53,7 +60,7 @@ impl Partition {
         self.append_transactional(batch, acks_all, origin, TransactionCheck::NotNeeded, now)
     }
 
-    /// Appends a transactional batch; `check` is its verification state.
+    /// Appends a transactional batch. `txn_check` states whether the coordinator has confirmed its transaction.
     ///
     /// Errors: INVALID_TXN_STATE if a transaction of the producer ended in this partition after the verification began.
     pub fn append_transactional(
@@ -80,6 +87,7 @@ impl Partition {
         self.append_locked(Some(epoch), batch, true, origin, txn_check, now)
     }
 
+    /// Takes the lock, checks the batch and writes it. If `epoch` is set, this replica must lead in exactly that epoch.
     fn append_locked(
         &self,
         epoch: Option<Epoch>,
@@ -105,6 +113,7 @@ impl Partition {
         if epoch.is_some_and(|epoch| epoch != leader.epoch) {
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
+
         let header = *batch.header();
         let bytes = batch.len();
         if mirror.is_read_only()
@@ -113,6 +122,9 @@ impl Partition {
         {
             return Ok(dropped);
         }
+
+        // A batch must not overtake an earlier one that its producer is about to retry. `reject` records the retriable
+        // errors for this check (`rejected.rs`).
         if origin == AppendOrigin::Client {
             rejected.check(&header, leader.epoch, now.mono)?;
             check_gap_after_election(log, leader, &header, now.mono)?;
@@ -123,16 +135,20 @@ impl Partition {
             reject(ErrorCode::NotEnoughReplicas);
             return Err(self.not_enough_replicas_error(leader, min_insync));
         }
+
+        // A delayed marker or batch must not affect a later transaction than its own.
         if let TransactionCheck::Marker(attempt) = txn_check {
             let attempts = &leader.marker_attempts;
             attempts.check(header.producer_id(), attempt, leader.epoch)?;
         }
         verify::check(log, verifying, &header, &txn_check)?;
+
         let info = log.append_as_leader(batch, leader.epoch, origin, now);
         if matches!(info, Err(AppendError::Fault(_))) {
             reject(ErrorCode::KafkaStorageError);
         }
         let info = info?;
+
         if let TransactionCheck::Marker(attempt) = txn_check {
             leader.marker_attempts.insert(header.producer_id(), attempt);
         }
@@ -142,8 +158,10 @@ impl Partition {
         if info.flush_due {
             self.sync_state.require(log.log_end());
         }
+
         if self.is_deposed() {
-            // The write waited for the disk, and the new leader will never have it.
+            // Another leader was elected while the write waited for the disk. That leader will never have this batch,
+            // so it must not be acknowledged.
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
         Ok(self.finish_append(&mut inner, info, bytes))
@@ -151,7 +169,8 @@ impl Partition {
 
     /// Advances the high watermark after an append of `bytes`, and describes what the producer must wait for.
     fn finish_append(&self, inner: &mut Inner, info: LogAppended, bytes: usize) -> Appended {
-        // The first copy of a duplicate may wait for a sync, whatever `flush.messages` is now.
+        // A duplicate is a retry of a batch that is already in the log. If the original still waits for a sync, the
+        // retry must wait too, whatever `flush.messages` is now.
         let is_first_copy_pending = info.duplicate && self.is_sync_pending_below(info.last + 1);
         Appended {
             first: info.first,
@@ -186,6 +205,8 @@ impl Partition {
         if self.high_watermark() < end {
             return None;
         }
+
+        // Only the ISR requires the lock. The role is checked again, because it may have changed since the check above.
         let inner = self.lock();
         Some(match &inner.role {
             Role::Leader(leader) if leader.epoch != leader_epoch => {
@@ -208,13 +229,17 @@ impl Partition {
         }))
     }
 
-    /// Raises the leader's log start offset, and returns it.
+    /// Raises the leader's log start offset to the offset that `proof` justifies, and returns the new log start offset.
+    ///
+    /// Errors: POLICY_VIOLATION if the topic is only compacted, and OFFSET_OUT_OF_RANGE if the offset is negative or
+    /// above the high watermark.
     pub fn raise_log_start(&self, proof: &dyn LogStartProof) -> Result<Offset, AppendFailure> {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(_)) = (log, role) else {
             return Err(self.not_leader_error());
         };
+
         let cleanup = log.options().cleanup;
         if cleanup.compact && !cleanup.delete {
             let reason = format!("records of {} are compacted, not deleted", self.name);
@@ -223,6 +248,7 @@ impl Partition {
         if !(Offset::ZERO..=self.high_watermark()).contains(&proof.log_start()) {
             return Err(rejection(ErrorCode::OffsetOutOfRange));
         }
+
         log.advance_log_start(proof);
         Ok(self.reader().log_start())
     }

@@ -1,5 +1,8 @@
-//! Moves a partition to another log directory of the same broker (KIP-113). A copy of the log is filled from the log,
-//! and replaces it when both hold the same batches. Kafka class: `ReplicaAlterLogDirsThread`.
+//! Moves a partition to another log directory of the same broker (KIP-113). Kafka class: `ReplicaAlterLogDirsThread`.
+//!
+//! Copying a log takes long, and producers must be able to continue meanwhile. The owner therefore calls `copy_some`
+//! repeatedly, without the partition's lock, and the copy trails the log as a follower trails its leader. Once little
+//! is left, `replace_log` takes the lock, copies the rest and swaps the two logs.
 
 use std::sync::Arc;
 
@@ -53,6 +56,7 @@ pub fn copy_some(
     bytes_max: u32,
     now: Now,
 ) -> Result<u64, CopyError> {
+    // Skip the records that the log has deleted, or has only in remote storage.
     let start = from.log_start();
     if copy.log_end() < start {
         copy.truncate_fully_and_start_at(start, now)?;
@@ -63,6 +67,7 @@ pub fn copy_some(
         };
         copy.start_after_remote(&state, now)?;
     }
+
     let offset = copy.log_end();
     let read = from.read(offset, bytes_max, Offset::MAX, true);
     if let Some(diverges_at) = divergence(from, copy) {
@@ -72,6 +77,7 @@ pub fn copy_some(
         return Ok(0);
     }
     copy.advance_log_start(&SourceLogStart(start.min(copy.log_end())));
+
     let slice = match read {
         Ok(slice) => slice.file,
         // The log was truncated, or its start moved, between the two reads. The next call sees it.
@@ -87,6 +93,8 @@ pub fn copy_some(
     if !slice.still_valid() {
         return Ok(0);
     }
+
+    // Invalid batches may be damage on the disk, so `suspect` requests a verification of their segment.
     let unreadable = |error: &dyn std::fmt::Display| {
         from.suspect(offset);
         CopyError::Unreadable(error.to_string())
@@ -100,6 +108,7 @@ pub fn copy_some(
                 from.suspect(offset);
             }
         })?;
+
     if let Some(flush) = result.and_then(|result| result.rolled) {
         flush.run().inspect_err(|fault| copy.flush_failed(fault))?;
         copy.finish_flush(&flush, now.mono);
@@ -135,20 +144,23 @@ impl Partition {
     ) -> Result<Log, CopyError> {
         let mut inner = self.lock();
         let log = inner.log.as_mut().ok_or(CopyError::LogRemoved)?;
-        let new = copy.as_mut().ok_or(CopyError::LogRemoved)?;
+        let new_log = copy.as_mut().ok_or(CopyError::LogRemoved)?;
+
         let reader = log.reader();
-        copy_some(&reader, new, LAST_BYTES_MAX, now)?;
-        let end = new.log_end();
+        copy_some(&reader, new_log, LAST_BYTES_MAX, now)?;
+        let end = new_log.log_end();
         // In a compacted log there may be no batch at the last offsets.
         let has_rest = end < log.log_end() && !is_gap(&reader, end);
-        if has_rest || end > log.log_end() || divergence(&reader, new).is_some() {
+        if has_rest || end > log.log_end() || divergence(&reader, new_log).is_some() {
             return Err(CopyError::Behind);
         }
-        new.take_state_of(log, now)?;
-        new.flush(now.mono)?;
-        new.on_high_watermark(self.high_watermark());
-        swap_dirs(log, new)?;
-        self.reader.store(Arc::new(new.reader()));
+
+        new_log.take_state_of(log, now)?;
+        new_log.flush(now.mono)?;
+        new_log.on_high_watermark(self.high_watermark());
+
+        swap_dirs(log, new_log)?;
+        self.reader.store(Arc::new(new_log.reader()));
         let old = inner.log.take().ok_or(CopyError::LogRemoved)?;
         inner.log = copy.take();
         Ok(old)

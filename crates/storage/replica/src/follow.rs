@@ -1,8 +1,9 @@
-//! Appends and truncations on a follower.
+//! Appends and truncations on a follower, which apply the leader's responses to the local log.
 //!
-//! Each call names the leader epoch of the fetch. A response that arrives after another election is rejected with
-//! FENCED_LEADER_EPOCH. A response to a fetch from another state of the log is rejected with OFFSET_OUT_OF_RANGE,
-//! because two fetchers may briefly copy the same partition.
+//! A response is valid only for the state from which it was requested, and that state can change while the request is
+//! in flight. Each call therefore names the leader epoch and the position of its fetch, which are checked under the
+//! partition's lock. After another election, the call fails with FENCED_LEADER_EPOCH. If the log has changed, which can
+//! happen because two fetchers may briefly copy the same partition, it fails with OFFSET_OUT_OF_RANGE.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
 use milena_log::{Flush, Log, RemoteState, RemovedRecords, SourceLogStart};
@@ -57,14 +58,16 @@ impl Partition {
             );
             return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
+
         inherit_missing_start(&mut inner, leader_epoch, leader_log_start);
         let offsets = (leader_high_watermark, leader_log_start);
         let mut high_watermark_moved = false;
         if leader_log_start == fetched_from {
-            // The leader has deleted all records that this log holds. Its first batch may begin before its log start
-            // offset.
+            // The leader has deleted all records that this log holds, and its first batch may begin before its log
+            // start offset. This log must have the same start offset before it can accept that batch.
             high_watermark_moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         }
+
         let log = self.follower_log(&mut inner, leader_epoch)?;
         let accepted = batches
             .iter()
@@ -73,14 +76,16 @@ impl Partition {
         if accepted < batches.len() {
             reached("a leader sends batches of a later epoch than its own");
         }
+
         if accepted > 0 {
             self.sync_state
                 .require_in_advance(log, &batches[..accepted]);
         }
         let result = log.append_as_follower(&batches[..accepted], now);
-        // A failed append may have written some of the batches.
+        // A failed append may have written some of the batches, so the sync is required before the error is returned.
         self.sync_state.require_if_due(log);
         let result = result?;
+
         let log_end = log.log_end();
         self.check_replacement(&mut inner, &batches[..accepted]);
         high_watermark_moved |= self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
@@ -188,6 +193,7 @@ impl Partition {
         Ok(())
     }
 
+    /// Truncates the log, if it is still at `position`. `records` states whether to save a copy of what is removed.
     fn truncate_locked(
         &self,
         inner: &mut Inner,
@@ -249,8 +255,11 @@ impl Partition {
     }
 }
 
-/// A leader's log start offset never falls within its epoch. If it sends a lower one than this follower has just
-/// restarted at, it has lost the records in between. This replica must not make the others delete them either.
+/// Detects that this follower has restarted after records that the leader has lost, rather than deleted.
+///
+/// A leader that lacks its first segments reports its first remaining offset in ListOffsets, and the follower restarts
+/// there. Its fetch responses have the lower offset up to which deletion is proven. The follower marks the difference
+/// as missing too, so that it does not make other replicas delete those records if it becomes the leader.
 fn inherit_missing_start(inner: &mut Inner, leader_epoch: Epoch, leader_log_start: Offset) {
     if inner.restarted_in.take() == Some(leader_epoch)
         && leader_log_start >= Offset::ZERO
@@ -264,7 +273,8 @@ fn inherit_missing_start(inner: &mut Inner, leader_epoch: Epoch, leader_log_star
 pub(crate) fn truncation_point(log: &Log, divergence: Divergence) -> (Offset, bool) {
     let log_end = log.log_end();
     match log.reader().end_offset_for_epoch(divergence.epoch) {
-        // This log does not have the leader's epoch, so its records above that epoch's end are not the leader's.
+        // This log lacks the leader's epoch, and `epoch` is the latest one before it. The records after its end cannot
+        // be the leader's. Those before it may differ too, which the next fetch checks.
         Some((epoch, end)) if epoch != divergence.epoch => {
             reached("two logs diverge at a leader epoch that only one of them has");
             (end.min(log_end), false)

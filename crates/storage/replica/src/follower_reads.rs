@@ -1,5 +1,10 @@
-//! Tracks whether consumers read a partition from a follower (KIP-392). Only then is a new high watermark worth a fetch
-//! response of its own.
+//! Tracks whether consumers read a partition from a follower (KIP-392).
+//!
+//! A follower serves records only below its own high watermark, which it learns from the leader's fetch responses. If
+//! no further records arrive, its consumers would wait until its fetch times out. The leader can instead respond as
+//! soon as the high watermark rises (KIP-1166), but that costs an extra round trip. A follower therefore requests this,
+//! by reporting its high watermark, only while it has consumers. The leader in turn remembers its recent redirects,
+//! because the follower does not know of those consumers yet.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,11 +18,16 @@ const CONSUMER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a redirected consumer may take to connect to the follower.
 const REDIRECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The times are `Instant`s, stored as atomic integers so that reads need no lock.
 pub(crate) struct FollowerReads {
+    /// On a follower: the time until which it assumes that it has a consumer.
     consumer_until: AtomicU64,
-    /// The high watermark at a consumer's last read. Until it changes, a waiting consumer causes no further read.
+    /// On a follower: the high watermark at a consumer's last read. A parked fetch does not read again until that
+    /// changes, so the consumer may still be waiting after `consumer_until`.
     read_high_watermark: AtomicI64,
+    /// On the leader: the time until which a redirected consumer may still be connecting to its follower.
     redirect_until: AtomicU64,
+    /// On the leader: when a follower's fetch last advanced the high watermark.
     committed_at: AtomicU64,
 }
 

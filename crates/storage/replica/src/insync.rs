@@ -1,5 +1,10 @@
-//! Changes of the in-sync replicas (ISR). The leader proposes them, the controller commits them (AlterPartition,
-//! KIP-497).
+//! Changes of the in-sync replicas (ISR).
+//!
+//! Only the leader sees how far its followers are, but the controller elects the next leader from the ISR. The leader
+//! therefore proposes each change, and the controller commits it (AlterPartition, KIP-497).
+//!
+//! While a proposal is pending, the leader cannot know whether the controller has the old ISR or the new one. The high
+//! watermark waits for the members of both, so that whichever replica is elected has all committed records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,6 +85,7 @@ impl Partition {
         if leader.epoch != epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         leader.on_fetch(fetch, log_end, now)?;
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);
@@ -158,14 +164,17 @@ impl Partition {
         if leader.pending.is_some() {
             return None;
         }
+
         let lagging = leader.lagging(lag_max, log_end, now);
-        // A follower with a full disk can stay at the high watermark, which stops below `min.insync.replicas`. If it
-        // joined, it would be removed at once, and so on in a loop.
+        // The high watermark stops while the ISR is smaller than `min.insync.replicas`. A follower that cannot append,
+        // for example on a full disk, can then be at the high watermark and still lag. If it joined, it would be
+        // removed at once, and so on in a loop.
         let may_stay =
             |id| !leader.is_lagging(id, lag_max, log_end, now) || planted(Plant::Kafka7128);
         let joining = leader.joining(high_watermark, |id, epoch| {
             may_stay(id) && eligible(id, epoch)
         });
+
         let new_isr: BTreeSet<BrokerId> = match (lagging.is_empty(), joining) {
             (false, _) => leader
                 .isr
@@ -180,6 +189,7 @@ impl Partition {
             }
             (true, None) => return None,
         };
+
         let proposal = leader.proposal(&new_isr);
         leader.propose(new_isr);
         Some(proposal)
@@ -216,6 +226,7 @@ impl Partition {
         if stale || leader.pending.is_none() {
             return (false, false); // Newer metadata was published first.
         }
+
         match result {
             IsrResult::Committed {
                 leader_epoch,

@@ -1,20 +1,27 @@
 //! `replica` implements one partition as leader or follower, with its in-sync replicas (ISR) and high watermark. It
-//! determines which replica may write and which records a consumer may read. It opens no socket and reads no clock.
-//! Return values indicate when waiting requests can complete. An ISR change is a proposal that the caller sends to the
-//! controller.
+//! determines which replica may write and which records a consumer may read.
+//!
+//! It opens no socket and reads no clock. Its *owner*, the calling code in `broker`, performs the effects: it wakes
+//! waiting requests if a return value shows that they can complete, and sends proposed ISR changes to the controller.
 //!
 //! Start at [`Partition::append_as_leader`]. [`Leader`] lists the leader's invariants, and [`fetcher`] plans a
 //! follower's requests.
 //!
 //! # Locks
 //!
-//! Appends, truncations and role changes hold the partition's lock. Readers take no lock. They load, in this order:
-//! role, log start offset, high watermark, first unstable offset, log end offset ([`Partition::offsets`]). A writer
-//! stores them in the reverse order. None of them decreases while a replica leads, so a reader always sees log start ≤
-//! last stable ≤ high watermark ≤ log end.
+//! Appends, truncations and role changes hold the partition's lock. An append also holds it while it writes to the
+//! disk, so readers avoid it and rely on the order of atomic loads instead. They load, in this order: role, log start
+//! offset, high watermark, first unstable offset, log end offset ([`Partition::offsets`]). A writer stores them in the
+//! reverse order. None of them decreases while a replica leads, so a reader always sees log start ≤ last stable ≤ high
+//! watermark ≤ log end.
 //!
 //! The role can change during a read, and a follower's log may have other records at the same offsets. Readers
 //! therefore load the role again at the end, and fail if the leader epoch has changed.
+//!
+//! # Hooks of the simulator
+//!
+//! `reached("...")` marks a rare branch, so that the simulator can show that its runs cover it. `planted(...)` is true
+//! only if a test has enabled that known bug, to show that the simulator finds it. Read it as `false`.
 
 #![forbid(unsafe_code)]
 

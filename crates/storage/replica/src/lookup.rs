@@ -1,4 +1,9 @@
 //! Offsets by timestamp (ListOffsets) and by leader epoch (OffsetForLeaderEpoch).
+//!
+//! A search must not return a record that the client may not read yet, so it has the same upper bound as a fetch. A new
+//! leader's high watermark can be lower than the one that its predecessor has reported. Until it reaches the start of
+//! the new leader epoch, a consumer's lookup that depends on it fails with a retriable error, so that the latest offset
+//! never appears to move backwards (KIP-207).
 
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_log::{FoundOffset, LogReader};
@@ -84,6 +89,7 @@ impl Partition {
             LookupRequester::Consumer(Isolation::ReadCommitted) => offsets.last_stable,
             LookupRequester::Follower | LookupRequester::Debugger => offsets.log_end,
         };
+
         let is_consumer = matches!(requester, LookupRequester::Consumer(_));
         let none_or_unavailable = || {
             if is_consumer && role.epoch_start > offsets.high_watermark {
@@ -92,16 +98,17 @@ impl Partition {
                 Ok(None)
             }
         };
+
         let reader = self.reader();
-        let at = |offset| LookupResult {
+        let result_at = |offset| LookupResult {
             offset,
             timestamp: Timestamp::NONE,
             epoch: reader.epoch_for(offset).unwrap_or(Epoch::NONE),
         };
         let found = match lookup {
-            Lookup::EarliestLocal => return Ok(Some(at(reader.local_start()))),
-            Lookup::LatestTiered => return Ok(reader.highest_remote().map(at)),
-            Lookup::EarliestPendingUpload => return Ok(pending_upload(&reader).map(at)),
+            Lookup::EarliestLocal => return Ok(Some(result_at(reader.local_start()))),
+            Lookup::LatestTiered => return Ok(reader.highest_remote().map(result_at)),
+            Lookup::EarliestPendingUpload => return Ok(pending_upload(&reader).map(result_at)),
             Lookup::Earliest => return Ok(Some(reader.earliest().into())),
             Lookup::Latest => {
                 none_or_unavailable()?;
@@ -118,9 +125,11 @@ impl Partition {
                 };
                 local.filter(is_larger).or(remote)
             }
+            // Remote records precede local ones, so a remote match is the first.
             Lookup::Timestamp(_) if remote.is_some() => remote,
             Lookup::Timestamp(time) => reader.offset_for_timestamp(time)?,
         };
+
         match found {
             Some(found) if found.offset < bound => Ok(Some(found.into())),
             _ => none_or_unavailable(),

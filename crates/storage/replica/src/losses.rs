@@ -1,9 +1,17 @@
 //! Decides whether a truncation below the high watermark has lost committed records, which raises a critical alert.
 //!
-//! In a compacted log, it may have lost none:
-//! - A crash can take the first batch after a gap. The log then ends after the gap, and the truncation removes only that.
-//! - A leader that copied a compacted log lacks the epochs of which no batch was left. A follower whose log ends in such
-//!   an epoch truncates it, although later records have replaced all of it.
+//! A follower normally truncates only uncommitted records. If it must go below its high watermark, it may hold the last
+//! copy of committed ones, so it *keeps* them: the log saves them in separate files before it truncates.
+//!
+//! In a compacted log, such a truncation can also be harmless:
+//! - A crash can lose the first batch after a gap in the offsets. The log then ends after the gap, and the truncation
+//!   removes only offsets without records.
+//! - A leader that copied a compacted log lacks the epochs of which no batch was left. A follower whose log ends in
+//!   such an epoch truncates it, although later records have replaced all of it.
+//!
+//! The decision therefore has two steps. `check_truncation` reports a loss if the leader's end offset is below the high
+//! watermark. Otherwise `check_replacement` reports one if the leader later sends other batches for the removed
+//! offsets.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,8 +31,9 @@ pub fn committed_truncations() -> u64 {
 }
 
 impl Inner {
-    /// Does not keep records that were fetched since a truncation for the same leader, which still has them. If its
-    /// leader epoch checkpoint is wrong, every fetch ends in a truncation, and the copies would fill the disk.
+    /// Returns `Delete` instead of `records` if a truncation in this leader epoch has already kept the records from
+    /// `to` on. The present ones were fetched since then, so the leader still has them. If the leader's epoch
+    /// checkpoint is wrong, every fetch ends in a truncation, and a copy for each would fill the disk.
     pub(crate) fn keep_once(
         &mut self,
         records: RemovedRecords,
@@ -45,8 +54,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// Judges a truncation to `to` before it happens. The leader's log reaches at least `leader_end`. The records are
-    /// kept even if only later batches can confirm the loss.
+    /// Decides, before a truncation to `to`, whether to keep the removed records. The leader's log reaches at least
+    /// `leader_end`. Committed records are kept even if the loss is not certain yet, because afterwards they are gone.
     pub(crate) fn check_truncation(
         &self,
         inner: &mut Inner,
@@ -61,26 +70,32 @@ impl Partition {
         if first_batch.is_ok_and(|slice| slice.is_empty()) {
             return RemovedRecords::Delete;
         }
+
         if leader_end < removed.end {
             inner.truncated = None;
             self.report_loss(removed);
             return RemovedRecords::Keep;
         }
-        let end = inner.truncated.as_ref().map_or(removed.end, |it| it.end);
+
+        let end = inner
+            .truncated
+            .as_ref()
+            .map_or(removed.end, |earlier| earlier.end);
         inner.truncated = Some(to..end.max(removed.end));
         RemovedRecords::Keep
     }
 
-    /// Judges an earlier truncation by the batches that replace the removed ones. If there are none, compaction has
-    /// removed those offsets from the leader's log too.
+    /// Reports an earlier truncation as a loss if the leader's `batches` occupy the removed offsets. If they skip those
+    /// offsets, compaction has removed them from the leader's log too.
     pub(crate) fn check_replacement(&self, inner: &mut Inner, batches: &[ValidBatch]) {
         let Some(removed) = inner.truncated.clone() else {
             return;
         };
         let mut headers = batches.iter().map(ValidBatch::header);
-        let Some(next) = headers.find(|it| it.last_offset() >= removed.start) else {
+        let Some(next) = headers.find(|header| header.last_offset() >= removed.start) else {
             return;
         };
+
         inner.truncated = None;
         if next.base_offset() < removed.end {
             self.report_loss(removed);

@@ -1,4 +1,9 @@
-//! Appends of a mirror: batches at their own offsets, if the log ends where the mirror expects.
+//! Appends to the target of a mirror, which copies a topic from another cluster and preserves its offsets.
+//!
+//! The leader normally assigns offsets, but a mirror's batches keep those of the source. Each append states where the
+//! mirror expects the log to end, so a retry or a second mirror cannot write the same records twice. Any other append
+//! would occupy an offset of the source, so the topic is read-only for producers until it is *promoted*, which ends the
+//! mirroring.
 
 use milena_base::{Epoch, ErrorCode, MirrorState, Now, Offset, Timestamp, reached};
 use milena_log::{Flush, Log};
@@ -38,6 +43,7 @@ impl Partition {
         let (Some(log), Role::Leader(leader)) = (log, role) else {
             return Err(self.not_leader_error());
         };
+
         let reject = |code, reason| Err(AppendFailure::Rejected(code, reason));
         if state != MirrorState::Started {
             let reason = format!("{} is not being mirrored", self.name.topic);
@@ -51,23 +57,27 @@ impl Partition {
         if !leader.has_enough_in_sync(min_insync) {
             return Err(self.not_enough_replicas_error(leader, min_insync));
         }
+
         let first = batches
             .first()
             .map_or(expected_end, |batch| batch.header().base_offset());
         if leader.epoch_start == expected_end && first > expected_end {
-            // A follower starts an epoch at its first batch. After a gap, that would differ from the leader's start.
+            // The leader has recorded that its epoch starts at the log end offset, but a follower records the offset of
+            // the epoch's first batch. For both to agree, that batch must begin at the log end offset.
             reached("a leader epoch of a mirror begins with a gap");
             let replacement = begin_at(&batches[0], expected_end);
             batches.splice(..1, replacement);
         }
+
         let leader_epoch = leader.epoch;
         let bytes = batches.iter().map(ValidBatch::len).sum();
         let written = write(log, &mut batches, leader_epoch, now);
         let awaits_sync = self.sync_state.require_if_due(log);
         let end = log.log_end();
         let log_start = log.log_start();
-        // A failed write may have appended some of the batches. The mirror continues at the high watermark, which no
-        // follower's fetch advances if this is the only replica.
+
+        // A failed write may have appended some of the batches, and the mirror continues at the high watermark. It is
+        // advanced before the error is returned, because without followers no later fetch would advance it.
         let high_watermark_moved = self.advance_high_watermark(&mut inner);
         let rolled = written?;
         Ok(Appended {
@@ -100,7 +110,8 @@ impl Partition {
             );
             return Err(AppendFailure::Rejected(ErrorCode::PolicyViolation, reason));
         }
-        // A transaction that wrote before the topic was marked needs its marker.
+
+        // A transaction that wrote records before the topic became a mirror would stay open without its marker.
         let has_transactions = log.reader().first_unstable_offset().is_some();
         Ok((!has_transactions).then(|| Appended {
             first: self.high_watermark(),
@@ -116,7 +127,8 @@ impl Partition {
     }
 }
 
-/// Returns the flush of the last segment that the append closed.
+/// Stamps the leader epoch on the batches and appends them as a follower would, which keeps their offsets. Returns the
+/// flush of the last segment that the append closed.
 fn write(
     log: &mut Log,
     batches: &mut [ValidBatch],
@@ -126,6 +138,7 @@ fn write(
     for batch in batches.iter_mut() {
         batch.stamp(batch.header().base_offset(), epoch, None);
     }
+
     let mut rolled = None;
     let mut rest = &*batches;
     while let Some(first) = rest.first() {

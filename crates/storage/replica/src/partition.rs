@@ -1,4 +1,12 @@
-//! A partition: its role, its log and its high watermark.
+//! One replica of a partition: its role, its log and its high watermark. This file has the state and the role changes.
+//! Appends, reads and ISR changes are methods of the same type in the files beside it.
+//!
+//! An append holds the partition's lock while it writes, so a disk that hangs can keep the lock indefinitely. Neither
+//! reads nor a failover may wait for that. The role therefore exists twice: the complete `Role` under the lock, and a
+//! small `RoleView` that any thread can load without it. To *publish* a role is to store its view.
+//!
+//! `lead` and `follow` change both under the lock. `depose` and `go_offline` only publish the new view and set a flag,
+//! and the next thread that takes the lock updates the `Role` from that flag.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -53,7 +61,8 @@ impl RoleView {
         }
     }
 
-    /// Returns the error for an offline replica.
+    /// Fails if the replica is offline: with NOT_LEADER_OR_FOLLOWER if it has never had a role, and therefore has no
+    /// leader epoch, and otherwise with KAFKA_STORAGE_ERROR.
     fn check_online(&self) -> Result<(), ErrorCode> {
         match (self.offline, self.leader_epoch) {
             (false, _) => Ok(()),
@@ -81,25 +90,30 @@ pub struct Offsets {
     pub log_end: Offset,
 }
 
+/// The state that the partition's lock protects.
 pub(crate) struct Inner {
     /// `None` after the log was closed, or taken by [`Partition::take_log`].
     pub log: Option<Log>,
     pub role: Role,
+    /// The topic's `min.insync.replicas`.
     pub min_insync: i32,
-    /// The leader epoch in which this follower has restarted at the leader's log start offset, until its next fetch.
+    /// The leader epoch in which this follower dropped its log and restarted at the leader's log start offset. The next
+    /// append consumes it, to check whether the leader has lost the records before that offset (`follow.rs`).
     pub restarted_in: Option<Epoch>,
+    /// Whether the topic is the target of a mirror, which decides who may append (`mirror.rs`).
     pub mirror: MirrorState,
     pub verifications: PendingVerifications,
     pub rejected: RejectedBatches,
-    /// Committed offsets that were truncated, until the leader's batches show whether records were lost.
+    /// Offsets below the high watermark that this follower has truncated. The leader's next batches show whether that
+    /// has lost records (`losses.rs`).
     pub truncated: Option<Range<Offset>>,
-    /// The leader epoch and the offset of the last truncation that kept its records.
+    /// The leader epoch and the offset of the last truncation that saved a copy of the records that it removed.
     pub kept_from: Option<(Epoch, Offset)>,
 }
 
 impl Inner {
-    /// Makes reads fail at a hole in the log only while another replica could serve them. It follows every change of the
-    /// role or the ISR.
+    /// Sets how the log reads a *hole*, the offsets of a cut or removed segment. While another replica is in sync,
+    /// such a read fails, because that replica may still have the records. Call this after the role or the ISR changes.
     pub(crate) fn update_hole_rule(&mut self) {
         let is_other_in_sync = match &self.role {
             Role::Leader(leader) => leader.isr.len() > 1,
@@ -120,6 +134,7 @@ pub struct Partition {
     scope_name: Arc<TopicPartition>,
     local_id: BrokerId,
     inner: Mutex<Inner>,
+    /// The published role, for threads that do not hold the lock.
     role: ArcSwap<RoleView>,
     /// Whether the replica is permanently offline. The role under the lock may still be an earlier one.
     is_failed: AtomicBool,
@@ -128,7 +143,7 @@ pub struct Partition {
     high_watermark: AtomicI64,
     pub(crate) sync_state: SyncState,
     pub(crate) follower_reads: FollowerReads,
-    /// Replaced when a copy in another log directory replaces the log.
+    /// Reads the log without the lock. It is replaced when the partition moves to another log directory (`copy.rs`).
     pub(crate) reader: ArcSwap<LogReader>,
 }
 
@@ -146,6 +161,7 @@ impl Partition {
         let bounded = high_watermark.clamp(reader.local_start(), reader.log_end());
         // Transactions that ended below the high watermark no longer hold back the last stable offset.
         log.on_high_watermark(bounded);
+
         Partition {
             id,
             scope_name: Arc::new(name.clone()),
@@ -177,17 +193,20 @@ impl Partition {
         PartitionScope::enter(&self.scope_name)
     }
 
+    /// Takes the partition's lock, and first applies the role changes that `go_offline` and `depose` made without it.
     pub(crate) fn lock(&self) -> ScopedGuard<'_, Inner> {
         let _scope = self.scope();
         // A thread panics with this lock only if the log is inconsistent. Then the node stops.
         let inner = self.inner.lock();
         let mut inner = inner.expect("no panic while a partition is held");
+
         if self.is_failed.load(Ordering::Acquire) {
             inner.role = Role::Offline;
         }
         if self.is_deposed() {
             self.finish_deposition(&mut inner);
         }
+
         ScopedGuard {
             guard: inner,
             _scope,
@@ -201,6 +220,7 @@ impl Partition {
         if !current.is_leader || leader_epoch <= current.leader_epoch {
             return;
         }
+
         self.publish_role(&Role::Follower(Follower {
             leader,
             epoch: leader_epoch,
@@ -213,6 +233,7 @@ impl Partition {
         self.is_deposed.load(Ordering::Acquire)
     }
 
+    /// Makes the role under the lock match the follower's view that `depose` has published.
     fn finish_deposition(&self, inner: &mut Inner) {
         self.is_deposed.store(false, Ordering::Release);
         if let Role::Leader(leader) = &inner.role {
@@ -264,7 +285,7 @@ impl Partition {
         }
     }
 
-    /// The log for reading. Keep the guard for one call only.
+    /// Returns the log's reader. Keep the guard for one call only, because a move to another log directory replaces it.
     pub fn reader(&self) -> Guard<Arc<LogReader>> {
         self.reader.load()
     }
@@ -296,7 +317,8 @@ impl Partition {
         let stable = reader.last_stable_offset(high_watermark);
         Offsets {
             log_start,
-            // The log raises its start offset before it drops the transactions below it.
+            // The log raises its start offset before it drops the transactions below it, so `stable` can briefly be
+            // below the start.
             last_stable: stable.max(log_start),
             high_watermark,
             log_end: reader.log_end(),
@@ -341,12 +363,15 @@ impl Partition {
         if role.is_newer_than(assignment) {
             return false;
         }
+
         match role {
+            // The leader epoch continues, but the replicas or the ISR may have changed.
             Role::Leader(leader) if leader.epoch == assignment.leader_epoch => {
                 if assignment.partition_epoch > leader.partition_epoch {
                     leader.update(assignment, now);
                 }
             }
+            // A new leader epoch begins at the current log end offset.
             _ => {
                 let end = log.reader().log_end();
                 log.assign_epoch_start(assignment.leader_epoch, end);
@@ -358,6 +383,7 @@ impl Partition {
                 verifications.sweep(); // Another leader may have accepted the batches that failed here.
             }
         }
+
         let moved = self.advance_high_watermark(&mut inner);
         inner.update_hole_rule();
         self.publish_role(&inner.role);
@@ -371,6 +397,7 @@ impl Partition {
         if inner.log.is_none() || inner.role.is_newer_than(assignment) {
             return;
         }
+
         inner.role = Role::Follower(Follower {
             leader: assignment.leader,
             epoch: assignment.leader_epoch,
@@ -417,6 +444,7 @@ impl Partition {
                 isr_may_change: leader.recovering || leader.has_followers(),
             },
         };
+
         let previous = self.role().leader_epoch;
         let epoch = view.leader_epoch;
         milena_base::invariant!(
@@ -424,6 +452,7 @@ impl Partition {
             "the leader epoch of {} falls from {previous:?} to {epoch:?}",
             self.name
         );
+
         self.role.store(Arc::new(view));
         if self.is_failed.load(Ordering::SeqCst) {
             self.publish_offline(); // The replica went offline concurrently.
@@ -438,10 +467,12 @@ impl Partition {
         if !leader.has_enough_in_sync(inner.min_insync) {
             return false;
         }
+
         let replicated = leader.replicated(self.sync_state.committable_end(log));
         self.raise_high_watermark(inner, replicated)
     }
 
+    /// Sets the high watermark to `to` if that is higher, in any role. Returns whether it moved.
     pub(crate) fn raise_high_watermark(&self, inner: &mut Inner, to: Offset) -> bool {
         let is_higher = to > self.high_watermark();
         if is_higher {

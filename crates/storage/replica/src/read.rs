@@ -1,4 +1,11 @@
 //! Reads of a partition, for consumers and followers.
+//!
+//! Each kind of client has a *bound*, the offset below which it may read. It is the log end offset for a follower, the
+//! high watermark for a consumer, and the last stable offset with `read_committed`. A read checks the role, checks that
+//! the client's log does not diverge from this one, and locates the batches below the bound. It does that without the
+//! partition's lock, so its result is discarded if the leader epoch has changed meanwhile.
+//!
+//! A follower's fetch also acknowledges the records below its offset. The lock is taken only to record that.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
@@ -20,6 +27,7 @@ pub enum ReadFrom {
     Consumer(Isolation),
     /// A consumer that may read from any replica (KIP-392).
     Nearest(Isolation),
+    /// A follower, which reads from the leader.
     Replica,
 }
 
@@ -70,14 +78,16 @@ pub struct ReadResult {
     pub divergence: Option<Divergence>,
     pub high_watermark: Offset,
     pub last_stable: Offset,
-    /// A follower deletes its records below this offset, so it gets [`LogReader::proven_start`].
+    /// The log start offset. A follower deletes its own records below it, so a follower gets at most
+    /// [`LogReader::proven_start`]. Otherwise a leader that has lost its first segments would destroy the other copies.
     pub log_start: Offset,
     /// For read-committed consumers: the aborted transactions between the offsets in `slice`, each with its producer id
     /// and first offset.
     pub aborted: Option<Vec<(i64, Offset)>>,
-    /// Whether the result reaches the reader's bound: the high watermark or the last stable offset.
+    /// Whether the requested offset is at or beyond the client's bound, so that there is nothing to read yet.
     pub at_bound: bool,
-    /// Set if a consumer's offset is only in remote storage, from where the caller reads it: the reader's bound.
+    /// The consumer's bound, if its offset is only in remote storage. The caller then reads from there, up to this
+    /// bound.
     pub remote_bound: Option<Offset>,
 }
 
@@ -152,8 +162,9 @@ impl Partition {
         Ok(result)
     }
 
-    /// Reads for a follower and records its fetch: `wanted.offset` is the follower's log end offset. The returned high
-    /// watermark includes this fetch. A fetch that fails or requires truncation is not recorded.
+    /// Reads for a follower and records its fetch: `request.offset` is the follower's log end offset. The returned high
+    /// watermark includes this fetch. The fetch is not recorded if its offset is outside the local log, or if the
+    /// follower must truncate.
     pub fn read_as_follower(
         &self,
         request: PartitionRead,
@@ -178,12 +189,15 @@ impl Partition {
             result.divergence = Some(divergence);
             return Ok((result, FollowerFetchResult::default()));
         }
+
         if request.offset < offsets.log_start || request.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         if self.reader().is_remote(request.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
+
+        // Recording the fetch can raise the high watermark, so the offsets are loaded again.
         let update = self.on_fetch_in(epoch, fetch, now)?;
         let offsets = self.offsets();
         let mut result = self.result_without_records(offsets, request.from);
@@ -209,6 +223,7 @@ impl Partition {
         }
     }
 
+    /// Adds the batches below the client's bound to `result`, or notes that they are only in remote storage.
     fn fill(
         &self,
         request: PartitionRead,
@@ -222,6 +237,7 @@ impl Partition {
         if committed {
             result.aborted = Some(Vec::new());
         }
+
         if request.offset < offsets.log_start || request.offset > reader.log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
@@ -229,9 +245,11 @@ impl Partition {
             result.at_bound = true;
             return Ok(());
         }
+
         match read_local(&reader, request, bound, result) {
-            // The segment may also have been deleted during the read.
+            // Remote storage is checked after the read, because the local segment may be deleted during it.
             Err(ReadError::OutOfRange) if reader.is_remote(request.offset) => {
+                // Only consumers have an isolation level. A follower does not copy remote records.
                 isolation.ok_or(ErrorCode::OffsetMovedToTieredStorage)?;
                 result.remote_bound = Some(bound);
                 Ok(())
@@ -240,6 +258,8 @@ impl Partition {
         }
     }
 
+    /// Returns where the client's log diverges from this one, if it does: this log either lacks the leader epoch of the
+    /// client's last record, or that epoch ends here before the client's fetch offset.
     fn divergence(
         &self,
         request: PartitionRead,
@@ -248,6 +268,7 @@ impl Partition {
         if request.last_fetched_epoch < 0 {
             return Ok(None);
         }
+
         let requested = Epoch(request.last_fetched_epoch);
         let found = self.reader().end_offset_for_epoch(requested);
         let Some((epoch, end_offset)) = found else {
@@ -256,6 +277,7 @@ impl Partition {
         if request.offset < log_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+
         let unknown = epoch < requested && !planted(Plant::Kip279);
         let differs = unknown || end_offset < request.offset;
         Ok(differs.then_some(Divergence { epoch, end_offset }))
@@ -269,20 +291,24 @@ fn read_local(
     bound: Offset,
     result: &mut ReadResult,
 ) -> Result<(), ReadError> {
-    // Finding the batch may cost a read from the device, for each partition that no longer fits into a response.
+    // If the response is already full, do not look for the batch. That could cost a read from the device for each
+    // remaining partition of the request.
     if request.bytes_max == 0 && !request.at_least_one && request.offset >= reader.local_start() {
         return Ok(());
     }
+
     let slice = reader.read(
         request.offset,
         request.bytes_max,
         bound,
         request.at_least_one,
     )?;
-    // Java's consumer and kafka-python stop for good at records that contain no complete batch.
+    // If the first batch does not fit, return nothing instead of a fragment. Java's consumer and kafka-python stop
+    // permanently if a partition's records contain no complete batch.
     if slice.is_first_batch_cut() {
         return Ok(());
     }
+
     if result.aborted.is_some() && !slice.is_empty() {
         let aborted = reader.aborted_in_slice(request.offset, &slice)?;
         let pairs = aborted

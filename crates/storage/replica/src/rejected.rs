@@ -7,9 +7,10 @@
 //! - Otherwise B would be out of order. librdkafka would begin a new producer epoch, in which the broker cannot
 //!   recognize the retries of batches that it has already appended, in any partition.
 //!
-//! So B gets the same error as A, until A is sent again.
+//! The leader therefore remembers the rejection, and B gets the same error as A until A is sent again.
 //!
-//! A new leader does not know what the previous one has rejected, so it briefly assumes this of any gap.
+//! A new leader does not know what the previous one has rejected. For a few seconds after its election, it assumes that
+//! any gap in a producer's sequence numbers is such a batch, and returns a retriable error.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,8 +31,8 @@ const PRODUCERS_MAX: usize = 1000;
 /// How long after an election a producer may still be retrying what it sent to the previous leader.
 const HANDOVER: Duration = Duration::from_secs(5);
 
-/// Fails with a retriable error if the batch skips sequence numbers that may have gone to the previous leader. The log
-/// would reject it too.
+/// Fails with a retriable error if the batch skips sequence numbers that may have gone to the previous leader. Only the
+/// error changes: the log would reject the same batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
 pub(crate) fn check_gap_after_election(
     log: &Log,
     leader: &Leader,
@@ -49,6 +50,7 @@ pub(crate) fn check_gap_after_election(
     Ok(())
 }
 
+/// Whether there is a gap between the producer's last batch in the log and this one. A new producer epoch starts at 0.
 fn skips_sequences(log: &Log, header: &BatchHeader) -> bool {
     let Some(producer) = log.producer(header.producer_id()) else {
         return false;
@@ -77,7 +79,8 @@ struct Rejection {
 pub(crate) struct RejectedBatches(BTreeMap<i64, Rejection>);
 
 impl RejectedBatches {
-    /// Fails if the batch follows a rejected one.
+    /// Fails with the earlier error if the batch follows a rejected one. A retry of the rejected batch clears the
+    /// entry.
     pub(crate) fn check(
         &mut self,
         header: &BatchHeader,
@@ -88,6 +91,7 @@ impl RejectedBatches {
         let Some(earlier) = self.0.get(&id) else {
             return Ok(());
         };
+
         let is_current = earlier.leader_epoch == leader_epoch
             && earlier.producer_epoch == header.producer_epoch()
             && now < earlier.until;
@@ -113,6 +117,7 @@ impl RejectedBatches {
         if !header.has_producer_id() || header.base_sequence() < 0 {
             return;
         }
+
         if self.0.len() >= PRODUCERS_MAX {
             self.0.retain(|_, rejection| now < rejection.until);
         }

@@ -1,4 +1,11 @@
 //! The role of a replica: leader, follower or offline. Committed metadata replaces one role by the next.
+//!
+//! Most of this file is the leader's record of its followers. Followers send no acknowledgements: a fetch from offset N
+//! shows that the follower has everything below N. From the offsets and times of these fetches, the leader derives how
+//! far the high watermark may rise, which followers lag, and which may join the ISR. `insync.rs` acts on the results.
+//!
+//! Three epochs identify stale messages. The leader epoch grows with each election, the partition epoch with each
+//! change of the partition's metadata, and a broker epoch each time that broker restarts and registers.
 
 mod catching_up;
 
@@ -77,7 +84,7 @@ struct ReplicaProgress {
     fetch_interval: Duration,
     /// Whether the replica's last fetch had all records that the leader had at the fetch before it.
     keeps_up: bool,
-    /// Before this time the high watermark does not wait for the replica again.
+    /// The end of the backoff after the high watermark has waited for this replica in vain (`catching_up.rs`).
     wait_not_before: Instant,
     broker_epoch: i64,
     /// Whether the replica has fetched since the leader last proposed its removal from the ISR. As in Kafka, it may
@@ -87,8 +94,8 @@ struct ReplicaProgress {
 }
 
 impl ReplicaProgress {
-    /// An in-sync replica is considered caught up for one `replica.lag.time.max.ms`. Any other replica must fetch
-    /// first.
+    /// The state of a replica that has not fetched from this leader yet. If it is in the ISR, it counts as caught up
+    /// now, which gives it `replica.lag.time.max.ms` for its first fetch.
     fn unseen(in_sync: bool, now: Now) -> ReplicaProgress {
         let since = if in_sync { now.mono } else { Instant::ZERO };
         ReplicaProgress {
@@ -106,11 +113,13 @@ impl ReplicaProgress {
     }
 }
 
-/// The leader of a partition accepts appends.
+/// The state of a replica while it leads in one leader epoch.
 ///
-/// Invariants: `isr` holds this replica and only replicas of the partition. The high watermark is at most the smallest
-/// log end offset of the replicas in `isr`, in `pending`, and of the follower in `follower_wait`. It moves only while `isr` has
-/// at least `min.insync.replicas` members.
+/// Invariants:
+/// - `isr` holds this replica and only replicas of the partition.
+/// - The high watermark rises at most to the smallest log end offset of the replicas in `isr`, `pending` and
+///   `follower_wait`.
+/// - The high watermark moves only while `isr` has at least `min.insync.replicas` members.
 #[derive(Debug)]
 pub struct Leader {
     local_id: BrokerId,
@@ -129,7 +138,9 @@ pub struct Leader {
     pub(crate) follower_wait: Option<Wait>,
     pub recovering: bool,
     pub(crate) marker_attempts: MarkerAttempts,
+    /// All other replicas, whether or not they are in sync.
     peers: BTreeMap<BrokerId, ReplicaProgress>,
+    /// The number of replicas, including this one.
     replicas: usize,
 }
 
@@ -142,6 +153,7 @@ impl Leader {
                 ReplicaProgress::unseen(assignment.isr.contains(id), now),
             )
         };
+
         Leader {
             local_id,
             epoch: assignment.leader_epoch,
@@ -180,6 +192,7 @@ impl Leader {
                 *slot = peer;
             }
         }
+
         self.partition_epoch = assignment.partition_epoch;
         self.isr = fresh.isr;
         self.pending = None;
@@ -188,7 +201,7 @@ impl Leader {
         self.replicas = fresh.replicas;
     }
 
-    /// The controller committed this leader's proposal.
+    /// Adopts the ISR that the controller has committed in response to this leader's proposal.
     pub(crate) fn commit(&mut self, partition_epoch: i32, isr: &[BrokerId]) {
         self.partition_epoch = partition_epoch;
         self.isr = isr.iter().copied().collect();
@@ -209,7 +222,8 @@ impl Leader {
         self.isr.len() >= self.min_isr(configured)
     }
 
-    /// The offset up to which all replicas in `isr` and `pending` have the log.
+    /// The offset up to which all replicas in `isr`, `pending` and `follower_wait` have the log. `log_end` is the
+    /// leader's own limit. The result is −1 while the log end offset of one of them is unknown.
     pub fn replicated(&self, log_end: Offset) -> Offset {
         let members = self.isr.iter().chain(self.pending.iter().flatten());
         let members = members.chain(self.follower_wait.iter().map(|wait| &wait.follower));
@@ -243,11 +257,15 @@ impl Leader {
             reached("an earlier process of a follower fetches");
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
+        // Under continuous load, a follower rarely reaches the current log end offset. If it has reached the one of its
+        // previous fetch, it was caught up as of that time.
         if fetch.offset >= log_end {
             peer.caught_up_at = peer.caught_up_at.max(now.mono);
         } else if fetch.offset >= peer.last_fetch_leader_end {
             peer.caught_up_at = peer.caught_up_at.max(peer.last_fetch_at);
         }
+
         peer.keeps_up = peer.fetched && fetch.offset >= peer.last_fetch_leader_end;
         peer.fetch_interval = now.mono.since(peer.last_fetch_at);
         peer.last_fetch_leader_end = log_end;
@@ -276,6 +294,7 @@ impl Leader {
             && peer.is_some_and(|peer| peer.log_end >= required)
     }
 
+    /// The in-sync followers from which a consumer can fetch at `offset`, with their log end offsets.
     pub(crate) fn readable_at(&self, offset: Offset) -> Vec<(BrokerId, Offset)> {
         let peers = self.peers.iter();
         let readable = peers.filter(|(id, peer)| {
@@ -313,7 +332,7 @@ impl Leader {
         joinable.next().map(|(id, _)| *id)
     }
 
-    /// Records a proposed ISR.
+    /// Records a proposed ISR as pending. A follower that it removes must fetch again before it can rejoin.
     pub(crate) fn propose(&mut self, isr: BTreeSet<BrokerId>) {
         for removed in self.isr.difference(&isr) {
             if let Some(peer) = self.peers.get_mut(removed) {
@@ -324,6 +343,7 @@ impl Leader {
         self.follower_wait = None;
     }
 
+    /// Describes `isr` for the controller, with the epochs by which the controller detects a stale proposal.
     pub(crate) fn proposal(&self, isr: &BTreeSet<BrokerId>) -> IsrProposal {
         let epoch = |id: &BrokerId| self.peers.get(id).map_or(-1, |peer| peer.broker_epoch);
         IsrProposal {
@@ -340,7 +360,8 @@ impl Leader {
         self.isr.iter().copied().filter(is_lagging).collect()
     }
 
-    /// Whether a follower has not been caught up for longer than `lag_max`.
+    /// Whether a follower has not been caught up for longer than `lag_max`. A follower that has the whole log never
+    /// lags, however old its last fetch is.
     pub(crate) fn is_lagging(
         &self,
         follower: BrokerId,

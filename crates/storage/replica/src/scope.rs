@@ -1,4 +1,8 @@
 //! Records which partition a thread works on, so that the message of a panic can name it.
+//!
+//! A panic hook receives only a message and a source location, which do not show which of a broker's logs is at fault.
+//! A *scope* therefore stores the partition's name in a thread-local variable until it is dropped. Taking a partition's
+//! lock opens a scope.
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -23,6 +27,7 @@ pub fn current_partition() -> Option<Arc<TopicPartition>> {
 /// Makes a partition the current one until it is dropped.
 #[must_use]
 pub struct PartitionScope {
+    /// The partition of the enclosing scope, which becomes the current one again when this scope ends.
     outer: Option<Arc<TopicPartition>>,
 }
 

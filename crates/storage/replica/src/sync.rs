@@ -1,5 +1,9 @@
-//! Group commit. An append that `flush.messages` makes due only records that a sync is required. One sync runs at a
-//! time for a partition, and covers everything that was appended before it was prepared.
+//! Group commit: many appends share one sync to disk.
+//!
+//! `flush.messages` can require records to be on disk before they are acknowledged. If each append synced under the
+//! partition's lock, the partition could take only one batch for each sync. An append therefore only records that a
+//! sync is required. One caller *claims* that sync, which makes it responsible for running it and keeps others from
+//! starting a second one. The sync covers everything that was appended before it was prepared.
 //!
 //! The owner calls these functions in order:
 //! 1. [`Partition::claim_sync`], if [`Partition::has_unclaimed_sync`] is true after an append.
@@ -7,7 +11,8 @@
 //! 3. [`PreparedSync::run`], which waits for the disk without the partition's lock.
 //! 4. [`Partition::finish_sync`], and continues with step 2 if more appends are waiting.
 //!
-//! While a sync is pending, a leader's high watermark does not pass the recovery point, and a follower does not fetch.
+//! While a sync is pending, a leader's high watermark does not pass the recovery point, the offset below which the log
+//! is on disk. A follower does not fetch meanwhile, because its fetch offset would acknowledge the unsynced records.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -43,7 +48,7 @@ impl SyncState {
         self.required_end.store(end.0, Ordering::SeqCst);
     }
 
-    /// Returns whether `flush.messages` requires a sync.
+    /// Requires a sync of the whole log if `flush.messages` makes one due. Returns whether it did.
     pub(crate) fn require_if_due(&self, log: &Log) -> bool {
         let is_due = log.is_flush_due();
         if is_due {
@@ -52,8 +57,8 @@ impl SyncState {
         is_due
     }
 
-    /// Requires the sync of a follower's next append before its records are visible. Another fetcher may read the log
-    /// end offset at any time.
+    /// Requires a sync before a follower appends `batches`, if they are certain to need one. Afterwards would be too
+    /// late: another fetcher could read the new log end offset in between, and report it to the leader.
     pub(crate) fn require_in_advance(&self, log: &Log, batches: &[ValidBatch]) {
         let is_transactional = |batch: &ValidBatch| batch.header().is_transactional();
         if log.options().flush_messages == 1
@@ -165,6 +170,7 @@ impl Partition {
             record_flush(&mut inner, flush, &sync.result, now);
         }
         self.advance_high_watermark(&mut inner);
+
         if let (Some(log), Ok(())) = (&inner.log, &sync.result) {
             if self.sync_state.is_pending(log) {
                 reached("records are appended during a sync");
@@ -172,6 +178,7 @@ impl Partition {
             }
             self.sync_state.require(Offset::NONE);
         }
+
         self.sync_state.is_claimed.store(false, Ordering::SeqCst);
         sync.result.map(|()| SyncProgress::Complete)
     }

@@ -91,6 +91,7 @@ pub struct VerificationRequest {
 struct Entry {
     /// The request of the latest epoch, with the lowest sequence number of that epoch.
     first: VerificationRequest,
+    /// The guard that the requests in progress share. Only its address and its reference count are used.
     guard: Weak<()>,
     /// Whether the producer has sent nothing since the last periodic expiry.
     is_idle: bool,
@@ -111,6 +112,7 @@ pub(crate) struct PendingVerifications {
 }
 
 impl PendingVerifications {
+    /// Returns the guard for a request, or `None` if too many verifications are in progress.
     fn begin(&mut self, request: VerificationRequest) -> Option<VerificationGuard> {
         if let Some(entry) = self.entries.get_mut(&request.producer_id) {
             if entry.first.producer_epoch == request.producer_epoch {
@@ -125,12 +127,14 @@ impl PendingVerifications {
                 return Some(VerificationGuard(Arc::default()));
             }
         }
+
         if self.entries.len() >= self.sweep_at {
             self.sweep();
         }
         if self.entries.len() >= VERIFICATIONS_MAX {
             return None;
         }
+
         let guard = Arc::new(());
         let entry = Entry {
             first: request,
@@ -166,13 +170,13 @@ impl PendingVerifications {
         if producer.is_some_and(|producer| producer.last_batch().is_some()) {
             return None;
         }
-        let is_fenced = producer.is_some_and(|it| it.producer_epoch > batch.producer_epoch());
+        let is_fenced = producer.is_some_and(|state| state.producer_epoch > batch.producer_epoch());
         (!is_fenced).then_some(if first.bumps_epoch { 0 } else { first.sequence })
     }
 
-    /// A transactional batch was appended, so its transaction is open or has ended. Neither leaves an earlier
-    /// verification valid, except that a marker leaves the verification of the next transaction valid (see the module's
-    /// description).
+    /// Ends the producer's verification after the append of a transactional batch. After records, the transaction is
+    /// open and needs no verification. After a marker, it has ended. A verification of the next transaction stays valid
+    /// (see the module documentation).
     pub(crate) fn end(&mut self, batch: &BatchHeader, origin: AppendOrigin) {
         self.end_up_to(batch.producer_id(), batch.producer_epoch(), origin);
     }
@@ -227,6 +231,7 @@ impl Partition {
     }
 }
 
+/// Whether the producer has an open transaction of this producer epoch in the log.
 fn has_open(log: &Log, producer_id: i64, epoch: i16) -> bool {
     let entry = log.producer(producer_id);
     entry.is_some_and(|entry| entry.producer_epoch == epoch && entry.txn_first_offset.is_some())
@@ -242,6 +247,7 @@ pub(crate) fn check(
     let id = batch.producer_id();
     let is_verified = match txn_check {
         TransactionCheck::NotNeeded | TransactionCheck::Marker(_) => true,
+        // The transaction may have ended since the request arrived, so the log is checked again below.
         TransactionCheck::AlreadyOpen => false,
         TransactionCheck::Verified(guard) => verifications.is_valid(id, guard),
     };
@@ -250,6 +256,7 @@ pub(crate) fn check(
         let reason = "Record was not part of an ongoing transaction".into();
         return Err(AppendFailure::Rejected(ErrorCode::InvalidTxnState, reason));
     }
+
     let sequence = batch.base_sequence();
     if matches!(txn_check, TransactionCheck::Verified(_))
         && let Some(expected) = verifications.first_sequence_max(log, batch)

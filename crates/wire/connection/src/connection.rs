@@ -1,4 +1,13 @@
-//! The server side of a connection. It parses requests from bytes and sends the responses in request order.
+//! The server side of a connection. It parses requests from bytes and returns the responses in request order.
+//!
+//! A client may send several requests without waiting, and expects the responses in the same order. Requests can
+//! complete in another order, because some are *parked*: their handler returns without a response, which follows when
+//! records arrive or are replicated, for example. Each request therefore gets a *slot* in a queue, and responses leave
+//! only from its front.
+//!
+//! Most requests block the later ones until they complete, as all do in Apache Kafka. Produce, Fetch and some requests
+//! between brokers are *pipelined* instead: later requests are executed meanwhile, so that their waits overlap.
+//! [`Connection::accepts_requests`] bounds what a connection can accumulate in this way.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -64,10 +73,11 @@ pub enum ExpectedFrame {
     RawSaslToken { bytes_max: usize },
 }
 
+/// What a handler returns for a request.
 #[derive(Clone, Debug)]
 pub enum Reply {
     Now(Frame),
-    /// The response is deferred.
+    /// The response is deferred until [`Connection::complete`].
     Parked,
     /// The response is deferred, and the connection's next request waits for it.
     ParkedBlocking,
@@ -88,6 +98,7 @@ pub enum NextConnectionStep {
     Wait,
 }
 
+/// The state of a request whose response has not been taken for sending yet.
 enum ResponseSlot {
     /// Later requests wait for this one.
     Blocking,
@@ -97,7 +108,7 @@ enum ResponseSlot {
     ExecutingProduce { bytes: usize },
     /// A Produce request that counts against [`PARKED_PRODUCE_BYTES_MAX`].
     ParkedProduce { bytes: usize },
-    /// `None`: nothing is sent (acks=0).
+    /// The request is complete. It has no frame if nothing is sent, as with acks=0.
     Done(Option<Frame>),
 }
 
@@ -123,6 +134,7 @@ pub struct Connection {
     close_reason: Option<ProtocolError>,
     limits: Limits,
     expected_frame: ExpectedFrame,
+    /// The sequence number of the request at the front of `response_slots`.
     first_sequence: u64,
     response_slots: VecDeque<ResponseSlot>,
     output_bytes: usize,
@@ -238,8 +250,8 @@ impl Connection {
         self.mute.is_some()
     }
 
-    /// How long the client is still throttled. The owner calls this while [`Connection::is_muted`], and again after that time. When it returns
-    /// zero, requests are executed again.
+    /// How long the client is still throttled. The owner calls this while [`Connection::is_muted`], and again after
+    /// that time. When it returns zero, requests are executed again.
     pub fn remaining_mute_time(&mut self, now: Instant) -> Duration {
         let mute = self.mute.take().unwrap_or_default();
         let until = mute.until.max(now + mute.throttle_time);
@@ -298,12 +310,14 @@ impl Connection {
         if !self.accepts_requests() {
             return None;
         }
+
         let sequence = self.first_sequence + self.response_slots.len() as u64;
         let next = self.input.next_frame();
         let parse_frame = |frame| match self.expected_frame {
             ExpectedFrame::RawSaslToken { .. } => Ok(wrap_sasl_token(frame, sequence)),
             _ => parse_request(frame, sequence, supports),
         };
+
         match next.and_then(|frame| frame.map(parse_frame).transpose()) {
             Ok(incoming) => {
                 let slot = ResponseSlot::for_request(incoming.as_ref()?);
@@ -379,6 +393,7 @@ impl Connection {
             Some(&ResponseSlot::ParkedProduce { bytes }) => self.parked_produce_bytes -= bytes,
             Some(ResponseSlot::Done(_)) | None => panic!("request {sequence} awaits no response"),
         }
+
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
         let throttle_time = response
             .as_ref()
@@ -390,6 +405,7 @@ impl Connection {
             let reason = "its last answer says why";
             self.close_reason = Some(ProtocolError::Request(reason.into()));
         }
+
         self.set_slot(sequence, ResponseSlot::Done(response));
         self.mute(throttle_time);
     }
@@ -478,8 +494,10 @@ fn parse_request(
     let Some(api) = ApiKey::from_code(key) else {
         return Err(ProtocolError::Api { key, version });
     };
+
     let supported = supports(api, version);
-    // If even version 0 is rejected, the cause is not the version but, for example, an expired session.
+    // A client sends ApiVersions before it knows the server's versions, so an unsupported one still gets a response. If
+    // even version 0 is rejected, the cause is not the version but, for example, an expired session.
     let unsupported_version = !supported && api == ApiKey::ApiVersions && supports(api, 0);
     if !supported && (0..api.min_version()).contains(&version) {
         return Err(ProtocolError::OldVersion {
@@ -491,6 +509,7 @@ fn parse_request(
     if !supported && !unsupported_version {
         return Err(ProtocolError::Api { key, version });
     }
+
     let header_version = if unsupported_version {
         1 // Only the correlation id is needed. The rest of the header may have an unknown format.
     } else {
@@ -499,6 +518,7 @@ fn parse_request(
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader, header_version)
         .map_err(|error| ProtocolError::Header(error.to_string()))?;
+
     Ok(IncomingRequest {
         sequence,
         api,

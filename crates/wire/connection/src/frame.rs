@@ -48,7 +48,8 @@ impl Frame {
     ) -> Result<Frame, EncodeError> {
         let encode = |writer: &mut Writer| {
             if api == ApiKey::Fetch {
-                // The quorum sends the same records to every broker.
+                // The quorum sends the same in-memory records to every broker, so frames refer to them instead of
+                // copying them.
                 writer.share_records();
             }
             body.encode(writer, version)
@@ -85,18 +86,22 @@ impl Frame {
         }
     }
 
+    /// Assembles the parts of a frame. The encoder has left a *hole* wherever it did not copy records, and each hole is
+    /// filled with shared bytes or with a file slice.
     fn from_encoded(api: ApiKey, encoded: Encoded, slices: Vec<FileSlice>) -> Frame {
         let mut bytes = encoded.bytes;
         let mut parts = Vec::with_capacity(1 + 2 * encoded.holes.len());
         let mut consumed = 0;
         let mut slices: Vec<Option<FileSlice>> = slices.into_iter().map(Some).collect();
         let mut shared = encoded.shared.into_iter().peekable();
+
         for (index, hole) in encoded.holes.iter().enumerate() {
             let before = bytes.split_to(hole.at - consumed);
             consumed = hole.at;
             if !before.is_empty() {
                 parts.push(FramePart::Bytes(before));
             }
+
             if let Some((_, records)) = shared.next_if(|(hole_index, _)| *hole_index == index) {
                 parts.push(FramePart::Bytes(records));
                 continue;
@@ -107,6 +112,7 @@ impl Frame {
         if !bytes.is_empty() {
             parts.push(FramePart::Bytes(bytes));
         }
+
         Frame {
             response_errors: Some((api, encoded.error_counts)),
             ..Frame::from_parts(parts)
@@ -142,6 +148,7 @@ fn encode_response(
     encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
 ) -> Result<Encoded, EncodeError> {
     let mut writer = Writer::new();
+    // This is a placeholder for the length prefix.
     writer.i32(0);
     let header = ResponseHeader { correlation_id };
     header.encode(&mut writer, api.response_header_version(version))?;

@@ -1,4 +1,9 @@
-//! The incoming byte stream, cut into frames: a 4-byte big-endian length, then that many bytes.
+//! Splits the incoming byte stream into frames: a 4-byte big-endian length, then that many bytes.
+//!
+//! A frame is returned as a slice of the read buffer. That avoids a copy, but keeps the whole allocation alive for as
+//! long as any part of the request is. A large buffer thus wastes memory, and a small one costs system calls. If a
+//! frame's length is known, the buffer is sized for it. Otherwise it has the size of the *read-ahead*, which adapts to
+//! the connection's recent frames.
 
 use std::fmt;
 
@@ -93,7 +98,7 @@ impl InputBuffer {
         }
     }
 
-    /// The room for the next read between frames. It follows the size of the last ones.
+    /// The capacity for a read while the next frame's length is unknown. It adapts to the sizes of recent frames.
     pub(crate) fn read_ahead_bytes(&self) -> usize {
         self.read_ahead_bytes
     }
@@ -121,7 +126,8 @@ impl InputBuffer {
         &mut self.buffer
     }
 
-    /// Like [`InputBuffer::buffer`], but with room only for the head of a large frame.
+    /// Like [`InputBuffer::buffer`], but with room only for the *head* of a large frame: the first
+    /// [`READ_AHEAD_BYTES`]. The caller can inspect the head before it reserves memory for the rest.
     pub fn head_buffer(&mut self) -> &mut BytesMut {
         self.grow_to(READ_AHEAD_BYTES.max(self.buffer.len() + 1));
         &mut self.buffer
@@ -135,6 +141,7 @@ impl InputBuffer {
     /// Allocates the whole first frame, so that it is not copied while it arrives. The caller has reserved the memory.
     pub fn allocate_frame(&mut self) {
         if let Some(length) = self.next_frame_length() {
+            // Leave room for this frame's length prefix and for that of the next frame.
             self.grow_to(4 + length + 4);
         }
     }
@@ -162,6 +169,7 @@ impl InputBuffer {
         let Some(declared) = self.declared_length() else {
             return (self.read_ahead_bytes, self.read_ahead_bytes);
         };
+
         let frame_length = 4 + declared.clamp(0, self.frame_bytes_max as i64) as usize;
         let missing = frame_length.saturating_sub(self.buffer.len());
         let preallocation_max = PREALLOCATED_BYTES_MAX.max(self.buffer.len());
@@ -220,8 +228,10 @@ impl InputBuffer {
         if !self.buffer.is_empty() {
             return;
         }
+
         let may_be_split = std::mem::take(&mut self.may_be_split);
-        // The capacity can only grow by regaining the whole allocation.
+        // Requesting one byte more than the capacity succeeds only if the buffer can regain its whole allocation, which
+        // shows that no frame refers to it.
         let is_whole = !may_be_split || self.buffer.try_reclaim(self.buffer.capacity() + 1);
         let capacity_max = REUSED_BYTES_MAX.min(2 * self.read_ahead_bytes);
         if !is_whole || self.buffer.capacity() > capacity_max {
@@ -248,10 +258,12 @@ impl InputBuffer {
                 max: self.frame_bytes_max,
             });
         }
+
         let length = declared as usize;
         if self.buffer.len() < 4 + length {
             return Ok(None);
         }
+
         self.buffer.advance(4);
         let frame = self.buffer.split_to(length).freeze();
         self.may_be_split = true;

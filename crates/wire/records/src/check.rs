@@ -1,18 +1,23 @@
-//! Checks the batch of a produce request, with the rules, the order and the error codes of Kafka 4.4
-//! (`ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords`, `LogValidator`). This happens before any
-//! lock is taken.
+//! Validates the batch of a Produce request.
 //!
-//! Everything that Kafka accepts is accepted. An incomplete batch after the first one is ignored, and a wrong largest
-//! timestamp is corrected. There are four exceptions, where Kafka stores batches that consumers cannot read:
+//! A broker normally stores and serves a batch as it arrived, so one malformed batch could stop every consumer of its
+//! partition. This module therefore reads every record first, and decompresses as a stream to bound its memory. The
+//! check needs no state of the partition, so it runs before any lock is taken.
+//!
+//! The rules, their order and the error codes are those of Kafka 4.4 (`ProduceRequest.validateRecords`,
+//! `UnifiedLog.analyzeAndValidateRecords`, `LogValidator`). As there, an incomplete batch after the first one is
+//! ignored, and a wrong largest timestamp is corrected. Four rules are stricter, because Kafka would store batches that
+//! consumers cannot read:
 //! - A compressed record has to have the length that it states.
 //! - Offsets in a batch have to increase by 1, unless the batch is compressed again.
 //! - A batch may not be larger than [`Limits::batch_bytes_max`] after decompression.
 //! - The checksum and the size that an LZ4 frame announces for its content have to be correct.
 //!
-//! Java's consumer reads some framings on which librdkafka fails: several gzip members or snappy streams, and bytes
-//! after the end of an LZ4 frame or a snappy stream. Such a batch is accepted and compressed again.
+//! Compressed data has *irregular framing* if Java's consumer reads it but librdkafka fails: several gzip members or
+//! snappy streams, or bytes after the end of an LZ4 frame or a snappy stream. Such a batch is accepted and compressed
+//! again.
 //!
-//! If Kafka's own check fails on a damaged batch, Kafka answers UNKNOWN_SERVER_ERROR. This check answers
+//! If Kafka's own check fails on a damaged batch, Kafka returns UNKNOWN_SERVER_ERROR. This check returns
 //! INVALID_RECORD.
 
 use std::fmt;
@@ -28,7 +33,7 @@ use crate::{
     TimestampType, ValidBatch, rewrite, split_first,
 };
 
-/// The largest number of records with errors in an answer. A batch may have millions of records.
+/// The maximum number of record errors in a response. Without a limit, one batch could cause millions.
 const RECORD_ERRORS_MAX: usize = 1000;
 /// The first version of Produce that allows zstd (KIP-110).
 const ZSTD_VERSION_MIN: i16 = 7;
@@ -127,8 +132,9 @@ impl From<RecordError> for Rejected {
     }
 }
 
-/// Checks the bytes of a producer for one partition. They have to be one complete and valid batch. `now` is compared
-/// with its timestamps. It does not set the log-append time. No memory is allocated for single records.
+/// Checks the bytes that a producer has sent for one partition, which must be one complete and valid batch. Its
+/// timestamps must be within the topic's limits around `now`. The log-append time is set later, by the append. No
+/// memory is allocated for individual records.
 pub fn check(
     records: Bytes,
     options: &CheckOptions,
@@ -146,9 +152,11 @@ pub fn check_single(
     let compression = check_batch(&batch, options)?;
     check_client_header(batch.header())?;
     let summary = walk(&batch, compression, options, now)?;
+
+    // The topic may require another codec. Rewriting renumbers the records, so their offsets need no check.
     if let Some(target) = options
         .compression
-        .filter(|to| to.compression != compression)
+        .filter(|codec| codec.compression != compression)
     {
         return rewrite::rewrite(&batch, target, options);
     }
@@ -161,6 +169,8 @@ pub fn check_single(
         let target = options.compression.unwrap_or(compression.into());
         return rewrite::rewrite(&batch, target, options);
     }
+
+    // Retention and the time index rely on the header's largest timestamp, so the producer's value is not trusted.
     let mut header = *batch.header();
     if options.timestamp_type == TimestampType::CreateTime {
         header.set_max_timestamp(
@@ -180,6 +190,7 @@ pub fn single_batch(records: Bytes, options: &CheckOptions) -> Result<Batch, Rej
     if magic != 2 {
         return Err(BatchError::OldFormat(magic).into());
     }
+
     let more = &records[size..];
     let batch = Batch::parse(records.slice(..size))?;
     if options.produce_version < ZSTD_VERSION_MIN {
@@ -191,13 +202,14 @@ pub fn single_batch(records: Bytes, options: &CheckOptions) -> Result<Batch, Rej
             ));
         }
     }
+
     match split_first(more)? {
         None => Ok(batch),
         Some(_) => Err(Rejected::invalid("there is more than one record batch")),
     }
 }
 
-/// Checks the batch as a whole.
+/// Checks the batch's base offset, size and checksum, and returns its compression type.
 fn check_batch(batch: &Batch, options: &CheckOptions) -> Result<Compression, Rejected> {
     let header = batch.header();
     if header.base_offset_raw() != 0 {
@@ -235,6 +247,7 @@ fn check_client_header(header: &BatchHeader) -> Result<(), Rejected> {
             "the batch states {count} records but spans {spanned} offsets"
         )));
     }
+
     if header.is_control() {
         return Err(Rejected::invalid("clients may not write control records"));
     }
@@ -256,6 +269,7 @@ struct RecordSummary {
     has_irregular_framing: bool,
 }
 
+/// Reads and checks every record of the batch, and decompresses them if necessary.
 fn walk(
     batch: &Batch,
     compression: Compression,
@@ -267,10 +281,12 @@ fn walk(
     if compression == Compression::None {
         return rules.walk(&mut SliceSource::new(records), u32::MAX);
     }
+
     let decoder = Decoder::verifying(compression, records).map_err(RecordError::from)?;
     let limits = options.limits;
     let mut source = StreamSource::new(decoder, limits.batch_bytes_max);
     let mut summary = rules.walk(&mut source, limits.record_bytes_max)?;
+
     match source.framing() {
         Framing::Regular => {}
         Framing::Irregular => summary.has_irregular_framing = true,
@@ -319,6 +335,7 @@ impl<'a> RecordRules<'a> {
             summary.contiguous &= record.offset_delta == index;
             self.check_record(index, &record, timestamp);
         }
+
         if !source.at_end()? {
             return Err(RecordError::Malformed(
                 "trailing bytes after the last record of the batch",
@@ -333,6 +350,7 @@ impl<'a> RecordRules<'a> {
         if self.options.compacted && record.key_bytes < 0 {
             return self.add_error(index, || "a compacted topic needs records with keys".into());
         }
+
         let create_time = self.options.timestamp_type == TimestampType::CreateTime;
         if create_time && timestamp != Timestamp::NONE {
             if self.out_of_range(timestamp) {

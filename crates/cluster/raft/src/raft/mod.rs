@@ -1,4 +1,13 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
+//!
+//! [`Raft::step`] applies an event and then calls `poll`, which does whatever is due in the resulting role, such as
+//! sending a fetch or starting an election. Neither sends anything itself. They add effects to `out`, which the
+//! *owner*, the quorum mailbox in `broker`, performs in order. A role change adds its [`Effect::Persist`] before any
+//! message of the new role, so a crash cannot make a replica forget a vote or an epoch that others have seen.
+//!
+//! Unlike in the Raft paper, followers fetch from the leader. A fetch that finds nothing new is *parked*: the leader
+//! responds when there is something to send, or when the fetch times out. Continue with `election.rs`, `leading.rs` and
+//! `following.rs`.
 
 mod backoff;
 mod damaged;
@@ -38,7 +47,7 @@ use backoff::TimeoutBackoff;
 use leading::ParkedFetch;
 pub use superseded::{RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP};
 
-/// The offsets and the epoch of appended records.
+/// The offsets of the first and the last appended record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedRecords {
     pub first: Offset,
@@ -85,13 +94,16 @@ pub enum SnapshotError {
 pub struct Raft {
     config: RaftConfig,
     log: Box<dyn ReplicatedLog>,
+    /// The voter sets and the `kraft.version`, from the log's control records.
     control: ControlHistory,
     epoch: Epoch,
     role: Role,
     high_watermark: Option<Offset>,
+    /// The epoch, leader and vote that were last read from the `quorum-state` file or emitted for it.
     persisted: Option<QuorumState>,
     /// Whether this replica may have voted without knowing it; see `lost_votes`.
     has_lost_votes: bool,
+    /// The leader and epoch of the last [`Effect::Leader`].
     announced: Option<LeaderAndEpoch>,
     peers: Peers,
     backoff: TimeoutBackoff,
@@ -101,7 +113,8 @@ pub struct Raft {
     flush_requested: bool,
     /// The log end offset at the last flush.
     flushed: Offset,
-    /// The end of the leader's append linger, or `None` if it is not lingering.
+    /// The time until which the leader delays its flush, so that more appends can share it. `None` if it is not
+    /// waiting.
     linger_until: Option<Instant>,
     stopping: bool,
     stopped: bool,
@@ -125,6 +138,7 @@ impl Raft {
             !config.directory.is_zero(),
             "a formatted directory has an id"
         );
+
         log.truncate_to_latest_snapshot(now)?;
         let control = ControlHistory::load(config.static_voters.clone(), log.as_ref())?;
         check_kraft_version(&control)?;
@@ -133,6 +147,7 @@ impl Raft {
             config.request_timeout,
             config.retry_backoff,
         );
+
         let mut raft = Raft {
             epoch: Epoch::ZERO,
             role: Role::Unattached(Unattached {
@@ -160,6 +175,7 @@ impl Raft {
             log,
             config,
         };
+
         if raft.flush_requested {
             out.push(Effect::Flush);
         }
@@ -168,7 +184,8 @@ impl Raft {
         Ok(raft)
     }
 
-    /// The role after a start. A replica never starts as leader, and never leads an epoch again that it led before.
+    /// Chooses the role after a start. A replica never starts as leader, and never leads an epoch again that it led
+    /// before.
     fn start(
         &mut self,
         stored: Option<QuorumState>,
@@ -188,13 +205,17 @@ impl Raft {
                 election_at,
             })
         };
+
         let last_epoch = self.log.last_epoch();
+        // An epoch is persisted before its records are appended. If the log has a later epoch than the file, the file
+        // was lost or is an old copy, and it may also lack a vote.
         if state.epoch < last_epoch {
             reached("quorum-state is older than the metadata log");
             self.epoch = last_epoch;
             self.assume_lost_votes();
             return self.become_role(unattached(None, None), out);
         }
+
         self.epoch = state.epoch;
         let leader = state.leader.filter(|&leader| leader != self.config.node);
         let role = if state.leader == Some(self.config.node) {
@@ -228,8 +249,8 @@ impl Raft {
         self.poll(now, out)
     }
 
-    /// A leader that was paused resigns before it handles queued events. A stale fetch or response does not prove that
-    /// the others still follow it.
+    /// Makes a leader resign before it handles an event, if a majority has not fetched in time. After a pause of the
+    /// process, queued fetches would otherwise look recent, although the others may have elected a new leader.
     fn resign_if_overdue(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         match &self.role {
             Role::Leader(role) if role.lost_quorum(now.mono) => self.poll(now, out),
@@ -252,6 +273,7 @@ impl Raft {
             Role::Leader(leader) if leader.epoch == epoch && leader.active => {}
             _ => return Err(AppendError::NotLeader),
         }
+
         let batch = data_batch(values, now.wall).ok_or(AppendError::TooLarge)?;
         let (first, last) = self.log.append_as_leader(batch.build(), epoch, now)?;
         match self.config.append_linger {
@@ -272,6 +294,7 @@ impl Raft {
             self.log.flush(now)?;
             self.flushed = end;
         }
+
         let advanced = match &mut self.role {
             Role::Leader(leader) => leader.on_flushed(end, self.control.voters()),
             Role::Follower(follower) => {
@@ -299,11 +322,15 @@ impl Raft {
         if id.offset < self.log.start_offset() || self.log.snapshots().contains(&id) {
             return Err(SnapshotError::NotNeeded);
         }
-        if self.high_watermark.is_none_or(|hw| id.offset > hw) {
+        if self
+            .high_watermark
+            .is_none_or(|committed| id.offset > committed)
+        {
             return Err(SnapshotError::Invalid(format!(
                 "snapshot {id} would hold what is not committed"
             )));
         }
+
         // The snapshot's epoch has to be that of its last record.
         let before = self.log.end_offset_for_epoch(Epoch(id.epoch.0 - 1));
         if self.check_position(id.offset, id.epoch) != Position::Valid || before.offset >= id.offset
@@ -312,6 +339,7 @@ impl Raft {
                 "snapshot {id} has an epoch that the log does not have there"
             )));
         }
+
         Ok(SnapshotBuilder::new(
             id,
             last_contained_log_timestamp,
@@ -363,7 +391,10 @@ impl Raft {
     /// Whether the newest voter set may not be committed yet.
     pub fn has_uncommitted_voters(&self) -> bool {
         let set = self.control.voters_offset();
-        set.is_some_and(|at| self.high_watermark.is_none_or(|hw| at >= hw))
+        set.is_some_and(|offset| {
+            self.high_watermark
+                .is_none_or(|committed| offset >= committed)
+        })
     }
 
     /// The number of observers that fetch from this leader; none if this replica is not the leader.
@@ -449,6 +480,7 @@ impl Raft {
             change.respond(ErrorCode::NotLeaderOrFollower, None, out);
         }
         self.fail_updates(|_| true, ErrorCode::NotLeaderOrFollower, out);
+
         self.role = role;
         self.peers.reset();
         self.persist(out);
@@ -464,6 +496,7 @@ impl Raft {
         if !self.settle_lost_votes() {
             return;
         }
+
         let state = self.role.quorum_state(self.epoch, self.config.node);
         milena_base::invariant!(
             self.persisted
@@ -472,6 +505,7 @@ impl Raft {
             "the quorum state changes from {:?} to {state:?}",
             self.persisted
         );
+
         if self.persisted.as_ref() != Some(&state) {
             let version = self.control.kraft_version();
             let bytes = state.to_file(version, self.control.voters().ids());
@@ -494,7 +528,7 @@ impl Raft {
         }
     }
 
-    /// Records were appended to the log.
+    /// Applies any control records that were appended, requests a flush, and responds to parked fetches.
     fn after_append(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let voters_before = self.control.voters_offset();
         self.control.catch_up(self.log.as_ref())?;
@@ -570,6 +604,7 @@ impl Raft {
             // ApiVersions is handled by the node's listener.
             RaftRequest::ApiVersions(_) => return Ok(()),
         };
+
         if version == 0 {
             response.clear_endpoints();
         }
@@ -589,12 +624,14 @@ pub(crate) enum Position {
 }
 
 impl Raft {
-    /// Kafka's `ReplicatedLog.validateOffsetAndEpoch`.
+    /// Compares this log with one that ends at `offset` in `epoch`. Source: Kafka's
+    /// `ReplicatedLog.validateOffsetAndEpoch`.
     fn check_position(&self, offset: Offset, epoch: Epoch) -> Position {
         let start = self.log.start_offset();
         if start == Offset::ZERO && offset == Offset::ZERO {
             return Position::Valid;
         }
+
         if let (Some(earliest), Some(latest)) =
             (self.log.earliest_snapshot(), self.log.latest_snapshot())
         {
@@ -605,6 +642,7 @@ impl Raft {
                 return Position::Snapshot(latest);
             }
         }
+
         let end = self.log.end_offset_for_epoch(epoch);
         if end.epoch != epoch || end.offset < offset {
             Position::Diverging(end)

@@ -1,4 +1,12 @@
-//! Appends: sequence checks, offsets, a new segment if needed, one write, and then the indexes and producer states.
+//! Appends batches to the active segment.
+//!
+//! A leader assigns the offsets and checks the producer's sequence numbers. A follower keeps the leader's offsets, and
+//! checks only that they increase. Both then roll to a new segment if necessary, write the batches, and update the
+//! indexes and the producer state.
+//!
+//! Readers take no lock, and a write can fail, for example on a full disk. The new log end offset is therefore
+//! published last, and a failed write leaves the producer state as it was, so that a retry is not mistaken for a
+//! duplicate. An append does not sync its records: its result states whether the caller must.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, Timestamp, planted, reached};
 use milena_records::{BatchHeader, ValidBatch};
@@ -44,11 +52,14 @@ impl Log {
     ) -> Result<LogAppended, AppendError> {
         self.check_writable()?;
         self.write_due_files()?;
+
         let log_append_time = self.options.log_append_time.then_some(now.wall);
         batch.stamp(self.log_end(), epoch, log_append_time);
         let header = batch.header();
+        // The two parts are the header and the records.
         let parts = batch.parts();
         let size = batch.len() as u32;
+
         // The leader epoch begins even if its first batch is refused, as in Kafka.
         self.assign_epoch_of(epoch, header.base_offset());
         self.check_size(size)?;
@@ -57,6 +68,7 @@ impl Log {
         if let Some(duplicate) = duplicate {
             return Ok(self.duplicate_result(epoch, duplicate));
         }
+
         let appended = AppendedBatch {
             size,
             base_offset: header.base_offset(),
@@ -65,6 +77,7 @@ impl Log {
         };
         let rolled = self.roll_for(&appended, now)?;
         self.write(&parts, &[appended], producer.as_slice())?;
+
         Ok(LogAppended {
             first: header.base_offset(),
             last: header.last_offset(),
@@ -91,6 +104,7 @@ impl Log {
             return Ok(None);
         };
         self.write_due_files()?;
+
         let first = *first.header();
         let last = *last.header();
         if self.is_start_within(&first) {
@@ -99,6 +113,8 @@ impl Log {
         } else {
             self.check_offsets(batches, self.log_end())?;
         }
+
+        // One write goes into one segment, so batches that together exceed a segment are written one by one.
         let total: usize = batches.iter().map(ValidBatch::len).sum();
         let mut rolled = None;
         if total as u64 <= u64::from(self.options.segment_bytes) {
@@ -109,6 +125,7 @@ impl Log {
                 rolled = flush.or(rolled);
             }
         }
+
         Ok(Some(LogAppended {
             first: first.base_offset(),
             last: last.last_offset(),
@@ -135,7 +152,7 @@ impl Log {
         reached("the first batch of a copy begins before the log start");
         let is_reusable = self.active.size() == 0 && self.active.base() <= base;
         if is_reusable {
-            // an earlier append has failed after this
+            // An earlier append may have prepared this segment and then failed.
             Ok(())
         } else {
             self.restart_at(base, self.log_start(), now)
@@ -160,6 +177,8 @@ impl Log {
         Ok(())
     }
 
+    /// Appends a follower's batches to one segment with one write. Returns the flush of the segment that it closed, if
+    /// any.
     fn append_together(
         &mut self,
         batches: &[ValidBatch],
@@ -186,6 +205,8 @@ impl Log {
             producers.extend(producer_batch(header, batch_parts[1]));
             parts.extend(batch_parts);
         }
+
+        // The decision to roll treats all batches as one.
         let combined = AppendedBatch {
             size: appended.iter().map(|batch| batch.size).sum(),
             base_offset: batches
@@ -200,13 +221,15 @@ impl Log {
                 .max()
                 .unwrap_or_default(),
         };
+
         let end = self.log_end();
         let written = self.roll_for(&combined, now).and_then(|rolled| {
             self.write(&parts, &appended, &producers)?;
             Ok(rolled)
         });
         if written.is_err() && self.log_end() > end {
-            // The new segment has moved the log end offset over a gap, and no other replica could fetch up to there.
+            // The roll has moved the log end offset over a gap, to the base offset of the batch that was not written.
+            // No other replica could fetch up to there, so the roll is undone.
             self.truncate_to(end, now)?;
         }
         Ok(written?)
@@ -224,6 +247,7 @@ impl Log {
         Err(refused(ErrorCode::RecordListTooLarge, message))
     }
 
+    /// Checks the producer's epoch and sequence number. Returns the original batch if this one is a retry of it.
     fn check_producer(
         &self,
         batch: Option<&ProducerBatch>,
@@ -237,6 +261,8 @@ impl Log {
             Ok(BatchCheck::Append) => Ok(None),
             Ok(BatchCheck::Duplicate(earlier)) => Ok(Some(earlier)),
             Err((code, message)) => {
+                // The producer state remembers only the last few batches, so the retry of an older one appears to be
+                // out of order. Its original may still be found in the log.
                 let repeated = match code {
                     ErrorCode::OutOfOrderSequenceNumber => {
                         self.find_duplicate(batch, base_timestamp)
@@ -264,8 +290,8 @@ impl Log {
         }
     }
 
-    /// Notes a new leader epoch, always before its first batch is in the file. So the file never has an epoch that the
-    /// checkpoint contradicts.
+    /// Records that `epoch` begins at `start`, unless it is already the latest one. This must precede the write of the
+    /// epoch's first batch, so that the list of epochs never contradicts a batch in the segment.
     fn assign_epoch_of(&mut self, epoch: Epoch, start: Offset) {
         let latest = self.shared.epochs.load().latest();
         if epoch >= Epoch::ZERO && latest.is_none_or(|latest| latest.epoch != epoch) {
@@ -284,6 +310,7 @@ impl Log {
         }
     }
 
+    /// Starts a new segment if the active one cannot take `batch`. Returns the flush of the closed segment.
     fn roll_for(&mut self, batch: &AppendedBatch, now: Now) -> Result<Option<Flush>, Fault> {
         let roll = self
             .appender
@@ -295,18 +322,21 @@ impl Log {
         }
     }
 
+    /// Writes batches and makes them visible to readers. `parts` are their bytes, `appended` describes each batch for
+    /// the indexes, and `producers` describes those that have a producer id.
     fn write(
         &mut self,
         parts: &[&[u8]],
         appended: &[AppendedBatch],
         producers: &[ProducerBatch],
     ) -> Result<(), Fault> {
-        let aborted = producers
+        let has_abort_marker = producers
             .iter()
             .any(|batch| batch.marker.is_some_and(|marker| marker.abort));
-        if aborted {
+        if has_abort_marker {
             return self.write_with_aborts(parts, appended, producers);
         }
+
         self.write_batches(parts, appended)?;
         for batch in producers {
             self.apply(batch);
@@ -315,8 +345,11 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the entry of the transaction index before the marker. If the marker cannot be written, the entry is
-    /// removed again.
+    /// Like `write`, for batches that include an abort marker.
+    ///
+    /// A marker without its entry in the transaction index would let `read_committed` consumers read the aborted
+    /// records. The entry is therefore written first. If either write fails, the index and the producer state are
+    /// rolled back.
     fn write_with_aborts(
         &mut self,
         parts: &[&[u8]],
@@ -327,6 +360,7 @@ impl Log {
         if planted(Plant::Kafka7866) {
             self.write_batches(parts, appended)?;
         }
+
         for batch in producers {
             let Some(txn) = self.apply(batch).filter(|txn| txn.aborted) else {
                 continue;
@@ -338,12 +372,14 @@ impl Log {
                 return Err(fault);
             }
         }
+
         if !planted(Plant::Kafka7866)
             && let Err(fault) = self.write_batches(parts, appended)
         {
             self.roll_back(before);
             return Err(fault);
         }
+
         self.finish_append();
         Ok(())
     }
@@ -367,6 +403,7 @@ impl Log {
         self.guard(written)
     }
 
+    /// Applies a batch to the producer state. Returns the transaction that it ends, if any.
     fn apply(&mut self, batch: &ProducerBatch) -> Option<CompletedTxn> {
         if batch.transactional {
             self.transactional_end = batch.last_offset + 1;
@@ -376,16 +413,19 @@ impl Log {
         Some(ended)
     }
 
+    /// Publishes the written batches to readers.
     fn finish_append(&mut self) {
         // Publish the first unstable offset before the log end offset, so that no read-committed consumer reads too
         // far.
         if self.producers.first_unstable_offset() != self.shared.first_unstable() {
             self.publish_first_unstable();
         }
+
         self.indexes_dirty = true;
         if std::mem::take(&mut self.has_no_append) {
             self.epochs_version.change();
         }
+
         let previous_end = self.log_end();
         self.publish_log_end();
         milena_base::invariant!(
@@ -398,8 +438,8 @@ impl Log {
     }
 }
 
-/// An offset that is not behind the first record, for the name of a segment that begins with this batch. The first
-/// offset of a compressed message of format 0 or 1 is not known, but it is near the last one (as in Kafka).
+/// A lower bound for the batch's first offset, which names a segment that begins with this batch. A compressed message
+/// of format 0 or 1 states only its last offset, so the bound assumes the largest possible span, as in Kafka.
 fn lowest_offset(header: &BatchHeader) -> Offset {
     if header.is_old() {
         header.last_offset() - i64::from(i32::MAX)

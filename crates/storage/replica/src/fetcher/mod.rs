@@ -79,7 +79,8 @@ pub struct LogState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetch {
     pub position: FetchPosition,
-    /// If set, the leader also responds without records once it has a higher one (KIP-1166).
+    /// The follower's high watermark. If it is set, the leader responds as soon as its own is higher, even without
+    /// records (KIP-1166).
     pub high_watermark: Option<Offset>,
 }
 
@@ -89,6 +90,7 @@ pub struct NextFetch {
     pub session_id: i32,
     pub session_epoch: i32,
     pub partitions: Vec<(TopicIdPartition, PartitionFetch)>,
+    /// The partitions to remove from the session.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
@@ -183,15 +185,18 @@ enum FetchState {
     OutOfRange(LeaderOffset, FetchPosition),
     /// The owner starts the log, which is at this position, from remote storage.
     Suspended(FetchPosition),
+    /// The partition is not fetched until the owner calls `follow` again.
     Failed,
 }
 
+/// The fetcher's state for one partition.
 #[derive(Clone, Copy, Debug)]
 struct Progress {
     leader_epoch: Epoch,
     state: FetchState,
     /// The partition is excluded from fetches until this time.
     until: Instant,
+    /// The number of records by which the log trailed the leader's high watermark after the last action, if any.
     lag: Option<i64>,
     /// Whether a log without leader epochs may still differ from the leader's.
     may_differ: bool,
@@ -202,14 +207,19 @@ struct Progress {
 pub struct Fetcher {
     partitions: BTreeMap<TopicIdPartition, Progress>,
     session: Session,
-    /// Partitions whose log may have changed since their last fetch.
+    /// The partitions whose log or fetch state may have changed since the last request. The next request reexamines
+    /// these instead of all partitions, so idle ones cost nothing.
     dirty: BTreeSet<TopicIdPartition>,
+    /// The partitions that need a ListOffsets request after OFFSET_OUT_OF_RANGE.
     out_of_range: BTreeSet<TopicIdPartition>,
     /// The partitions that were suspended since the last call of [`Fetcher::take_suspended`].
     suspended: Vec<(TopicIdPartition, FetchPosition)>,
+    /// The partitions that are paused after an error, ordered by the end of their backoff.
     delayed: BTreeSet<(Instant, TopicIdPartition)>,
     /// The partitions in the session to which the replication quota applies.
     under_quota: BTreeSet<TopicIdPartition>,
+    /// The partitions that were removed from the session because the quota is exceeded. They are checked again at
+    /// `throttled_until`.
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
     unsynced: UnsyncedPartitions,
@@ -243,14 +253,18 @@ impl Fetcher {
     /// failed partition is fetched again.
     pub fn follow(&mut self, id: TopicIdPartition, leader_epoch: Epoch) {
         let known = self.partitions.get(&id);
-        if known.is_some_and(|p| p.leader_epoch == leader_epoch && p.state != FetchState::Failed) {
+        if known.is_some_and(|progress| {
+            progress.leader_epoch == leader_epoch && progress.state != FetchState::Failed
+        }) {
             return;
         }
+
         self.unfollow(id);
         let last_position = self.session.position(id);
         if last_position.is_some_and(|position| position.leader_epoch == leader_epoch) {
             self.session.request_new_session(); // The partition was removed and added again between two requests.
         }
+
         self.partitions.insert(
             id,
             Progress {
@@ -295,6 +309,7 @@ impl Fetcher {
         if let Some(until) = self.unsynced.fetch_delayed_until() {
             return until.max(self.not_before);
         }
+
         let delayed = self.delayed.first().map_or(Instant::NEVER, |(at, _)| *at);
         let delayed = delayed.min(self.unsynced.next_check());
         let out_of_range = self
@@ -316,11 +331,13 @@ impl Fetcher {
         if self.in_flight || now < self.not_before {
             return None;
         }
+
         self.end_pauses(now);
         if let Some(request) = self.leader_offsets_request() {
             self.in_flight = true;
             return Some(request);
         }
+
         if now >= self.throttled_until {
             self.dirty.append(&mut self.throttled);
             self.throttled_until = Instant::NEVER;
@@ -331,11 +348,13 @@ impl Fetcher {
             self.update_session(id, now, &log_state);
         }
         if !was_throttled && !self.throttled.is_empty() {
-            // The quota is shared. Each partition that stayed in the session would exceed it by one more response.
+            // Throttling has just begun. All partitions share the quota, and each one that stayed in the session would
+            // exceed it by one more response, so the unchanged ones are checked too.
             for id in self.session.partitions() {
                 self.update_session(id, now, &log_state);
             }
         }
+
         if self.unsynced.fetch_delayed_until().is_some() {
             return None;
         }
@@ -378,6 +397,7 @@ impl Fetcher {
         }
     }
 
+    /// Puts a partition's current position into the session, or removes the partition if it may not be fetched now.
     fn update_session(
         &mut self,
         id: TopicIdPartition,
@@ -385,7 +405,8 @@ impl Fetcher {
         log_state: &impl Fn(TopicIdPartition) -> Option<LogState>,
     ) {
         self.under_quota.remove(&id);
-        let fetchable = |p: &&Progress| p.state == FetchState::Fetching && p.until <= now;
+        let fetchable =
+            |progress: &&Progress| progress.state == FetchState::Fetching && progress.until <= now;
         let Some(progress) = self.partitions.get(&id).filter(fetchable) else {
             self.session.remove(id);
             return;
@@ -394,6 +415,7 @@ impl Fetcher {
             self.session.remove(id);
             return;
         };
+
         if log.is_sync_pending {
             return self.wait_for_sync(id, now);
         }
@@ -404,6 +426,7 @@ impl Fetcher {
             self.session.remove(id);
             return;
         }
+
         if log.has_quota {
             self.under_quota.insert(id);
         }
@@ -457,6 +480,7 @@ impl Fetcher {
         if position.leader_epoch != leader_epoch || progress.state != FetchState::Fetching {
             return FollowerAction::Nothing;
         }
+
         match result.error {
             ErrorCode::None => match result.divergence {
                 Some(divergence) => FollowerAction::Truncate {
@@ -512,6 +536,7 @@ impl Fetcher {
         if requested != (progress.leader_epoch, kind) {
             return OutOfRangeAction::Nothing;
         }
+
         match (result, kind) {
             (Ok(end), LeaderOffset::End) if end < position.offset => OutOfRangeAction::TruncateTo {
                 position,
@@ -556,6 +581,7 @@ impl Fetcher {
         if progress.leader_epoch != leader_epoch {
             return;
         }
+
         match outcome {
             ActionOutcome::Done { lag } => {
                 progress.lag = Some(lag);
@@ -566,7 +592,8 @@ impl Fetcher {
             }
             ActionOutcome::Retry => {
                 progress.may_differ = true; // The truncation to the high watermark may not have happened.
-                // These states hold a position, which the log may have left for good.
+                // These states hold the position of an earlier fetch. If the log has changed since, every retry from
+                // that position would fail, so start again with a new fetch.
                 if let FetchState::OutOfRange(..) | FetchState::Suspended(_) = progress.state {
                     self.fetch_again(id);
                 }
@@ -579,7 +606,9 @@ impl Fetcher {
     /// Stops fetching a partition until [`Fetcher::on_action_done`], so that its log can start from remote storage.
     pub fn suspend(&mut self, id: TopicIdPartition, position: FetchPosition) {
         let progress = self.partitions.get_mut(&id);
-        if let Some(progress) = progress.filter(|p| p.leader_epoch == position.leader_epoch) {
+        if let Some(progress) =
+            progress.filter(|progress| progress.leader_epoch == position.leader_epoch)
+        {
             progress.state = FetchState::Suspended(position);
             self.dirty.insert(id);
             self.suspended.push((id, position));

@@ -75,6 +75,7 @@ impl Session {
         if self.fetches.is_empty() {
             return None;
         }
+
         if std::mem::take(&mut self.needs_new_session) {
             self.epoch = 0;
         }
@@ -89,6 +90,7 @@ impl Session {
         } else {
             changed.iter().map(|id| (*id, self.fetches[id])).collect()
         };
+
         Some(NextFetch {
             session_id: self.id,
             session_epoch: self.epoch,

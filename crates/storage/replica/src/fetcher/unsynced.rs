@@ -1,8 +1,11 @@
-//! The partitions whose last append waits for a sync. A fetch would report these records as replicated.
+//! Delays a follower's fetch while its last append waits for a sync.
 //!
-//! The whole next fetch waits for them, because a partition that it omitted could return only after the long poll of
-//! the others. If a sync takes long, the fetcher continues without its partition, so that a slow disk does not delay
-//! the partitions on other disks.
+//! The fetch offset acknowledges all records below it, so a partition must not be fetched until its required sync is
+//! done. The fetcher could omit the partition, but the leader may hold that request until its maximum wait has passed,
+//! and only the following request could add the partition again. The whole fetch therefore waits for the sync.
+//!
+//! If a sync takes long, the fetcher continues without its partition, so that a slow disk does not delay the partitions
+//! on other disks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,9 +23,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct UnsyncedPartitions {
     /// The partitions, each with the time until which it delays the fetch.
     delays: BTreeMap<TopicIdPartition, Instant>,
-    /// The same at the previous check.
+    /// `delays` as of the previous check, so that a partition that still waits keeps its original deadline.
     previous_delays: BTreeMap<TopicIdPartition, Instant>,
-    /// The partitions that the owner has not taken yet.
+    /// The partitions that have begun to wait since the last call of `take_unsynced`.
     added: Vec<TopicIdPartition>,
     checked_at: Instant,
 }
@@ -61,6 +64,7 @@ impl UnsyncedPartitions {
 }
 
 impl Fetcher {
+    /// Delays the next fetch for this partition's sync, or omits the partition if it has used up its delay.
     pub(super) fn wait_for_sync(&mut self, id: TopicIdPartition, now: Instant) {
         if self.unsynced.add(id, now) <= now {
             self.session.remove(id);

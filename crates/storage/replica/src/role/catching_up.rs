@@ -14,7 +14,8 @@ use milena_base::{BrokerId, Instant, Now, reached};
 
 use super::{Leader, ReplicaProgress};
 
-/// One fetch brings the records up to the high watermark, and the next one shows that they have arrived.
+/// The length of a wait, in intervals between the follower's fetches. Joining takes two fetches: one brings the records
+/// up to the high watermark, and the next one shows that they have arrived. The rest is a margin.
 const WAIT_FETCHES: u32 = 4;
 /// The backoff after an unsuccessful wait for a follower, as a multiple of the wait's length.
 const BACKOFF_FACTOR: u32 = 10;
@@ -31,7 +32,7 @@ pub(crate) struct Wait {
 }
 
 impl ReplicaProgress {
-    /// Whether the last fetch had all records that the leader had at the fetch before it.
+    /// Whether the last fetch had all records that the leader had at the fetch before it, and no backoff is running.
     fn nearly_caught_up(&self, now: Now) -> bool {
         self.keeps_up && now.mono >= self.wait_not_before
     }
@@ -67,12 +68,15 @@ impl Leader {
             {
                 return;
             }
+
             self.follower_wait = None;
             if let Some(peer) = peer {
                 reached("a follower does not catch up while the high watermark waits for it");
                 peer.wait_not_before = now.mono + peer.wait_max(lag_max) * BACKOFF_FACTOR;
             }
         }
+
+        // Wait only for a follower that has fetched recently, because any other one may have died.
         let candidate = self.peers.iter().find(|(id, peer)| {
             let wait_max = peer.wait_max(lag_max);
             self.has_nearly_caught_up(**id, now)
