@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Protocol, TypeVar, cast
 
 import launcher
 import secure
@@ -23,7 +24,8 @@ from .processes import ProcessGroup
 
 # The offsets of a node's ports from the cluster's base port plus the node id.
 SCRAM_PORT, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT = 10, 20, 30, 40, 50
-PORT_OFFSETS = (0, SCRAM_PORT, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT)
+EXPORTER_PORT, METRICS_PORT = 60, 70
+PORT_OFFSETS = (0, SCRAM_PORT, TLS_PORT, PROXIED_PORT, PROXY_PORT, CONTROLLER_PORT, EXPORTER_PORT, METRICS_PORT)
 FIRST_CONTROLLER = 2001
 PROTOCOLS = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT,TLS:SSL,SCRAM:SASL_SSL"
 SCRAM_MECHANISM, SCRAM_MODULE = "SCRAM-SHA-512", "org.apache.kafka.common.security.scram.ScramLoginModule"
@@ -80,6 +82,8 @@ class Setup:
     properties: str = ""
     # Returns further lines for one node of a cluster.
     node_properties: Callable[["Cluster", int], str] | None = None
+    # Returns the options that users would put into KAFKA_OPTS for one node.
+    java_options: Callable[["Cluster", int], str] | None = None
     # Further environment variables of the nodes.
     variables: tuple[tuple[str, str], ...] = ()
     # The release of Apache Kafka, unless the command line names one.
@@ -94,6 +98,15 @@ class Setup:
     proxied: bool = False
     # Provides what a cluster depends on while it runs, in the given empty directory, and yields further properties.
     service: Callable[[Path], contextlib.AbstractContextManager[str]] | None = None
+
+
+class Client(Protocol):
+    """A client that keeps running between rounds."""
+
+    def disconnect(self) -> None: ...
+
+
+AnyClient = TypeVar("AnyClient", bound=Client)
 
 
 def heap_gib(nodes: int) -> int:
@@ -147,6 +160,7 @@ class Cluster(ProcessGroup):
         self.sync_delay = SyncDelay(root / "sync-delay")
         # What runs beside the nodes until `close`.
         self.resources = contextlib.ExitStack()
+        self._clients: dict[object, Client] = {}
         self._variables = {**(self.sync_delay.environment if setup.delays_syncs else {}), **dict(setup.variables)}
         if broker.name == "before":
             self._variables["MILENA_BIN"] = broker.binary
@@ -197,6 +211,10 @@ class Cluster(ProcessGroup):
             added.settings["advertised.listeners"] = ",".join(advertised)
         if self.setup.node_properties:
             added.settings |= _parse_properties(self.setup.node_properties(self, node))
+        if self.setup.java_options:
+            # Apache Kafka is started without its script, which would pass KAFKA_OPTS to the JVM.
+            variable = "KAFKA_OPTS" if added.server.is_milena else "JDK_JAVA_OPTIONS"
+            added.variables = {**self._variables, variable: self.setup.java_options(self, node)}
 
     def _settings(self) -> dict[str, object]:
         settings = launcher.replication_settings(min(3, self.setup.nodes)) | {
@@ -281,9 +299,19 @@ class Cluster(ProcessGroup):
         self._cluster.stop(how)
         self.processes.clear()
 
+    def client(self, kind: Callable[["Cluster"], AnyClient]) -> AnyClient:
+        """Returns the cluster's only client of this kind, which runs from its first use until `close`."""
+        if kind not in self._clients:
+            self._clients[kind] = kind(self)
+        return cast(AnyClient, self._clients[kind])
+
     def close(self) -> None:
-        self.stop(signal.SIGKILL)
-        self.resources.close()
+        try:
+            for kind in list(self._clients):
+                self._clients.pop(kind).disconnect()
+        finally:
+            self.stop(signal.SIGKILL)
+            self.resources.close()
 
     @contextlib.contextmanager
     def delayed_network(self, round_trip_ms: float) -> Iterator[None]:
