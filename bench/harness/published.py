@@ -35,6 +35,12 @@ ENTRIES = (
     # They restart a node, so they are the last rows of their cluster.
     Entry("failover-leader", "A leader's process is killed", ("resumed_s",)),
     Entry("failover-silent", "A leader's machine goes silent", ("resumed_s",), ("resumed_s",)),
+    Entry(
+        "typical",
+        "Three monitored nodes, librdkafka, TLS, 1,000 partitions",
+        ("core_percent", "unmonitored_core_percent"),
+        ("core_percent",),
+    ),
     Entry("cold-start", "A new node", ("ready_s", "rss_mb"), ("ready_s", "rss_mb")),
     Entry("remote-transactions-2ms", "2 ms between brokers, 1 producer", ("rate",)),
     Entry("remote-transactions-50ms", "50 ms between brokers, 24 producers", ("rate",)),

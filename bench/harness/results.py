@@ -1,12 +1,14 @@
 """The results file: every round of every row, with the circumstances of its measurement."""
 
+import argparse
 import json
+import re
 import statistics
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from . import BENCH, PROJECT, BenchError
+from . import BENCH, PROJECT, BenchError, tools
 from .row import Metric
 
 VERSION = 1
@@ -17,6 +19,20 @@ TIE = 1.05
 
 # The `commit` of a Milena binary, and its Cargo `profile`.
 Build = dict[str, str]
+
+
+def parse_build(text: str) -> Build:
+    """Parses a command-line argument."""
+    if not re.fullmatch(r"\w[^,]*,[\w-]+", text):
+        raise argparse.ArgumentTypeError("it must have the form COMMIT,PROFILE, such as HEAD,release")
+    commit, profile = text.split(",")
+    try:
+        commit = tools.run(["git", "-C", PROJECT, "rev-parse", "--verify", "--short=8", f"{commit}^{{commit}}"]).strip()
+    except (BenchError, OSError):
+        if commit != "HEAD":
+            raise argparse.ArgumentTypeError(f"{commit} is not a commit of this repository") from None
+        commit = "unknown"  # The sources are not a git checkout.
+    return {"commit": commit, "profile": profile}
 
 
 class Results:
