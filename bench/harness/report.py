@@ -136,7 +136,7 @@ def circumstances(rows: Sequence[Row], results: Results) -> list[str]:
     return lines
 
 
-def _with_notes(lines: list[str]) -> list[str]:
+def with_notes(lines: list[str]) -> list[str]:
     used = (mark for mark in NOTES if any(mark in line for line in lines))
     return [*lines, *(line for mark in used for line in ("", f"{mark} {NOTES[mark]}"))]
 
@@ -195,7 +195,7 @@ def details(rows: Sequence[Row], results: Results) -> str:
         lines += ["", f"## {section}", "", *HEADER]
         for row in (row for row in rows if row.section == section):
             lines += _lines(row, _recorded_metrics(row, results), results) + _baseline_lines(row, results)
-    return "\n".join(_with_notes(lines + _earlier_builds(rows, results)) + floors(rows, results))
+    return "\n".join(with_notes(lines + _earlier_builds(rows, results)) + floors(rows, results))
 
 
 def write(catalog: Sequence[Row], results: Results) -> Path:

@@ -29,15 +29,24 @@ def source_hash(directory: Path) -> str:
 
 
 @functools.cache
-def load() -> Path:
-    """The Go load generator."""
-    program = CACHE / f"load-{source_hash(BENCH / 'load')}"
+def _go_program(package: Path) -> Path:
+    program = CACHE / f"{package.name}-{source_hash(BENCH / 'load')}"
     if not program.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
         unfinished = program.with_suffix(f".{os.getpid()}")
-        subprocess.run(["go", "build", "-buildvcs=false", "-o", unfinished, "."], cwd=BENCH / "load", check=True)
+        subprocess.run(["go", "build", "-buildvcs=false", "-o", unfinished, "."], cwd=package, check=True)
         unfinished.rename(program)
     return program
+
+
+def load() -> Path:
+    """The Go load generator."""
+    return _go_program(BENCH / "load")
+
+
+def survey() -> Path:
+    """The generator of the survey's loads."""
+    return _go_program(BENCH / "load" / "survey")
 
 
 @functools.cache
