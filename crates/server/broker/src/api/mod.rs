@@ -1,7 +1,14 @@
-//! The API table. Each supported API has a row with the file of its handler and the listeners that serve it.
+//! The table of APIs, and `handle`, the entry point for a request.
 //!
-//! Every file has the same structure: what each version added, authorization, and then either the handling itself or
-//! the routing to the responsible mailbox (`routing.rs`).
+//! Each API has one row, with the file of its handler and the listeners that serve it. Both the dispatch and the list
+//! in ApiVersions are derived from these rows, so they cannot disagree, and a missing row does not compile.
+//!
+//! A handler receives the decoded request, a `Caller` with the client's identity and the time, and an `Outbox` for
+//! effects such as events for mailboxes. Its `Reply` is usually either the response, or states that the request is
+//! *parked*: the response follows later, through the outbox of whichever call completes the request.
+//!
+//! Every handler's file has the same structure: what each version added, authorization, and then either the handling
+//! itself or the routing to the responsible mailbox (`routing.rs`).
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -130,7 +137,8 @@ enum ServedOn {
     Both,
 }
 
-/// A row names the request type if several APIs share the handler.
+/// Generates the lookups by API key from rows of the form `Key => module on Listeners`. If several APIs share a generic
+/// handler, the row also names the request type.
 macro_rules! apis {
     ($($key:ident => $module:ident $(<$request:ident>)? on $served_on:ident,)*) => {
         fn served_on(key: ApiKey) -> ServedOn {
@@ -247,6 +255,7 @@ apis! {
     UnregisterController => unregister_controller on Both,
 }
 
+/// The schema of the request type that a handler takes. The argument serves only to infer that type.
 fn schema_of<Q: Message>(_: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply) -> &'static Schema {
     Q::SCHEMA
 }
@@ -271,7 +280,7 @@ fn run<Q: Message>(
     }
 }
 
-/// Executes one request.
+/// Executes one request, after the checks that all APIs share. Audited changes are recorded together with their reply.
 pub fn handle(
     broker: &Broker,
     caller: &Caller,
@@ -287,12 +296,14 @@ pub fn handle(
     if !broker.view.newest_connections.admit(caller, incoming.api) {
         return Reply::Close("its node has replaced it with a newer connection".into());
     }
+
     let Some(audit) = &broker.view.audit else {
         return throttle_and_dispatch(broker, caller, incoming, out);
     };
     if !audit::begin(&broker.view, audit, caller, &incoming) {
         return throttle_and_dispatch(broker, caller, incoming, out);
     }
+
     let mut caller = caller.clone();
     caller.is_audited_change = true;
     let reply = throttle_and_dispatch(broker, &caller, incoming, out);
@@ -312,8 +323,11 @@ fn throttle_and_dispatch(
     }
 }
 
-/// Whether this broker has given up its leaderships, but would still name itself as their leader and coordinator. Clients
-/// would keep using it, whereas a closed connection makes them ask another broker. Requests for a diagnosis are served.
+/// Whether a response would direct the client to the wrong broker.
+///
+/// A broker whose disks hang gives up its leaderships, but cannot apply the metadata that names its successors. It
+/// would still name itself as leader and coordinator, and clients would keep using it. A closed connection makes them
+/// try another broker. The requests that are needed to diagnose the problem are still served.
 fn would_mislead(broker: &Broker, caller: &Caller, key: ApiKey) -> bool {
     use ApiKey::{ApiVersions, DescribeConfigs, DescribeLogDirs, SaslAuthenticate, SaslHandshake};
     broker.view.status.is_leadership_in_doubt()
@@ -325,7 +339,8 @@ fn would_mislead(broker: &Broker, caller: &Caller, key: ApiKey) -> bool {
         )
 }
 
-/// Whether handling a request takes about as long as an append. If so, the network thread may step the mailbox itself.
+/// Whether handling a request takes about as long as an append. If so, the network thread may run the mailbox's step
+/// itself, instead of waking another thread.
 fn is_quick(key: ApiKey) -> bool {
     matches!(
         key,

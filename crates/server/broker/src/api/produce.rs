@@ -1,9 +1,16 @@
 //! Produce. v3: record batches of magic 2 only. v5: log start offset in the response. v8: per-record errors. v10:
 //! current leader in the response. v12: partitions join transactions implicitly. v13: topic ids.
 //!
-//! A batch is validated before any lock is taken, then assigned offsets and written under the partition lock. The
-//! response is sent immediately unless it must wait for a sync or for other replicas. A transaction's first batch in a
-//! partition waits for verification by the transaction coordinator.
+//! A request has one batch for each partition, and each succeeds or fails on its own. `produce_to_partition` validates
+//! the batch before any lock is taken, and `replica` then appends it under the partition's lock. The response is sent
+//! immediately, unless the request must wait for one of two things, neither of which occupies this thread:
+//! - Before the append, a transaction's first batch in a partition waits for *verification*: the transaction
+//!   coordinator confirms that the transaction is ongoing (KIP-890). The request becomes an `UnverifiedProduce`. Its
+//!   connection executes nothing else meanwhile, because a later batch would overtake this one.
+//! - After the append, a batch may wait for a sync or for other replicas. The request is then parked (`parked.rs`).
+//!
+//! The response is built before these waits. A waiting batch keeps its *position*, the indexes of its topic and
+//! partition in the response, so that its result can be filled in later.
 
 mod cost;
 mod errors;
@@ -43,7 +50,8 @@ use parked::{ParkedProduce, PendingAppend, Replication, can_replicate};
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// The first version that names topics by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
-/// The most invalid records that one response names. A small compressed batch can have a thousand.
+/// The maximum number of invalid records that one response names. A small compressed batch can have a thousand, so the
+/// response could otherwise be far larger than the request.
 const RECORD_ERRORS_MAX: usize = 10_000;
 
 pub(super) fn handle(
@@ -53,8 +61,10 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if cost::is_expensive(&request) {
+        // Let another thread serve this thread's other connections meanwhile.
         milena_disk::announce_long_work();
     }
+
     let mut produce = ProduceHandler {
         broker,
         caller,
@@ -72,6 +82,7 @@ pub(super) fn handle(
         record_errors: 0,
         wakeups: Wakeups::default(),
     };
+
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics
         .map(|(position, topic)| produce.produce_to_topic(position, topic, out))
@@ -80,6 +91,7 @@ pub(super) fn handle(
         responses.push(produce.mirror_topic(responses.len(), topic, out));
     }
     produce.wake_waiting_requests(out);
+
     let response = ProduceResponse {
         responses,
         ..ProduceResponse::default()
@@ -129,6 +141,7 @@ struct UnverifiedProduce {
     batches: Vec<UnverifiedBatch>,
     /// The coordinator's results, once it has responded.
     verification_results: VerificationResults,
+    /// Counts the batches against the memory limit for unverified requests, until this request is dropped.
     _held_bytes: Option<HeldBytesGuard>,
 }
 
@@ -143,6 +156,7 @@ impl fmt::Debug for UnverifiedProduce {
 }
 
 impl VerificationWaiter for UnverifiedProduce {
+    /// Defers the appends, because they may wait for a disk and must not block the mailbox that delivers the results.
     fn resume(mut self: Box<Self>, verification_results: VerificationResults, out: &mut Outbox) {
         self.verification_results = verification_results;
         out.actions.push(Action::Deferred(self));
@@ -170,6 +184,7 @@ impl Deferred for UnverifiedProduce {
             verification_results,
             _held_bytes,
         } = *self;
+
         let mut produce = ProduceHandler {
             broker: &broker,
             caller: &caller,
@@ -183,6 +198,7 @@ impl Deferred for UnverifiedProduce {
             record_errors: 0,
             wakeups: Wakeups::default(),
         };
+
         for pending in batches {
             let (topic, partition) = pending.position;
             let id = pending.id;
@@ -199,6 +215,7 @@ impl Deferred for UnverifiedProduce {
             response.responses[topic].partition_responses[partition] =
                 produce.partition_response(index, result);
         }
+
         produce.wake_waiting_requests(out);
         match produce.respond_or_park(response, timeout, out) {
             Reply::Parked => {}
@@ -235,18 +252,24 @@ impl fmt::Debug for UnverifiedBatch {
     }
 }
 
+/// The state of a request while its partitions are handled.
 struct ProduceHandler<'a> {
     broker: &'a Broker,
     caller: &'a Caller,
     now: Now,
     acks: i16,
     transactional_id: Option<Str>,
+    /// Whether the client may use its transactional id. An error fails every topic in `topic_data`.
     txn_authorization: Result<(), ErrorCode>,
+    /// The batches that are in their logs, and wait for a sync or for replication.
     pending_appends: Vec<PendingAppend>,
+    /// The batches that are not appended yet, because they wait for the transaction coordinator.
     unverified_batches: Vec<UnverifiedBatch>,
+    /// Whether any partition has an error.
     has_failed: bool,
     /// The number of invalid records that the response names so far.
     record_errors: usize,
+    /// The changes for which parked requests are woken after the last append.
     wakeups: Wakeups,
 }
 
@@ -268,7 +291,8 @@ impl From<PartitionError> for PartitionOutcome {
 }
 
 impl<'a> ProduceHandler<'a> {
-    /// Called after the last append, so that a parked fetch returns all partitions of the request.
+    /// Wakes the parked requests that the appends may complete. This follows the last append, so that a parked fetch
+    /// returns the records of all partitions in one response.
     fn wake_waiting_requests(&mut self, out: &mut Outbox) {
         let wakeups = std::mem::take(&mut self.wakeups);
         self.broker.waiting.wake_all(wakeups, out);
@@ -280,6 +304,7 @@ impl<'a> ProduceHandler<'a> {
         timeout: Duration,
         out: &mut Outbox,
     ) -> Reply {
+        // With acks=0 there is no response, so closing the connection is the only way to signal an error.
         if self.acks == 0 {
             return if self.has_failed {
                 Reply::Close("a produce with acks=0 failed".into())
@@ -287,13 +312,16 @@ impl<'a> ProduceHandler<'a> {
                 Reply::NoResponse(self.caller.to.mute_duration())
             };
         }
+
         if self.has_failed {
             leader_hints::add_to_produce(&self.broker.view, self.caller, &mut response);
         }
         if self.pending_appends.is_empty() {
             return self.caller.respond(&response);
         }
-        // A name from the request would keep all its records in memory.
+
+        // Each name is a slice of the request's buffer. Unless it is copied, it keeps all records of the request in
+        // memory while the response is parked.
         for topic in &mut response.responses {
             topic.name = topic.name.detached();
         }
@@ -303,7 +331,7 @@ impl<'a> ProduceHandler<'a> {
         Reply::Parked
     }
 
-    /// Sends one verification request to the transaction coordinator for all held batches.
+    /// Sends one verification request to the transaction coordinator for all unverified batches.
     fn await_verification(
         self,
         response: ProduceResponse,
@@ -316,13 +344,20 @@ impl<'a> ProduceHandler<'a> {
             .iter()
             .map(|pending| pending.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
+
+        // Waiting batches keep their request buffers. They may use a quarter of the memory for requests, so that a slow
+        // coordinator does not stop all other producers.
         let view = &self.broker.view;
         let waiting = &self.broker.waiting;
         let pool_bytes = view.memory_budget().request_bytes(view.layers().current());
-        let bytes = self.unverified_batches.iter().map(|it| it.batch.bytes);
+        let bytes = self
+            .unverified_batches
+            .iter()
+            .map(|pending| pending.batch.bytes);
         let bytes_max = pool_bytes.map_or(u64::MAX, |bytes| bytes / 4);
         let held_bytes = waiting.unverified_bytes.try_hold(bytes.sum(), bytes_max);
         let may_wait = held_bytes.is_some();
+
         let verification = VerificationRequest {
             transactional_id: transactional_id.clone(),
             producer_id: first.producer_id(),
@@ -343,11 +378,12 @@ impl<'a> ProduceHandler<'a> {
                 _held_bytes: held_bytes,
             }),
         };
+
         waiting.hold_connection(self.caller.to.connection);
         if may_wait {
             out.post(TxnEvent::Verify(Box::new(verification)));
         } else {
-            // Producers retry after this error.
+            // The memory limit is reached, so the batches fail with an error that producers retry.
             let names = verification.partitions.into_iter();
             let results = names.map(|name| (name, ErrorCode::CoordinatorNotAvailable));
             verification.waiter.resume(results.collect(), out);
@@ -361,9 +397,11 @@ impl<'a> ProduceHandler<'a> {
         topic: TopicProduceData,
         out: &mut Outbox,
     ) -> TopicProduceResponse {
-        // The name is borrowed, because all producers of the topic would share the reference count of a clone.
+        // The topic's name is borrowed from the image. Cloning it would make all producers of the topic contend for one
+        // reference count.
         let image = self.broker.view.borrow_image();
         let found = self.authorize_topic(&image, topic.topic_id, topic.name.as_str());
+
         let partitions = topic.partition_data.into_iter().enumerate();
         let partition_responses = partitions
             .map(|(partition, data)| {
@@ -388,6 +426,7 @@ impl<'a> ProduceHandler<'a> {
                             batch,
                             guard,
                         });
+                        // This placeholder is replaced after the verification.
                         PartitionProduceResponse {
                             index,
                             ..PartitionProduceResponse::default()
@@ -396,6 +435,7 @@ impl<'a> ProduceHandler<'a> {
                 }
             })
             .collect();
+
         TopicProduceResponse {
             name: topic.name,
             topic_id: topic.topic_id,
@@ -415,6 +455,7 @@ impl<'a> ProduceHandler<'a> {
     {
         let caller = self.caller;
         self.txn_authorization?;
+
         let by_id = caller.version() >= TOPIC_ID_VERSION_MIN;
         let name = if by_id {
             let topic = image.topics.get(id).ok_or(ErrorCode::UnknownTopicId)?;
@@ -422,6 +463,7 @@ impl<'a> ProduceHandler<'a> {
         } else {
             name
         };
+
         let permit = WritePermit::for_producer(caller, name)?;
         let id = if by_id {
             id
@@ -429,6 +471,7 @@ impl<'a> ProduceHandler<'a> {
             let id = image.topics.id(name);
             id.ok_or(ErrorCode::UnknownTopicOrPartition)?
         };
+
         let is_admin = caller.client_id.as_deref() == Some(ADMIN_CLIENT_ID);
         if topics::is_internal(name) && !is_admin {
             return Err(ErrorCode::InvalidTopicException);
@@ -436,6 +479,8 @@ impl<'a> ProduceHandler<'a> {
         Ok((id, permit))
     }
 
+    /// Validates one partition's batch and appends it, unless it needs verification. `topic` is the result of
+    /// `authorize_topic`.
     fn produce_to_partition(
         &mut self,
         position: (usize, usize),
@@ -455,12 +500,14 @@ impl<'a> ProduceHandler<'a> {
             }
             Err(code) => return PartitionError::from(code).into(),
         };
+
         let _scope = hosted.partition.scope();
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let planned = self.check_records(&hosted, data.records).and_then(|batch| {
             let plan = self.plan_verification(&hosted, &batch.header)?;
             Ok((batch, plan))
         });
+
         match planned {
             Err(error) => {
                 hosted.traffic.record_failed_append(error.code, bytes);
@@ -475,7 +522,8 @@ impl<'a> ProduceHandler<'a> {
         }
     }
 
-    /// As on a follower, records that no leader would accept are reported as such, because a retry cannot succeed.
+    /// The error for a partition that is hosted on other brokers. Records that are not one batch get their own error
+    /// instead of NOT_LEADER_OR_FOLLOWER, as on a follower, because a retry at the leader could not succeed.
     fn misrouted_error(&self, records: Option<Records>) -> PartitionError {
         let options = CheckOptions {
             produce_version: self.caller.version(),
@@ -485,7 +533,8 @@ impl<'a> ProduceHandler<'a> {
         invalid.unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into())
     }
 
-    /// Fails at once only if the records are not one batch, or if this broker is not the leader.
+    /// Validates a partition's records. It fails at once only if they are not one batch, or if this broker is not the
+    /// leader. Any other error is kept in the `CheckedBatch` until the append.
     fn check_records(
         &self,
         hosted: &Hosted,
@@ -494,6 +543,7 @@ impl<'a> ProduceHandler<'a> {
         let options = self.check_options(hosted);
         let batch = only_batch(records, &options)?;
         self.broker.partitions.check_leader(hosted)?;
+
         let header = *batch.header();
         let bytes = batch.bytes().len();
         let result = match self.acks {
@@ -520,15 +570,18 @@ impl<'a> ProduceHandler<'a> {
         if !self.broker.view.verifies_transactions(txn_support) {
             return Ok(VerificationPlan::Resolved(TransactionCheck::NotNeeded));
         }
+
+        // One verification request covers all batches, so they must have the same producer id and epoch.
         let id = header.producer_id();
         let epoch = header.producer_epoch();
         let first = self
             .unverified_batches
             .first()
             .map(|pending| pending.batch.header);
-        if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
+        if first.is_some_and(|first| (first.producer_id(), first.producer_epoch()) != (id, epoch)) {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
+
         let request = milena_replica::VerificationRequest {
             producer_id: id,
             producer_epoch: epoch,
@@ -539,7 +592,7 @@ impl<'a> ProduceHandler<'a> {
             Verification::NotNeeded => {
                 Ok(VerificationPlan::Resolved(TransactionCheck::AlreadyOpen))
             }
-            // With acks=0 a rejection could not be reported. No real client does this.
+            // With acks=0, the coordinator's rejection could not be reported. Real clients use acks=all here.
             Verification::Required(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
             Verification::Required(guard) => Ok(VerificationPlan::Coordinator(guard)),
         }
@@ -578,6 +631,7 @@ impl<'a> ProduceHandler<'a> {
             traffic.record_failed_append(error.code, checked.bytes);
             error.with_log_start(hosted)
         })?;
+
         let acks_all = self.acks == -1;
         let now = self.now;
         let append = || {
@@ -604,16 +658,20 @@ impl<'a> ProduceHandler<'a> {
         let id = hosted.partition.id;
         let partitions = &self.broker.partitions;
         partitions.check_leader(hosted)?;
+
         let io_guard = partitions.begin_io(hosted);
         let appended = partitions.append_or_reclaim(id, hosted, self.now, append);
         drop(io_guard);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
         if appended.is_ok() && dir.is_offline() {
-            // The directory was given up while the request waited, and leadership has moved.
+            // The log directory was taken offline while the write waited for its disk. The leadership moves to a
+            // replica that lacks this batch, so it must not be acknowledged.
             return Err(ErrorCode::KafkaStorageError.into());
         }
+
         let waiting = &self.broker.waiting;
         let appended = waiting.record_append(hosted, appended, &mut self.wakeups, out)?;
+
         let replication = self.replication(hosted, &appended);
         if replication != Replication::None || appended.awaits_sync {
             self.pending_appends.push(PendingAppend {
@@ -628,6 +686,8 @@ impl<'a> ProduceHandler<'a> {
         Ok(appended)
     }
 
+    /// Decides whether the response waits for the high watermark. With acks=1, it does so only if this broker may have
+    /// lost its leadership or be about to, because the next leader would lack the acknowledged records.
     fn replication(&self, hosted: &Hosted, appended: &Appended) -> Replication {
         let partitions = &self.broker.partitions;
         let replication = if self.acks == -1 {
@@ -646,6 +706,7 @@ impl<'a> ProduceHandler<'a> {
         } else {
             return Replication::None;
         };
+
         if hosted.partition.is_committed(appended) {
             return Replication::None;
         }

@@ -1,5 +1,15 @@
-//! The quorum mailbox, which owns the raft replica and, on the leader, the active controller. It executes raft's
-//! effects in order, appends the controller's records, and responds once they are committed.
+//! The quorum mailbox, which owns the raft replica and, on the leader, the active controller.
+//!
+//! `raft` and `controller` only decide. This mailbox connects them to each other, to the disk and to the network. It
+//! handles one event at a time, so the order of the decisions is the order of the metadata log:
+//! 1. `on_call` passes a request to the controller. `appending.rs` appends and replays the resulting records, and
+//!    *parks* the response until they are committed.
+//! 2. `execute_effects` performs raft's effects in order. A flush is only noted, and runs after the queued events, so
+//!    that they share one fsync.
+//! 3. When the high watermark rises, `deliver_committed` sends the new batches to the *publisher*, the mailbox that
+//!    applies metadata to this node's partitions and makes it visible to requests. The parked responses follow them.
+//!
+//! Nodes that do not lead run this mailbox too, and perform steps 2 and 3 for the records that they fetch.
 
 mod appending;
 mod change_log;
@@ -64,7 +74,8 @@ pub struct Quorum {
     controller: Controller,
     /// The epoch in which this node's controller is active.
     active_epoch: Option<Epoch>,
-    /// Committed metadata up to `next_offset`, kept until the publisher catches up. A newly active controller starts from it.
+    /// A second copy of the committed metadata up to `next_offset`, from which a newly active controller starts. It is
+    /// dropped once the publisher has caught up, because the published image then serves that purpose.
     committed_loader: Option<Loader>,
     /// The next committed offset to deliver.
     next_offset: Offset,
@@ -72,10 +83,13 @@ pub struct Quorum {
     parked: BTreeMap<Offset, Vec<ParkedResponse>>,
     /// Log lines about metadata changes, by the high watermark that releases them.
     pending_log_lines: VecDeque<(Offset, LogLine)>,
+    /// The requests to which raft has not responded yet, by token, each with its recipient and the index of its
+    /// listener.
     raft_requests: BTreeMap<u64, (ReplyTo, usize)>,
     next_request_token: u64,
     /// In-flight requests to other voters.
     raft_calls: RaftCalls,
+    /// Connection attempts that detect a dead broker before its session expires.
     probes: Probes,
     log_ends: LogEndQueries,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
@@ -89,6 +103,7 @@ pub struct Quorum {
     snapshot_in_progress: bool,
     needs_flush: bool,
     events_since_flush: u32,
+    /// Whether the records up to a known high watermark have been delivered at least once since the start.
     caught_up: bool,
     /// Notices about other nodes that have already been logged.
     logged_notices: BTreeSet<String>,
@@ -148,6 +163,7 @@ impl Quorum {
             finished: false,
             metrics: MetricsState::default(),
         };
+
         let result = quorum.execute_effects(parts.initial_effects, now, out);
         let result = result.and_then(|()| quorum.flush_if_needed(now, out));
         quorum.halt_on_fault(result, out);
@@ -267,13 +283,15 @@ impl Quorum {
                 .controller_changes
                 .increment();
         }
+
         let is_still_active =
             self.active_epoch == Some(leader.epoch) && leader.leader == Some(node_id);
         if self.active_epoch.is_some() && !is_still_active {
             self.step_down(leader.leader, out);
         }
+
         if leader.leader == Some(node_id) {
-            // [`Quorum`] announces this once its controller is active.
+            // The controller cannot handle requests yet. `activate` announces it once it can.
             return;
         }
         self.last_leader = leader.leader.or(self.last_leader);
@@ -292,6 +310,7 @@ impl Quorum {
         self.active_epoch = None;
         self.pending_log_lines.clear();
         self.controller.on_resigned(leader);
+
         let parked = std::mem::take(&mut self.parked);
         let parked = parked.into_values().flatten().map(|waiting| waiting.call);
         let pending_elections = std::mem::take(&mut self.pending_elections)
@@ -303,7 +322,8 @@ impl Quorum {
         }
     }
 
-    /// Forwards a request that this node's controller cannot handle.
+    /// Forwards a request that this node's controller cannot handle. If it may not be forwarded, or this node is
+    /// stopping, it fails with NOT_CONTROLLER, so that its sender looks for the active controller.
     fn forward(&self, call: Box<ControllerCall>, out: &mut Outbox) {
         if call.is_forwardable && self.stop_at.is_none() {
             return out.post(ToControllerEvent::Call(call));
@@ -322,6 +342,7 @@ impl Quorum {
         if let Some(loader) = self.committed_loader.take() {
             return Ok(loader);
         }
+
         let image = Image::clone(&self.broker.view.image());
         let mut offset = image.provenance.offset + 1;
         if offset < self.raft.log().start_offset() {
@@ -329,6 +350,7 @@ impl Quorum {
             out.post(Action::Halt(reason.to_owned()));
             return Err(Fault::corrupt(reason));
         }
+
         let mut loader = Loader::new(image);
         while offset < self.next_offset {
             let from = offset;
@@ -370,6 +392,7 @@ impl Quorum {
         if let Some(id) = latest.filter(|id| id.offset > self.next_offset) {
             self.load_snapshot(id, out)?;
         }
+
         while self.next_offset < high_watermark {
             let bytes = self.raft.log().read(self.next_offset, READ_CHUNK_BYTES)?;
             let from = self.next_offset;
@@ -387,6 +410,7 @@ impl Quorum {
                 return Err(Fault::corrupt("a committed batch can't be read"));
             }
         }
+
         if !self.caught_up {
             self.caught_up = true;
             out.post(MetadataEvent::CaughtUp);
@@ -406,14 +430,17 @@ impl Quorum {
         if let Some(committed) = &mut self.committed_loader {
             replay_batch(committed, &batch)?;
         }
+
         let is_snapshot_due = self.snapshots.loaded(batch.bytes.len() as u64, now.mono);
         let needs_snapshot = is_snapshot_due && !self.snapshot_in_progress;
-        // The NoOp records that an idle controller writes twice a second wake no other mailbox.
+        // An idle controller writes a NoOp record twice a second. It changes nothing, so if the publisher is up to
+        // date, the published offset is advanced without waking it.
         let is_no_op = batch.values.iter().all(is_no_op);
         if is_no_op && !needs_snapshot && self.is_published_to(batch.base_offset) {
             self.broker.view.set_published_offset(batch.last_offset);
             return Ok(());
         }
+
         out.post(MetadataEvent::Batch(batch.bytes));
         if needs_snapshot {
             self.snapshot_in_progress = true;
@@ -432,6 +459,7 @@ impl Quorum {
         if let Some(committed) = &mut self.committed_loader {
             replay_snapshot(committed, bytes.clone(), last_record)?;
         }
+
         self.next_offset = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
         self.broker.view.counts.quorum.snapshots_loaded.increment();
@@ -439,13 +467,16 @@ impl Quorum {
         Ok(())
     }
 
+    /// Makes this node's controller the active one, starting from the committed metadata.
     fn activate(&mut self, epoch: Epoch, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         self.active_epoch = Some(epoch);
         self.probes.on_activated(self.last_leader.take(), now, out);
+
         let committed = self.committed_metadata(out)?;
         let image = committed.image().clone();
         self.in_transaction = committed.in_transaction();
         self.begin_epoch(epoch, image, now, out)?;
+
         out.post(ToControllerEvent::ActiveControllerChanged(Some(
             ActiveController {
                 node: self.broker.view.node(),
@@ -456,6 +487,7 @@ impl Quorum {
         Ok(())
     }
 
+    /// Authorizes a request, and passes it to the controller or to raft.
     fn on_call(
         &mut self,
         mut call: Box<ControllerCall>,
@@ -470,9 +502,11 @@ impl Quorum {
             call.reject(code, out);
             return Ok(());
         }
+
         let reply_to = call.reply_to();
         let mut allowance = self.broker.view.quotas.mutation_allowance(&call, now.mono);
         match &mut call.request {
+            // An unclean election needs the replicas' log ends first. `run_log_end_queries` retries the call.
             QuorumRequest::Controller(request, _)
                 if self.pending_elections.len() < PENDING_ELECTIONS_MAX
                     && self.controller.must_wait_for_log_ends(request, now) =>
@@ -486,6 +520,7 @@ impl Quorum {
                     context.previous_disconnected = self.probes.has_disconnected(broker);
                 }
                 self.probes.on_request(request, reply_to, now, out);
+
                 let voters = Voters {
                     ids: self.raft.voters().ids().collect(),
                     kraft_version: self.raft.kraft_version(),
@@ -494,6 +529,7 @@ impl Quorum {
                 let decision =
                     self.controller
                         .handle(request, context, &voters, &mut allowance, now);
+
                 if let Some(remaining) = allowance {
                     self.broker
                         .view
@@ -546,6 +582,7 @@ impl Quorum {
             return;
         };
         self.log_committed_changes(committed);
+
         let earlier_replies = out.replies.len();
         while let Some(entry) = self.parked.first_entry()
             && *entry.key() <= committed
@@ -554,6 +591,7 @@ impl Quorum {
                 parked.call.respond(parked.response, out);
             }
         }
+
         let responses = out.replies.split_off(earlier_replies);
         if !responses.is_empty() {
             out.post(MetadataEvent::Responses(responses));
@@ -691,16 +729,18 @@ impl Quorum {
         Ok(())
     }
 
+    /// Runs the timers of raft and of the active controller, and then any pending flush.
     fn on_tick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let mut effects = Vec::new();
         self.raft.step(Event::Tick, now, &mut effects)?;
         self.execute_effects(effects, now, out)?;
+
         let is_full = self.broker.partitions.dirs.is_full_at(&self.dir);
         let facts = QuorumFacts {
             has_followers: self.raft.has_followers(now) && !is_full,
             has_successors: self.raft.has_successors(now),
         };
-        if self.resume_at.is_some_and(|at| at <= now.mono) {
+        if self.resume_at.is_some_and(|deadline| deadline <= now.mono) {
             self.resume_after_disk_full(now, out)?;
         }
         while self.active_epoch.is_some()
@@ -713,9 +753,12 @@ impl Quorum {
                 self.append(decision, None, now, out)?;
             }
         }
+
         if self.active_epoch.is_some() {
             self.run_log_end_queries(now, out)?;
         }
+
+        // Probe the brokers whose heartbeats have stopped, to find out whether they have exited.
         if self.active_epoch.is_some() {
             let node_id = self.broker.view.node();
             let silent_brokers = self.controller.silent_brokers(now).into_iter();
@@ -723,7 +766,8 @@ impl Quorum {
                 .filter(|id| *id != node_id)
                 .for_each(|id| self.probes.send(id, now, out));
         }
-        if self.stop_at.is_some_and(|at| at <= now.mono) {
+
+        if self.stop_at.is_some_and(|deadline| deadline <= now.mono) {
             self.finished = true;
         }
         self.flush_if_needed(now, out)
@@ -741,6 +785,7 @@ impl Mailbox for Quorum {
         if self.committed_loader.is_some() {
             self.drop_committed_metadata_loader();
         }
+
         let partitions = self.broker.partitions.clone();
         let result = partitions.run_metadata_step(now.mono, || {
             self.handle(event, now, out)?;
@@ -750,6 +795,7 @@ impl Mailbox for Quorum {
             }
             Ok(())
         });
+
         self.update_metrics(now);
         self.halt_on_fault(result, out);
     }

@@ -1,5 +1,17 @@
-//! The task of one connection. It reads requests, executes them, and sends the responses in order. Record batches are
-//! written directly from the socket's read buffer, without copying.
+//! The task that serves one client connection. It reads requests, executes them, and sends the responses in order.
+//!
+//! The crate `connection` frames and orders the requests, and `broker` handles them. This file connects both to the
+//! socket. Waking another thread can cost more than a small append, so a request normally runs on the thread that has
+//! read it, and record batches are written directly from the read buffer.
+//!
+//! Start at `ConnectionTask::poll`. One call of it is a *turn*, which is bounded because many connections share a
+//! thread. A turn alternates between two steps:
+//! 1. `make_progress` executes the requests that have arrived, and sends the responses that are complete. A handler
+//!    leaves its other effects, such as replies to the requests that it has woken, in the *outbox*.
+//! 2. `poll_event` takes the next event: a reply that another thread has put into this connection's *inbox*, room in
+//!    the socket, new bytes, granted memory, or a timer.
+//!
+//! A node can have very many quiet connections, so a task with nothing in flight shrinks to an `IdleConnection`.
 
 mod responses;
 mod timeouts;
@@ -42,8 +54,9 @@ use crate::threads::network_threads;
 use crate::tls::TlsSession;
 use responses::SendBlocker;
 
-/// Responses wait for at most this many further reads, each for a request of at most this size. With five requests in
-/// flight, two remain to keep the broker busy while the client handles the responses.
+/// Before it sends completed responses, a connection reads at most this many more times, and only for requests of at
+/// most `PIPELINED_BYTES_MAX`. Of a producer's five requests in flight, three then share a write, and two remain to
+/// keep the broker busy while the client handles the responses.
 const PIPELINED_READS_MAX: usize = 2;
 const PIPELINED_BYTES_MAX: usize = 128 * 1024;
 
@@ -55,7 +68,7 @@ const EVENTS_PER_TURN_MAX: usize = 16;
 /// A Produce or Fetch request up to this size takes less time than waking a thread.
 const BRIEF_REQUEST_BYTES_MAX: usize = 4096;
 
-/// What a connection has for as long as it is open.
+/// The state that a connection keeps for as long as it is open, also while it is idle.
 pub struct ClientPeer {
     pub stream: TcpStream,
     /// `None` on a listener without TLS.
@@ -105,17 +118,23 @@ impl IdleConnection {
     }
 }
 
+/// The state of an active connection.
 pub struct ConnectionTask {
     peer: ClientPeer,
     connection: Connection,
+    /// This connection's share of the node's memory for requests and responses.
     memory: ConnectionMemory,
     send_queue: SendQueue,
+    /// What sending waits for, if anything: room in the socket, or a disk.
     blocker: SendBlocker,
     outbox: Outbox,
-    /// The syncs that start after all requests that have arrived are executed, so that these share them.
+    /// The partitions whose appends require a sync. The syncs start only after all requests that have arrived are
+    /// executed, so that those requests share them.
     requested_syncs: Vec<TopicIdPartition>,
     request_times: RequestTimes,
+    /// Wakes the task when its client is no longer throttled.
     mute_timer: Option<Pin<Box<Sleep>>>,
+    /// Whether the connection is busy enough to keep its buffers between requests.
     retention: Retention,
     /// Whether all received bytes are in `connection`, and the next ones will wake the task.
     awaits_input: bool,
@@ -126,6 +145,7 @@ struct TurnContext<'a, 'b> {
     context: &'a mut Context<'b>,
     inbox: &'a Inbox,
     traffic: &'a Traffic,
+    /// Whether this turn has executed a request yet.
     has_executed: bool,
 }
 
@@ -160,6 +180,7 @@ impl ConnectionTask {
         if let Some(tls) = &mut self.peer.tls {
             tls.close(&self.peer.stream);
         }
+
         let peer = self.peer.address();
         let reason = self.connection.close_reason().filter(|_| result.is_ok());
         match (result, reason) {
@@ -167,12 +188,13 @@ impl ConnectionTask {
             (Ok(()), None) => debug!(%peer, "connection closed"),
             (Ok(()), Some(reason)) => self.log_protocol_error(reason),
         }
+
         let has_reason = reason.is_some();
         self.leave_node();
         has_reason.then_some(self.peer.stream)
     }
 
-    /// Delivers the remaining effects of its requests, and removes what the node holds for it.
+    /// Delivers the remaining effects of the connection's requests, and removes the node's state for the connection.
     pub fn leave_node(&mut self) {
         self.peer.node.deliver_outbox(&mut self.outbox);
         self.start_syncs();
@@ -192,6 +214,7 @@ impl ConnectionTask {
             traffic,
             has_executed: false,
         };
+
         self.awaits_input = false;
         for _ in 0..EVENTS_PER_TURN_MAX {
             let flow = match self.make_progress(turn)? {
@@ -203,6 +226,8 @@ impl ConnectionTask {
                 return Poll::Ready(Ok(()));
             }
         }
+
+        // The turn is used up, and work may remain. Yield to other connections, and request another turn.
         network_threads::end_turn();
         turn.context.waker().wake_by_ref();
         Poll::Pending
@@ -212,15 +237,18 @@ impl ConnectionTask {
     fn make_progress(&mut self, turn: &mut TurnContext<'_, '_>) -> io::Result<NextConnectionStep> {
         self.execute_requests(turn);
         self.execute_pipelined(turn)?;
+
         if !matches!(self.blocker, SendBlocker::Disk(_)) {
             self.send_responses(turn.traffic)?;
         }
+
         if !self.requested_syncs.is_empty() {
             if matches!(self.blocker, SendBlocker::Nothing) && self.sync_inline() {
                 self.send_responses(turn.traffic)?;
             }
             self.start_syncs();
         }
+
         Ok(match self.blocker {
             SendBlocker::Nothing => self.connection.next_step(),
             SendBlocker::Socket | SendBlocker::Disk(_) => NextConnectionStep::Wait,
@@ -231,6 +259,7 @@ impl ConnectionTask {
     fn poll_event(&mut self, turn: &mut TurnContext<'_, '_>) -> Poll<io::Result<ControlFlow<()>>> {
         self.retention.release_if_expired(turn.context);
         let may_read = self.admit_input_or_pause()?;
+
         let flow = if let Poll::Ready(replies) = turn.inbox.poll_take(turn.context) {
             let replies = replies.map(|replies| self.set_replies(replies));
             replies.map_or(ControlFlow::Break(()), ControlFlow::Continue)
@@ -251,13 +280,14 @@ impl ConnectionTask {
         Poll::Ready(Ok(flow))
     }
 
-    /// Makes the next bytes wake the task although it may not read now, so that it need not be woken when it may again.
-    /// Returns false if there are unread bytes already.
+    /// Registers the task to be woken by the next bytes, although it may not read now. A thread that later unblocks the
+    /// connection then does not have to wake it. Returns false if there are unread bytes already.
     fn watch_empty_socket(&self, context: &mut Context<'_>) -> bool {
         let has_tls_input = self.peer.tls.as_ref().is_some_and(|tls| tls.has_input());
         !has_tls_input && self.peer.stream.poll_read_ready(context).is_pending()
     }
 
+    /// Handles a read of `count` bytes, where 0 is the end of the stream. Breaks if the connection must close at once.
     fn on_read_result(&mut self, count: usize) -> ControlFlow<()> {
         if count == 0 {
             if self.is_controller_listener() {
@@ -279,6 +309,7 @@ impl ConnectionTask {
         let context = &mut *turn.context;
         let (mut reader, _) = self.peer.stream.split();
         let is_readable = reader.as_ref().poll_read_ready(context)?.is_ready();
+
         let poll = match &mut self.peer.tls {
             // TLS may have received bytes together with the handshake.
             Some(tls) if is_readable || tls.has_input() => {
@@ -291,6 +322,7 @@ impl ConnectionTask {
             }
             None => Poll::Pending,
         };
+
         let Poll::Ready(count) = poll? else {
             if self.retention.is_active() {
                 input.reuse_or_release_if_idle();
@@ -299,6 +331,7 @@ impl ConnectionTask {
             }
             return Poll::Pending;
         };
+
         turn.traffic.bytes_in.add(count as u64);
         self.request_times.on_read();
         self.memory.on_read(count);
@@ -317,7 +350,7 @@ impl ConnectionTask {
             if !is_small || !self.admit_input()? || self.memory.reads_head_only() {
                 break;
             }
-            // The next read reports the end of the stream again.
+            // The end of the stream can be ignored here, because the read in `poll_event` reports it again.
             if matches!(self.poll_read(turn)?, Poll::Pending | Poll::Ready(0)) {
                 break;
             }
@@ -326,6 +359,7 @@ impl ConnectionTask {
         Ok(())
     }
 
+    /// Like `admit_input`, and also frees the empty read buffers if the connection may not read.
     fn admit_input_or_pause(&mut self) -> io::Result<bool> {
         let may_read = self.admit_input()?;
         if !may_read {
@@ -344,12 +378,14 @@ impl ConnectionTask {
         if self.connection.is_past_last_request() {
             self.memory.abandon_request(&mut self.connection.input);
         }
+
         self.connection
             .set_has_reservation(self.memory.has_reservation());
         if !self.connection.accepts_input() || self.memory.must_drain(pools) {
             self.memory.leave_queue();
             return Ok(false);
         }
+
         if !self.peer.is_login_pending && !self.is_controller_listener() {
             let broker = &self.peer.node.broker;
             let client = &self.peer.client;
@@ -362,7 +398,8 @@ impl ConnectionTask {
         Ok(!self.memory.is_waiting())
     }
 
-    /// Takes a reservation, or checks whether the client has stalled. Breaks if the connection must be closed.
+    /// Accepts the memory that was reserved for a large request, or checks whether a client that holds memory has
+    /// stalled. Breaks if the connection must be closed.
     fn on_memory_event(
         &mut self,
         event: MemoryEvent,
@@ -383,6 +420,7 @@ impl ConnectionTask {
             }
             MemoryEvent::Check => {}
         }
+
         let awaited = match self.blocker {
             SendBlocker::Socket => Awaited::SocketSpace,
             _ if is_reading => Awaited::RequestBytes,
@@ -401,7 +439,8 @@ impl ConnectionTask {
         }
     }
 
-    /// Runs the sync on this thread if the connection waits for nothing else. Returns whether it did.
+    /// Runs the sync on this thread if the connection waits for nothing else, which saves a lone producer two thread
+    /// wake-ups. Returns whether it did.
     fn sync_inline(&mut self) -> bool {
         let [partition] = self.requested_syncs[..] else {
             return false;
@@ -409,10 +448,12 @@ impl ConnectionTask {
         if self.connection.requests_in_flight() != 1 || self.is_controller_listener() {
             return false;
         }
+
         network_threads::share_work();
         if !self.peer.node.sync_if_alone(partition, &mut self.outbox) {
             return false;
         }
+
         self.requested_syncs.clear();
         self.deliver_outbox();
         let sequence = self.connection.first_unsent_sequence();
@@ -439,6 +480,7 @@ impl ConnectionTask {
             // The failed login is logged already.
             return debug!(%peer, "connection closed: {reason}");
         }
+
         let listener = self.peer.node.broker.view.listener_name(listener);
         let cause = self.wrong_port_cause(reason);
         let cause = cause.unwrap_or_else(|| reason.to_string());
@@ -465,6 +507,7 @@ impl ConnectionTask {
         if !self.peer.is_login_pending {
             return;
         }
+
         let is_authenticated = session.expects() == ExpectedFrame::Request;
         let connections = &self.peer.node.connections;
         if session.has_failed() {
@@ -487,6 +530,7 @@ impl ConnectionTask {
     /// Executes every request that has arrived and may run.
     fn execute_requests(&mut self, turn: &mut TurnContext<'_, '_>) {
         while let Some(incoming) = self.next_request() {
+            // Other ready connections wait for one brief request. For anything more, another thread serves them.
             let is_brief = matches!(incoming.api, ApiKey::Produce | ApiKey::Fetch)
                 && incoming.body.len() <= BRIEF_REQUEST_BYTES_MAX;
             if std::mem::replace(&mut turn.has_executed, true) || !is_brief {
@@ -502,10 +546,12 @@ impl ConnectionTask {
         if self.memory.must_drain(&node.memory) {
             return None;
         }
+
         let supports = |api, version| {
             is_served_on_listener(&node.broker.view, client.listener, api, version)
                 && client.session.accepts(api, || node.clock.mono())
         };
+
         self.connection
             .set_has_reservation(self.memory.has_reservation());
         self.connection.set_expected_frame(client.session.expects());
@@ -523,11 +569,14 @@ impl ConnectionTask {
         traffic.requests.add(1);
     }
 
+    /// Runs a request's handler on this thread, or passes the request to another one if the broker names a queue for
+    /// it.
     fn execute_request(&mut self, incoming: IncomingRequest, traffic: &Traffic) {
         let sequence = incoming.sequence;
         let now = self.peer.node.clock.now();
         self.record_request(sequence, traffic, now.mono);
         network_threads::set_current_api(incoming.api);
+
         let counts = &self.peer.node.broker.view.counts;
         let id = self.peer.client.connection.0;
         let caller = self
@@ -536,7 +585,8 @@ impl ConnectionTask {
             .broker
             .caller(&self.peer.client, &incoming, now);
         if incoming.api == ApiKey::DescribeCluster {
-            // Load is no sickness, so the probes of other brokers do not wait behind clients.
+            // Brokers probe each other's health with this request. If a probe waited behind clients, a broker that is
+            // merely busy would appear to be unhealthy.
             let client_id = caller.client_id.as_deref().unwrap_or_default();
             if self
                 .peer
@@ -547,10 +597,12 @@ impl ConnectionTask {
                 network_threads::mark_urgent();
             }
         }
+
         let logged = LoggedRequest::begin(&caller, &incoming);
         let is_timed =
             self.request_times
                 .on_request_start(&counts.requests, &incoming, logged, id, now.mono);
+
         let connection = &mut self.connection;
         if let Some(queue) = self
             .peer
@@ -565,12 +617,14 @@ impl ConnectionTask {
                 .node
                 .offload(queue, OffloadedWork::Request(Box::new((caller, incoming))));
         }
+
         let reply = self
             .peer
             .node
             .handle_request(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
         self.deliver_outbox();
+
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
             let has_response = self.connection.has_response(sequence);

@@ -1,5 +1,16 @@
-//! Sends frames over a socket: bytes and small file slices by `writev`, large file slices by `sendfile`. With TLS, file slices are
-//! read and encrypted in pieces. They are also read if the file system or a sandbox does not support `sendfile`.
+//! Writes response frames to a socket.
+//!
+//! A frame consists of bytes in memory and slices of log files. Large slices are sent with `sendfile`, which avoids a
+//! copy. Small ones are read, and share one `writev` with the bytes around them. With TLS, slices are read and
+//! encrypted in pieces. They are also read if the file system or a sandbox does not support `sendfile`.
+//!
+//! Reading a file only at this point has two consequences:
+//! - A slow disk could block the thread, and with it other connections. A write therefore stops before a large slice
+//!   that is not in the page cache, so that another thread can load it. Reads that may still block take a *slot* of
+//!   their log directory's `ReadLimit`, which bounds the threads that one disk can hold. A directory without a free
+//!   slot is *busy*.
+//! - The log may have been truncated since the slice was selected. The response already states the slice's length, so
+//!   the write fails and the connection is closed.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -23,8 +34,8 @@ const QUEUED_PARTS_MAX: usize = 16;
 /// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.
 const SENDFILE_BYTES_MAX: u32 = 1024 * 1024;
 
-/// A smaller file slice is read, and goes out in one write with the bytes around it. This costs less than a `sendfile` for each
-/// slice, above all in a Fetch response with many partitions.
+/// A smaller file slice is read, and is sent in one write with the bytes around it. This costs less than a `sendfile`
+/// for each slice, above all in a Fetch response with many partitions.
 const SENDFILE_BYTES_MIN: u32 = 16 * 1024;
 
 /// A frame up to this size is sent from one buffer, also by a thread that does not serve its connection.
@@ -47,7 +58,8 @@ pub enum WriteOutcome {
     DirectoryBusy(usize),
 }
 
-/// Runs `read` within the limit of the slice's directory. Returns `None` if it would exceed it.
+/// Runs `read`, and then checks that the slice was not truncated. If the read would block, it takes a slot of the
+/// slice's log directory. Returns `None` if no slot is free.
 fn read_within_limit<T>(
     slice: &FileSlice,
     limits: &[ReadLimit],
@@ -63,6 +75,8 @@ fn read_within_limit<T>(
     }
 }
 
+/// Takes a slot for a read that may block. Large reads for consumers cannot take all slots, so they do not starve
+/// followers.
 fn try_begin_read<'a>(slice: &FileSlice, limit: &'a ReadLimit) -> Option<ReadSlot<'a>> {
     if slice.is_for_follower || slice.length < SENDFILE_BYTES_MIN {
         limit.try_begin()
@@ -81,6 +95,7 @@ pub fn load_small_frame(frame: &mut Frame) {
     if frame.parts.len() < 2 || length > SMALL_FRAME_BYTES_MAX {
         return;
     }
+
     let mut loaded = Vec::with_capacity(length);
     for part in &frame.parts {
         match part {
@@ -97,16 +112,17 @@ pub fn load_small_frame(frame: &mut Frame) {
             }
         }
     }
+
     frame.parts.clear();
     frame.parts.push(FramePart::Bytes(loaded.into()));
 }
 
-/// The unsent rest of the frames that were loaded.
+/// The unsent parts of the queued frames, in order.
 #[derive(Default)]
 pub struct SendQueue {
     parts: VecDeque<FramePart>,
     bytes: usize,
-    /// The memory of the loaded frames. Their parts share buffers, so it is freed only when all are sent.
+    /// The memory of the queued frames. Their parts share buffers, so it is freed only when all are sent.
     memory_bytes: usize,
     /// Bytes of the first part that are known to be in the page cache.
     cached_bytes: usize,
@@ -150,7 +166,9 @@ impl SendQueue {
         if self.leading_bytes().count() == self.parts.len() {
             return self.write_parts(socket, limits);
         }
-        // Otherwise each of the several writes would end a TCP segment, which wakes the receiver.
+
+        // A file slice remains, so several system calls are needed. Without corking, each of them would end a TCP
+        // segment, which wakes the receiver.
         platform::set_corked(socket.as_fd(), true)?;
         let outcome = self.write_parts(socket, limits);
         platform::set_corked(socket.as_fd(), false)?;
@@ -167,14 +185,17 @@ impl SendQueue {
             if let Some(slice) = self.take_uncached_slice() {
                 return Ok(WriteOutcome::NotCached(slice));
             }
+
             let result = match self.parts.front() {
                 None => return Ok(WriteOutcome::AllSent),
                 Some(FramePart::Bytes(_)) => self.write_bytes(socket),
+                // `read_small_slices` leaves a small slice at the front only if its directory is busy.
                 Some(FramePart::Slice(slice)) if slice.length < SENDFILE_BYTES_MIN => {
                     return Ok(busy_directory(slice));
                 }
                 Some(FramePart::Slice(slice)) => {
-                    // Some file systems cannot check the page cache, so the call may block despite the check.
+                    // Some file systems cannot report what is in the page cache, so `sendfile` may still block. The
+                    // slot is held until it returns.
                     let slot = slice
                         .dir
                         .map(|dir| try_begin_read(slice, &limits[usize::from(dir)]));
@@ -184,6 +205,7 @@ impl SendQueue {
                     send_slice(socket, slice, self.cached_bytes)
                 }
             };
+
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => self.consume_sent_bytes(count),
@@ -210,6 +232,7 @@ impl SendQueue {
             if let Some(slice) = self.take_uncached_slice() {
                 return Ok(WriteOutcome::NotCached(slice));
             }
+
             let count = match self.parts.front() {
                 None => return Ok(WriteOutcome::AllSent),
                 Some(FramePart::Bytes(bytes))
@@ -229,6 +252,7 @@ impl SendQueue {
                     count
                 }
             };
+
             if count == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
@@ -277,6 +301,7 @@ impl SendQueue {
                     }
                 }
             }
+
             filled += length;
             if length < part.len() || filled == buffer.len() {
                 break;
@@ -300,6 +325,7 @@ impl SendQueue {
                     Some(Err(_)) | None => break,
                 }
             }
+
             gathered += part.len();
             if gathered >= WRITEV_BYTES_MAX {
                 break;
@@ -319,6 +345,7 @@ impl SendQueue {
         socket.try_write_vectored(&slices)
     }
 
+    /// The parts before the first file slice, which one `writev` can send.
     fn leading_bytes(&self) -> impl Iterator<Item = &Bytes> {
         self.parts.iter().map_while(|part| match part {
             FramePart::Bytes(bytes) => Some(bytes),
@@ -340,6 +367,7 @@ impl SendQueue {
                 self.parts.pop_front();
                 continue;
             }
+
             match part {
                 FramePart::Bytes(bytes) => bytes.advance(count),
                 FramePart::Slice(slice) => {
@@ -371,6 +399,7 @@ fn send_slice(socket: &TcpStream, slice: &FileSlice, length: usize) -> io::Resul
     let Some(fd) = slice.file.fd() else {
         return copy_slice(socket, slice, length);
     };
+
     let sent = socket.try_io(Interest::WRITABLE, || {
         platform::send_file(socket.as_fd(), fd, slice.position, length)
     });

@@ -1,8 +1,11 @@
-//! The appends of `milena mirror`. They travel in a tagged field, so a broker that lacks the feature sees an empty
-//! request.
+//! The appends of `milena mirror`, whose batches keep the offsets that they have in the source cluster.
 //!
-//! A partition without batches is a probe: it appends nothing, needs only DESCRIBE, and works on any topic. Every
-//! result from a leader has the topic's mirror state, the log end offset and the high watermark.
+//! They travel in a tagged field of Produce. A broker that lacks the feature therefore sees an empty request, instead
+//! of appending the batches at other offsets.
+//!
+//! A partition without batches is a *probe*, by which the mirror finds where to continue. It appends nothing, needs
+//! only DESCRIBE, and works on any topic. Every result from a leader has the topic's mirror state, the log end offset
+//! and the high watermark.
 
 use milena_base::{ErrorCode, Offset, TopicIdPartition};
 use milena_config::MirrorSource;
@@ -50,6 +53,7 @@ impl ProduceHandler<'_> {
             Ok(hosted) => hosted,
             Err(code) => return self.partition_response(id.partition, Err(code.into())),
         };
+
         let is_probe = data.batches.is_empty();
         let mut response = if is_probe {
             PartitionProduceResponse {
@@ -62,6 +66,7 @@ impl ProduceHandler<'_> {
             let result = result.inspect_err(|error| self.log_rejection(id, error));
             self.partition_response(id.partition, result)
         };
+
         match hosted.partition.mirror_position() {
             Ok((state, offsets)) => {
                 response.mirror_state = state as i8;
@@ -103,12 +108,14 @@ impl ProduceHandler<'_> {
             let reason = format!("{topic} is not marked as a mirror of this source");
             return Err((ErrorCode::PolicyViolation, reason).into());
         }
+
         let expected_end = Offset(data.expected_log_end_offset);
         let batches = check_mirrored(data.batches, expected_end)?;
         let records: i64 = batches
             .iter()
             .map(|batch| i64::from(batch.header().count()))
             .sum();
+
         let now = self.now;
         let append = || {
             let appended = permit.append(&hosted.partition, expected_end, batches.clone(), now)?;
@@ -118,9 +125,11 @@ impl ProduceHandler<'_> {
         };
         let result = self.append_with(hosted, position, append, out);
         if result.is_err() && hosted.partition.offsets().log_end > expected_end {
-            // Some of the batches may have been written, and fetch sessions read only the partitions that have changed.
+            // The failed append has written some of the batches. Fetch sessions read only the partitions that are
+            // reported as changed, so followers would otherwise miss them.
             self.broker.waiting.wake(hosted.partition.id, out);
         }
+
         let appended = result?;
         let first = batches
             .first()

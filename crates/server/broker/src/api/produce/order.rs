@@ -10,6 +10,8 @@ use crate::partitions::permit::WritePermit;
 use crate::view::misrouted::Destination;
 
 impl ProduceHandler<'_> {
+    /// Calls `produce_to_partition`, but rejects a batch that follows a *misrouted* one: a batch that failed because
+    /// this broker did not lead or know the partition. The producer then retries both in order.
     pub(super) fn produce_in_order(
         &mut self,
         to: Destination<'_>,
@@ -25,6 +27,7 @@ impl ProduceHandler<'_> {
         let Some(header) = header else {
             return self.produce_to_partition(position, topic, data, out);
         };
+
         let topic = topic.and_then(|found| self.check_order(to, &header).map(|()| found));
         let outcome = self.produce_to_partition(position, topic, data, out);
         if matches!(&outcome, PartitionOutcome::Done(Err(error)) if is_misrouted(error.code)) {

@@ -1,5 +1,11 @@
-//! A produce that waits for its sync or, with acks=all, for its replicas. One with acks=1 waits for them too while this
-//! broker may be about to be demoted.
+//! A Produce request whose batches are appended, and whose response waits for their sync or their replication.
+//!
+//! The request is registered under each partition that it waits for. When one of them changes, `try_complete` checks it
+//! again, and responds once no append is pending. An error or a timeout does not undo an append.
+//!
+//! A request with acks=1 normally does not wait for replicas. But the controller may be about to demote an unhealthy
+//! broker, which moves its leaderships and would lose the records that only it has. Such a broker *holds* its acks=1
+//! responses until the records are replicated or the hold ends. A held request checks for that end periodically.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -19,7 +25,8 @@ const SYNC_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// How often a held response checks whether the hold has ended.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// As in Kafka, the timeout of a request limits the wait for followers, so a short one does not fail a local sync.
+/// How long the request may stay parked. As in Kafka, the client's timeout is meant for the wait for followers. A
+/// request that does not require them gets at least `SYNC_TIMEOUT_MIN`, so that a short timeout does not fail a sync.
 pub(super) fn effective_timeout(appends: &[PendingAppend], requested: Duration) -> Duration {
     if appends.iter().any(|append| {
         append.replication
@@ -39,7 +46,9 @@ pub(super) fn can_replicate(partitions: &Partitions, hosted: &Hosted) -> bool {
     let id = hosted.partition.id;
     let min_isr = hosted.rules().min_isr.max(1) as usize;
     let partition = image.topics.partition(id.topic_id, id.partition);
-    partition.is_some_and(|it| it.isr.len() > 1 && it.isr.len() >= min_isr.min(it.replicas.len()))
+    partition.is_some_and(|partition| {
+        partition.isr.len() > 1 && partition.isr.len() >= min_isr.min(partition.replicas.len())
+    })
 }
 
 /// Whether the high watermark has to pass an append.
@@ -70,6 +79,7 @@ pub(super) struct PendingAppend {
 }
 
 impl PendingAppend {
+    /// The result of the sync and the replication that this append requires, or `None` while either is pending.
     fn progress(&self, partition: &Partition) -> Option<Result<(), ErrorCode>> {
         if self.awaits_sync
             && let Err(code) = partition.synced(self.required_offset, self.epoch)?
@@ -81,6 +91,7 @@ impl PendingAppend {
         }
         Some(
             match partition.replicated(self.required_offset, self.epoch)? {
+                // A held producer requested only acks=1, to which `min.insync.replicas` does not apply.
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
                     if self.replication == Replication::WhileHeld =>
                 {
@@ -150,15 +161,17 @@ impl ParkedProduce {
         let (_, pending) = self.state.get_mut().expect("no panic while held");
         let watch_keys = pending
             .iter()
-            .map(|it| WatchKey::Partition(it.partition))
+            .map(|append| WatchKey::Partition(append.partition))
             .collect();
+
         let mut until = self.deadline;
         if pending
             .iter()
-            .any(|it| it.replication == Replication::WhileHeld)
+            .any(|append| append.replication == Replication::WhileHeld)
         {
             until = until.min(now + HOLD_CHECK_INTERVAL);
         }
+
         let connection = Some(self.to.connection);
         waiting.park(self, connection, watch_keys, until, out);
     }
@@ -169,6 +182,7 @@ impl Parked for ParkedProduce {
         let partitions = &slot.waiting.partitions;
         let mut state = self.state.lock().expect("no panic while held");
         let (response, pending) = &mut *state;
+
         if slot
             .expired_at
             .is_some_and(|now| !partitions.view.status.holds_acks(now))
@@ -177,6 +191,7 @@ impl Parked for ParkedProduce {
                 .iter_mut()
                 .for_each(|append| append.release(partitions));
         }
+
         let has_timed_out = slot.expired_at.is_some_and(|now| now >= self.deadline);
         pending.retain(|append| {
             if !slot.may_have_changed(append.partition) {
@@ -188,6 +203,7 @@ impl Parked for ParkedProduce {
             }
             outcome.is_none()
         });
+
         if pending.is_empty() {
             if slot.unpark() {
                 if has_timed_out {
@@ -198,6 +214,7 @@ impl Parked for ParkedProduce {
         } else if let Some(now) = slot.expired_at
             && slot.unpark()
         {
+            // Only the hold's check interval has expired, not the request's timeout, so the request is parked again.
             let (response, pending) = std::mem::take(&mut *state);
             drop(state);
             ParkedProduce::new(self.to, response, pending, self.deadline).park(

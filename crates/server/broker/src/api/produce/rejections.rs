@@ -15,6 +15,7 @@ impl ProduceHandler<'_> {
         if let NotLeaderOrFollower | UnknownTopicOrPartition | ConcurrentTransactions = code {
             return;
         }
+
         let view = &self.broker.view;
         let key = (id.topic_id, code.code());
         let client = LogCause::of(&[self.caller.client_id.as_deref().unwrap_or_default()]);
@@ -22,13 +23,14 @@ impl ProduceHandler<'_> {
         let Some(count) = limit.count_cause(key, client, self.now.mono) else {
             return;
         };
+
         let topic = view.topic_name(id.topic_id).unwrap_or_default();
         let record = error.record_errors.first();
         warn!(
             partition = %format_args!("{topic}-{}", id.partition),
             error = %code.name(),
             reason = error.message.as_deref(),
-            record = record.and_then(|it| it.batch_index_error_message.as_deref()),
+            record = record.and_then(|record| record.batch_index_error_message.as_deref()),
             cause = fenced_producers::is_fenced(code.code()).then_some(fenced_producers::CAUSES),
             count,
             "rejected a batch of {}",
