@@ -7,6 +7,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::Prng;
 use milena_broker::mailbox::{Action, LifecycleEvent, Outbox};
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
@@ -376,6 +377,8 @@ impl Node {
             ports: listeners.map(|l| l.endpoint.port).collect(),
             host: self.name(),
             cores: 1,
+            memory_budget: MemoryBudget::UNLIMITED,
+            loggers: None,
             random_seed: [self.id().0 as u8; 32],
             kerberos: Arc::new(NoKerberos),
             remote_storage: bucket.map(|client| client.storage.clone()),
@@ -482,7 +485,7 @@ impl World {
         let addresses = controllers.map(|node| (node.id(), (node.name(), CONTROLLER_PORT)));
         let addresses: std::collections::BTreeMap<_, _> = addresses.collect();
         for live in running().flat_map(|node| &node.live) {
-            live.broker.view.set_controllers(addresses.clone());
+            live.broker.peers.set_controllers(addresses.clone());
         }
     }
 

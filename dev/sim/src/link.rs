@@ -117,14 +117,14 @@ impl World {
         let now = self.nodes[node].clock(self.now);
         let incarnation = self.nodes[node].incarnation;
         let live = self.nodes[node].live.as_mut().expect("it called");
-        let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
+        let Some((host, port)) = live.broker.peers.links.resolve_peer(&call.to) else {
             let action = call.complete(Err(CallError::Unknown)).into_action();
             return self.post(node, action);
         };
-        let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
-        let login = || view.login_for_peer(&host, call.channel, now);
-        let peer = view.expected_peer(call.to.node());
-        let options = || view.link_options(call.channel);
+        let (links, target) = (&live.broker.peers.links, (host.clone(), port, call.channel));
+        let login = || links.login_for_peer(&host, call.channel, now);
+        let peer = links.expected_peer(call.to.node());
+        let options = || links.link_options(call.channel);
         let link = live.links.get_or_create(target, options, peer, login);
         let initiator = Initiator::Link {
             node,

@@ -63,7 +63,11 @@ impl World {
             port: 0,
             local_address: host,
             listener,
-            session: live.broker.view.begin_session(listener, host, None),
+            session: live
+                .broker
+                .security
+                .logins
+                .begin_session(listener, host, None),
         });
         let accepts = live.is_some_and(|live| !live.has_left);
         if live.is_some_and(|live| !live.serves(listener)) {

@@ -26,6 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "remote_reads",
             "waiting",
             "partitions",
+            "security peers",
             "view",
             "events",
             "counters mailboxes stripes",

@@ -18,7 +18,7 @@
 //! | `milena`, `container` | the uses of [`ZooKeeperStart`] | choose this way to start |
 //! | `config` | `zookeeper_security.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
 //! | `node-dirs` | `format/old.rs` | formats a directory of an old broker in place |
-//! | `broker` | `set_controllers` in `view/addresses.rs` | controller addresses from ZooKeeper |
+//! | `broker` | `set_controllers` in `peers/mod.rs` | controller addresses from ZooKeeper |
 //! | `broker` | `quorum/stored_acls.rs` | authorizes elections before the ACLs are published |
 //! | `broker` | `OLD_META` in `start/dirs.rs` | recognizes a directory of an old broker |
 //!

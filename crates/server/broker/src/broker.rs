@@ -1,11 +1,12 @@
-//! The state shared by handlers and mailboxes: the metadata view, hosted partitions, parked requests, share partitions
-//! and client telemetry.
+//! The state shared by handlers and mailboxes: the metadata view, security, peers, hosted partitions, parked requests,
+//! share partitions and client telemetry.
 
 use std::sync::Arc;
 
 use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
 use milena_connection::IncomingRequest;
+use milena_metadata::Image;
 
 use crate::damage::Findings;
 use crate::events::caller::{Caller, ClientConnection, Operation, Resource};
@@ -13,12 +14,16 @@ use crate::events::reply::ConnectionId;
 use crate::lag::LagSamples;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
+use crate::peers::PeerStates;
 use crate::remote_reads::RemoteTier;
 use crate::remote_reads::reads::RemoteReads;
+use crate::security::Security;
 use crate::shares::Shares;
 use crate::stripes::{StripedArc, Stripes};
 use crate::telemetry::Telemetry;
 use crate::view::View;
+use crate::view::encoded_topics::EncodedTopics;
+use crate::view::misrouted::MisroutedBatches;
 use crate::view::settings::Settings;
 use crate::waiting::Waiting;
 
@@ -35,6 +40,8 @@ const BROKER_CLIENT_ID_PREFIXES: [&str; 4] = [
 #[derive(Clone)]
 pub struct Broker {
     pub view: Arc<View>,
+    pub security: Arc<Security>,
+    pub peers: Arc<PeerStates>,
     pub partitions: Arc<Partitions>,
     pub waiting: Arc<Waiting>,
     pub remote: Arc<RemoteTier>,
@@ -45,6 +52,8 @@ pub struct Broker {
     pub damage: Arc<Findings>,
     pub lag_samples: Arc<LagSamples>,
     pub telemetry: Arc<Telemetry>,
+    pub(crate) encoded_topics: Arc<EncodedTopics>,
+    pub(crate) misrouted_batches: Arc<MisroutedBatches>,
 }
 
 impl Broker {
@@ -52,21 +61,46 @@ impl Broker {
         let telemetry = Telemetry::new(&config, prng.fork());
         let remote = Arc::new(RemoteTier::new(settings.remote_storage.clone()));
         let view = Arc::new(View::new(settings, config));
+        let security = Arc::new(Security::new(&view));
         let partitions = Arc::new(Partitions::new(view.clone(), dirs));
         let waiting = Arc::new(Waiting::new(partitions.clone(), prng));
         let remote_reads = Arc::new(RemoteReads::new(remote.clone(), &waiting));
+        let audit_log = security.audit_log().cloned();
+        let shares = Shares::new(waiting.clone(), remote_reads.clone(), audit_log);
+
         Broker {
+            peers: Arc::new(PeerStates::new(&view)),
             view,
+            security,
             damage: Arc::new(Findings::new(partitions.clone())),
             partitions,
             remote,
-            shares: Arc::new(Shares::new(waiting.clone(), remote_reads.clone())),
+            shares: Arc::new(shares),
             striped_remote_reads: Arc::new(StripedArc::stripes(remote_reads.clone())),
             remote_reads,
             waiting,
             lag_samples: Arc::default(),
             telemetry: Arc::new(telemetry),
+            encoded_topics: Arc::default(),
+            misrouted_batches: Arc::default(),
         }
+    }
+
+    /// Publishes new metadata. Only the metadata mailbox calls this. The ACLs come first, so that no request sees new
+    /// metadata under older ACLs.
+    pub(crate) fn publish_image(&self, image: Image) {
+        self.security.acls.publish(&self.view.image(), &image);
+        self.view.set_image(image);
+    }
+
+    /// Applies the dynamic broker configs of an image that is about to be published.
+    pub(crate) fn apply_dynamic_configs(&self, image: &Image) {
+        let before = self.view.layers();
+        self.view.apply_dynamic_configs(image);
+
+        let after = self.view.layers();
+        let logins = &self.security.logins;
+        logins.apply_config_change(before.current(), after.current());
     }
 
     /// Releases the state of a closed client connection.
@@ -84,7 +118,9 @@ impl Broker {
         let principal = client.session.principal();
         view.listener_name(client.listener) == view.settings.inter_broker_listener
             && BROKER_CLIENT_ID_PREFIXES.iter().any(has_prefix)
-            && view
+            && self
+                .security
+                .acls
                 .authorizer(client.connection)
                 .is_none_or(|it| it.allows(&principal, client.host, operation, Resource::Cluster))
     }
@@ -97,7 +133,7 @@ impl Broker {
         now: Now,
     ) -> Caller {
         let mut caller = Caller::new(client, incoming, now);
-        caller.authorizer = self.view.authorizer(client.connection);
+        caller.authorizer = self.security.acls.authorizer(client.connection);
         caller
     }
 }

@@ -20,11 +20,13 @@ mod maintenance;
 mod metadata;
 pub mod monitoring;
 mod partitions;
+pub mod peers;
 mod quorum;
 mod remote_reads;
 mod remote_uploads;
 mod repair;
 mod replication;
+mod security;
 mod shares;
 pub mod start;
 mod stripes;
@@ -33,6 +35,7 @@ mod view;
 mod waiting;
 
 pub use broker::Broker;
+pub use security::Security;
 pub use view::View;
 
 /// The mailboxes, their events, and the [`Outbox`](mailbox::Outbox) that collects their effects. [`each_mailbox!`]
@@ -71,17 +74,6 @@ pub mod mailbox {
     pub use crate::remote_uploads::Tiering;
     pub use crate::replication::followers::{CatchUp, Followers};
     pub use crate::replication::insync::InSync;
-}
-
-/// Requests to other nodes and to the active controller. The caller of this crate owns the connections.
-pub mod peers {
-    pub use crate::events::controller_call::{
-        ControllerCall, ControllerCallback, QuorumRequest, RequestingClient, RequiredAcls,
-    };
-    pub use crate::events::peers::{
-        CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
-        Requester, ReturnAddress,
-    };
 }
 
 /// The request path: [`handle`](requests::handle), the caller and the reply, and the state that is kept between

@@ -10,7 +10,6 @@ use super::config_changes::{
     replacement,
 };
 use super::{Broker, Caller, Outbox, Reply, milena_keys};
-use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) fn handle(
@@ -33,11 +32,11 @@ impl AlterConfigsApi for AlterConfigsRequest {
     fn handle_locally(
         &self,
         resource: &AlterConfigsResource,
-        view: &View,
+        broker: &Broker,
         listener: ListenerKind,
     ) -> Option<LocalResult> {
         match listener {
-            ListenerKind::Broker => check_replacement(view, resource).err().map(Err),
+            ListenerKind::Broker => check_replacement(broker, resource).err().map(Err),
             ListenerKind::Controller => None,
         }
     }

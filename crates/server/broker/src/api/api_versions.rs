@@ -16,6 +16,7 @@ use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResp
 
 use super::envelope::is_forwardable;
 use super::{Broker, Caller, Outbox, Reply};
+use crate::security::Security;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
@@ -38,16 +39,16 @@ pub(super) fn handle(
         return caller.reject(&request, code);
     }
     if let Some(claim) = &request.forwarded_client
-        && let Err(reason) = apply_forwarded_client(&broker.view, caller, claim)
+        && let Err(reason) = apply_forwarded_client(&broker.security, caller, claim)
     {
         // Serving the connection under the console's own address would bypass host ACLs.
         return Reply::Close(format!("its forwarded address was rejected: {reason}"));
     }
     if let Some(client_id) = caller.client_id.as_deref() {
-        broker.view.record_probe(caller.listener, client_id);
+        broker.peers.waits.record_probe(caller.listener, client_id);
     }
     let image = broker.view.image();
-    let mut api_keys = served_versions(&broker.view, caller.listener);
+    let mut api_keys = served_versions(broker, caller.listener);
     let software = &request.client_software_name;
     if !broker.telemetry.is_offered_to(software, &image) {
         let hidden = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::code);
@@ -64,8 +65,14 @@ pub(super) fn handle(
 }
 
 /// Attributes the connection to the browser that a broker's console has signed for.
-fn apply_forwarded_client(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
-    let client = view.verify_forwarded_client(claim, caller.now.wall);
+fn apply_forwarded_client(
+    security: &Security,
+    caller: &Caller,
+    claim: &[u8],
+) -> Result<(), String> {
+    let client = security
+        .logins
+        .verify_forwarded_client(claim, caller.now.wall);
     let client = client.map_err(|reason| reason.to_string())?;
     let session = caller.session.as_ref();
     if session.is_some_and(|session| session.forward(client)) {
@@ -77,9 +84,13 @@ fn apply_forwarded_client(view: &View, caller: &Caller, claim: &[u8]) -> Result<
 
 /// The APIs that this listener serves, in ascending key order. Those that a broker forwards are limited to the versions
 /// of the active controller.
-fn served_versions(view: &View, listener: usize) -> Vec<ApiVersion> {
+fn served_versions(broker: &Broker, listener: usize) -> Vec<ApiVersion> {
+    let view = &broker.view;
     let kind = view.listener_kind(listener);
-    let controller = view.active_controller_versions();
+    let controller = broker
+        .peers
+        .controller_versions
+        .active_controller_versions();
     let controller = controller.filter(|_| kind == ListenerKind::Broker);
     let served = super::served_keys(kind).filter_map(|api| {
         let local_max = view.settings.max_version(api);

@@ -16,6 +16,7 @@ use super::remove_unauthorized;
 use super::{
     Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_controller_with,
 };
+use crate::security::Security;
 use crate::view::View;
 use crate::view::configs::overrides;
 use crate::view::settings::ListenerKind;
@@ -55,7 +56,7 @@ pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
     fn handle_locally(
         &self,
         entry: &Self::Entry,
-        view: &View,
+        broker: &Broker,
         listener: ListenerKind,
     ) -> Option<LocalResult>;
 }
@@ -129,7 +130,7 @@ pub(super) fn alter_resource_configs<Q: AlterConfigsApi>(
         let local_result = if duplicates.contains(&(kind, name.clone())) {
             Some(reject_duplicate())
         } else {
-            request.handle_locally(&entry, &broker.view, listener)
+            request.handle_locally(&entry, broker, listener)
         };
         let local_result = local_result.or_else(|| match listener {
             ListenerKind::Broker => find_violation::<Q>(&mut rules, &image, &entry).map(Err),
@@ -303,13 +304,14 @@ pub(super) fn alter_loggers(
         }
         Ok(_) => {}
     }
-    match view.loggers() {
+    match view.settings.loggers.as_ref() {
         Some(loggers) => loggers.alter(resource, validate_only),
         None => invalid_request("This process does not support changing log levels."),
     }
 }
 
-pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), ApiError> {
+pub(super) fn check_incremental(broker: &Broker, resource: &Altered) -> Result<(), ApiError> {
+    let view = &broker.view;
     let name = &resource.resource_name;
     let Some(target) = broker_resource(view, resource.resource_type, name)? else {
         return Ok(());
@@ -320,13 +322,14 @@ pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), A
     let current = overrides(&view.image(), &target);
     let layers = view.layers();
     let changes = layers.check_broker_ops(!name.is_empty(), &current, &ops)?;
-    check_security(view, &target, &current, &changes)
+    check_security(view, &broker.security, &target, &current, &changes)
 }
 
 /// Opens the key stores that a change names and checks who could log in afterwards, so that an invalid change is
 /// rejected before it is stored.
 fn check_security(
     view: &View,
+    security: &Security,
     target: &ConfigResource,
     current: &ConfigValues,
     changes: &ConfigChanges,
@@ -342,16 +345,17 @@ fn check_security(
     let (layers, _) = view.layers().with_dynamic(&cluster_defaults, &new_configs);
     let config = layers.current();
     let checked = if changes_key_containing(".ssl.") {
-        view.check_certificates(config)
+        security.check_certificates(config)
     } else {
         Ok(())
     };
     checked
-        .and_then(|()| view.check_logins(config))
+        .and_then(|()| security.logins.check_logins(config))
         .map_err(|reason| ApiError::new(ErrorCode::InvalidRequest, reason))
 }
 
-pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), ApiError> {
+pub(super) fn check_replacement(broker: &Broker, resource: &Replaced) -> Result<(), ApiError> {
+    let view = &broker.view;
     let configs = resource.configs.iter();
     check_entries(configs.map(|c| (c.name.as_str(), c.value.is_none())))?;
     let name = &resource.resource_name;
@@ -362,7 +366,7 @@ pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), 
     let changes = replacement(resource, &current);
     let layers = view.layers();
     layers.check_broker_change(!name.is_empty(), &current, &changes)?;
-    check_security(view, &target, &current, &changes)
+    check_security(view, &broker.security, &target, &current, &changes)
 }
 
 /// The operations of an entry of IncrementalAlterConfigs, or `None` if one is unknown.

@@ -36,7 +36,7 @@ pub(super) fn handle(
         .topics
         .iter()
         .all(|topic| topics::is_internal(&topic.name));
-    let required_acls = if are_internal && is_node_in_zookeeper_mode(&broker.view, caller) {
+    let required_acls = if are_internal && is_node_in_zookeeper_mode(broker, caller) {
         RequiredAcls::Cluster(Operation::ClusterAction)
     } else {
         RequiredAcls::PerResource(authorize)
@@ -107,14 +107,16 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
 /// Creates topics on behalf of a client (`auto.create.topics.enable`, Kafka Streams). The client discovers them with a
 /// later request.
 pub(super) fn auto_create(
-    view: &View,
+    broker: &Broker,
     caller: &Caller,
     mut request: CreateTopicsRequest,
     callback: Arc<dyn ControllerCallback>,
     out: &mut Outbox,
 ) {
+    let view = &broker.view;
     let caller = caller.for_api(ApiKey::CreateTopics);
-    let callback = audit::with_creation_events(view, &caller, &request, callback);
+    let callback =
+        audit::with_creation_events(broker.security.audit_log(), &caller, &request, callback);
     let requested = request.topics.len();
     let filters = topic_policy::check_creations(view, &caller, &mut request);
     if request.topics.len() < requested {

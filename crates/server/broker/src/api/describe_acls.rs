@@ -25,7 +25,12 @@ pub(super) fn handle(
             ..DescribeAclsResponse::default()
         })
     };
-    if broker.view.authorizer(caller.to.connection).is_none() {
+    if broker
+        .security
+        .acls
+        .authorizer(caller.to.connection)
+        .is_none()
+    {
         let reason = "No Authorizer is configured on the broker";
         return reject(ErrorCode::SecurityDisabled, reason);
     }

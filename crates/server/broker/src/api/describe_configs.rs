@@ -226,7 +226,11 @@ fn describe_loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiErro
     let node_id = view.node();
     let reason = match name.parse::<BrokerId>() {
         Ok(id) if id == node_id => {
-            let levels = view.loggers().map(|loggers| loggers.effective_levels());
+            let levels = view
+                .settings
+                .loggers
+                .as_ref()
+                .map(|loggers| loggers.effective_levels());
             let entry = |(name, level)| ConfigEntry {
                 name,
                 value: Some(level),

@@ -68,6 +68,7 @@ pub(super) fn handle(
             ..broker.damage.describe_dir(index, caller.now)
         }
     });
+    let refusals = &broker.peers.links.refusals;
     let backup = broker.view.counts.backup.get();
     let remote_segments = broker.view.counts.tiering.lock().remote_segments;
     let memory_wait = broker.view.counts.memory_wait_seconds.max(caller.now.mono);
@@ -77,7 +78,7 @@ pub(super) fn handle(
         repairs: describe_repairs(&broker.partitions),
         stuck_threads: stuck_threads(broker, caller.now),
         awaits_peers: broker.view.status.read(|it| it.awaits_peers()),
-        refusing_brokers: broker.view.refusing_brokers(caller.now.mono),
+        refusing_brokers: refusals.refusing_brokers(caller.now.mono),
         audit_log_error: audit_log_error(broker, caller.now),
         exporter_problems: broker.view.counts.exporter_problems.all(),
         lost_logs: lost_logs(broker, caller.now),
@@ -109,7 +110,11 @@ fn lost_logs(broker: &Broker, now: Now) -> Vec<LostLog> {
 }
 
 fn audit_log_error(broker: &Broker, now: Now) -> Option<Str> {
-    broker.view.audit_log()?.failure(now.mono).map(Str::from)
+    broker
+        .security
+        .audit_log()?
+        .failure(now.mono)
+        .map(Str::from)
 }
 
 fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {

@@ -14,7 +14,6 @@ use super::config_changes::{
     check_incremental_entries, common_parts, operations,
 };
 use super::{Broker, Caller, Outbox, Reply, ResponseFilters, milena_keys};
-use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) fn handle(
@@ -75,7 +74,7 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
     fn handle_locally(
         &self,
         resource: &AlterConfigsResource,
-        view: &View,
+        broker: &Broker,
         listener: ListenerKind,
     ) -> Option<LocalResult> {
         let is_logger = resource.resource_type == ConfigResource::BROKER_LOGGER;
@@ -86,8 +85,10 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
         };
         match (checked, listener) {
             (Err(error), _) => Some(Err(error)),
-            (Ok(()), _) if is_logger => Some(alter_loggers(view, resource, self.validate_only)),
-            (Ok(()), ListenerKind::Broker) => check_incremental(view, resource).err().map(Err),
+            (Ok(()), _) if is_logger => {
+                Some(alter_loggers(&broker.view, resource, self.validate_only))
+            }
+            (Ok(()), ListenerKind::Broker) => check_incremental(broker, resource).err().map(Err),
             (Ok(()), ListenerKind::Controller) => None,
         }
     }

@@ -18,7 +18,7 @@ use super::create_topics::{FinishCreation, authorize_creation, auto_create};
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation_request;
-use crate::view::encoded_topics::TopicEncoding;
+use crate::view::encoded_topics::{EncodedTopics, TopicEncoding};
 use crate::view::topics;
 
 /// A response with fewer partitions is built without the cache of encoded topics, which all threads share.
@@ -33,6 +33,7 @@ pub(super) fn handle(
     let image = broker.view.image();
     let view = MetadataView {
         node: &broker.view,
+        encoded_topics: &broker.encoded_topics,
         image: &image,
         listener: broker.view.listener_name(caller.listener),
         caller,
@@ -71,7 +72,7 @@ pub(super) fn handle(
         && let Some(request) = creation_request(&broker.view, &missing_topics, caller.now)
     {
         let callback = Arc::new(FinishCreation(broker.view.clone()));
-        auto_create(&broker.view, caller, request, callback, out);
+        auto_create(broker, caller, request, callback, out);
         mark_violations(&broker.view, &mut rows);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;
@@ -164,6 +165,7 @@ fn reject_topic_ids(caller: &Caller, requested: &[MetadataRequestTopic]) -> Opti
 /// The metadata visible to a client, given its listener, request version and ACLs.
 struct MetadataView<'a> {
     node: &'a crate::view::View,
+    encoded_topics: &'a EncodedTopics,
     image: &'a Image,
     listener: &'a str,
     caller: &'a Caller,
@@ -191,7 +193,6 @@ impl<'a> MetadataView<'a> {
         }
         let version = self.caller.version();
         let encoding = self
-            .node
             .encoded_topics
             .encoding(self.image, version, self.caller.listener);
         self.caller.to.respond_with(|writer| {

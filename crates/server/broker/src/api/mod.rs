@@ -293,11 +293,11 @@ pub fn handle(
     if would_mislead(broker, caller, incoming.api) {
         return Reply::Close("this broker's disks hang, so its metadata is out of date".into());
     }
-    if !broker.view.newest_connections.admit(caller, incoming.api) {
+    if !broker.peers.newest_connections.admit(caller, incoming.api) {
         return Reply::Close("its node has replaced it with a newer connection".into());
     }
 
-    let Some(audit) = &broker.view.audit else {
+    let Some(audit) = &broker.security.audit else {
         return throttle_and_dispatch(broker, caller, incoming, out);
     };
     if !audit::begin(&broker.view, audit, caller, &incoming) {

@@ -13,6 +13,6 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let request = RaftRequest::RemoveRaftVoter(request);
-    let operation = voter_change_operation(&broker.view, caller);
+    let operation = voter_change_operation(broker, caller);
     to_quorum(broker, caller, request, operation, out)
 }

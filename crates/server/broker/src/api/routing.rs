@@ -117,7 +117,7 @@ pub(super) fn to_quorum(
     operation: Operation,
     out: &mut Outbox,
 ) -> Reply {
-    let stored_acls = broker.view.stored_acls();
+    let stored_acls = broker.security.acls.stored_acls();
     let stored_acls = stored_acls.filter(|_| is_needed_to_catch_up(&request));
     let request = QuorumRequest::Quorum(request);
     let operation = RequiredAcls::Cluster(operation);
@@ -136,8 +136,8 @@ pub(super) fn to_quorum(
 }
 
 /// The operation on the cluster that a change of the voters requires.
-pub(super) fn voter_change_operation(view: &View, caller: &Caller) -> Operation {
-    if is_node_in_zookeeper_mode(view, caller) {
+pub(super) fn voter_change_operation(broker: &Broker, caller: &Caller) -> Operation {
+    if is_node_in_zookeeper_mode(broker, caller) {
         Operation::ClusterAction
     } else {
         Operation::Alter
@@ -147,10 +147,10 @@ pub(super) fn voter_change_operation(view: &View, caller: &Caller) -> Operation 
 /// Whether another node sends this request on its own behalf, in ZooKeeper mode. Apache Kafka's brokers need only
 /// CLUSTER_ACTION in that mode, so it must also suffice to become a voter and to create internal topics. That grants
 /// nothing new, because CLUSTER_ACTION permits an Envelope in the name of any principal.
-pub(super) fn is_node_in_zookeeper_mode(view: &View, caller: &Caller) -> bool {
-    view.controllers().is_some()
+pub(super) fn is_node_in_zookeeper_mode(broker: &Broker, caller: &Caller) -> bool {
+    broker.peers.controllers().is_some()
         && caller.to.envelope.is_none()
-        && !is_on_broker_listener(view, caller)
+        && !is_on_broker_listener(&broker.view, caller)
         && caller.may(Operation::ClusterAction, Resource::Cluster)
 }
 

@@ -20,7 +20,7 @@ pub(super) fn handle(
     };
     let is_raw = session.is_raw();
     let image = broker.view.image();
-    let bootstrap_users = broker.view.bootstrap_users(caller.listener);
+    let bootstrap_users = broker.security.logins.bootstrap_users(caller.listener);
     let security = bootstrap_users.unwrap_or(&image.security);
     let report = |login: LoginResult<'_>| audit_login(broker, caller, login);
     match session.authenticate_and_report(&request.auth_bytes, security, caller.now, &report) {
@@ -52,9 +52,10 @@ pub(super) fn handle(
 
 pub(super) fn audit_login(broker: &Broker, caller: &Caller, login: LoginResult<'_>) {
     let client = (caller.host, caller.client_id.as_deref());
+    let listener = broker.view.listener_name(caller.listener);
     broker
-        .view
-        .audit_login(caller.listener, client, login, caller.now);
+        .security
+        .audit_login(listener, client, login, caller.now);
 }
 
 fn reject_illegal_state(caller: &Caller) -> Reply {

@@ -53,10 +53,10 @@ pub(super) fn handle(
         &request.group_id,
     );
     let mut filters = ResponseFilters::default();
-    let view = broker.view.clone();
+    let owned_broker = broker.clone();
     let client = caller.clone();
     filters.add_with_outbox(move |heartbeat: &mut StreamsHeartbeatResult, out| {
-        create_missing_topics(&view, &client, heartbeat, out);
+        create_missing_topics(&owned_broker, &client, heartbeat, out);
     });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
@@ -89,7 +89,7 @@ fn check_topology(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode
 
 /// Requests the missing internal topics from the controller, and reports creation failures to the member.
 fn create_missing_topics(
-    view: &Arc<View>,
+    broker: &Broker,
     caller: &Caller,
     heartbeat: &mut StreamsHeartbeatResult,
     out: &mut Outbox,
@@ -108,6 +108,7 @@ fn create_missing_topics(
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
+    let view = &broker.view;
     let creation_error = |topic: &CreatableTopic| {
         let reason = view.topic_creations.error(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
@@ -123,7 +124,7 @@ fn create_missing_topics(
     }
     if let Some(request) = creation_request_for(view, missing, caller.now) {
         auto_create(
-            view,
+            broker,
             caller,
             request,
             Arc::new(CreationResultRecorder(view.clone())),

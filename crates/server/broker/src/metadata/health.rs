@@ -62,7 +62,7 @@ pub struct HealthMonitor {
 
 impl HealthMonitor {
     pub fn new(broker: Broker, now: Instant) -> HealthMonitor {
-        broker.view.begin_peer_waits(now);
+        broker.peers.waits.begin_peer_waits(now);
         let dirs = broker.partitions.dirs.all().iter();
         HealthMonitor {
             disks: dirs.map(|_| DiskHistory::default()).collect(),
@@ -158,7 +158,8 @@ impl HealthMonitor {
         view.set_demotions_supported(response.enforces_demotions);
         view.status.update(|it| it.is_isolated = false);
         if !response.is_fenced && view.status.read(|it| it.awaits_peers()) {
-            view.review_broker_wait(&response.awaited_peers, now.mono);
+            let waits = &self.broker.peers.waits;
+            waits.review_broker_wait(&response.awaited_peers, now.mono);
         }
     }
 
@@ -182,7 +183,7 @@ impl HealthMonitor {
     /// Takes the samples that are due, and returns whether the controller should receive a heartbeat early.
     pub fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
         self.probe_voters(now, out);
-        self.broker.view.expire_broker_wait(now);
+        self.broker.peers.waits.expire_broker_wait(now);
         if now < self.next_check {
             return false;
         }

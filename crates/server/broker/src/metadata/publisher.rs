@@ -150,7 +150,7 @@ impl Publisher {
         self.preloaded.clear();
         self.partitions_per_dir.clear();
         let demotions = self.broker.view.stored_demotions();
-        self.broker.view.set_image(image.clone());
+        self.broker.publish_image(image.clone());
         if demotions.enforced().is_some() && demotions != self.broker.view.stored_demotions() {
             out.post(InSyncEvent::DemotionsChanged);
         }

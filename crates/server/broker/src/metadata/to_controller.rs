@@ -217,7 +217,7 @@ impl ToController {
         }
         self.last_active = Some(active);
         for call in std::mem::take(&mut self.in_flight).into_values() {
-            self.broker.view.audit_lost_attempt(&call);
+            self.broker.security.audit_lost_attempt(&call);
             let not_before = Instant::ZERO;
             self.queue.push_back(QueuedCall { call, not_before });
         }
@@ -225,7 +225,7 @@ impl ToController {
 
     fn retry(&mut self, call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
         // NOT_CONTROLLER also comes from a controller that resigned after it had appended the records.
-        self.broker.view.audit_lost_attempt(&call);
+        self.broker.security.audit_lost_attempt(&call);
         if call.deadline <= now.mono {
             return call.reject(ErrorCode::RequestTimedOut, out);
         }

@@ -152,7 +152,7 @@ impl Quorum {
         let code = match failure {
             AppendFailure::NotActive => {
                 if let Some(call) = call {
-                    self.broker.view.audit_lost_attempt(&call);
+                    self.broker.security.audit_lost_attempt(&call);
                     self.forward(call, out);
                 }
                 return;

@@ -198,7 +198,7 @@ impl Quorum {
                     request,
                 } => {
                     let deadline = now.mono + self.raft.request_timeout();
-                    let controllers = self.broker.view.controllers();
+                    let controllers = self.broker.peers.controllers();
                     let discovery = controllers.as_deref().map(|running| Discovery {
                         node: self.broker.view.node(),
                         running,
@@ -274,6 +274,7 @@ impl Quorum {
     fn on_leader(&mut self, leader: LeaderAndEpoch, out: &mut Outbox) {
         let node_id = self.broker.view.node();
         let id = leader.leader.unwrap_or(BrokerId::NONE);
+        self.broker.peers.controller_versions.set_active(id);
         self.broker.view.set_active_controller(id);
         if id.0 >= 0 {
             self.broker
@@ -317,7 +318,7 @@ impl Quorum {
             .into_iter()
             .map(Box::new);
         for call in parked.chain(pending_elections) {
-            self.broker.view.audit_lost_attempt(&call);
+            self.broker.security.audit_lost_attempt(&call);
             self.forward(call, out);
         }
     }

@@ -15,7 +15,7 @@ use crate::events::peers::{
     CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
 };
 use crate::events::reply::Outbox;
-use crate::view::addresses::ControllerAddresses;
+use crate::peers::ControllerAddresses;
 
 /// The in-flight requests, by raft's correlation id.
 #[derive(Debug, Default)]

@@ -20,7 +20,8 @@ impl Quorum {
         }
         let image = stored_metadata(self.raft.log())?;
         if image.features.metadata_version().is_some() {
-            view.set_stored_acls(&image);
+            let acls = &self.broker.security.acls;
+            acls.set_stored_acls(view.layers().fixed(), &image);
         }
         Ok(())
     }

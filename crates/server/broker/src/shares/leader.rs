@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use milena_auth::AuditLog;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::OffsetReset;
 use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
@@ -93,6 +94,8 @@ pub(crate) struct ShareLeaderRegistry {
     pub leaders: Mutex<BTreeMap<SharePartition, Arc<ShareLeader>>>,
     pub rules: GroupRulesCache,
     pub remote: Arc<RemoteReads>,
+    /// Records the automatic creation of dead-letter topics.
+    pub audit_log: Option<Arc<AuditLog>>,
 }
 
 impl ShareLeaderRegistry {
@@ -293,6 +296,10 @@ impl ShareLeader {
 
     pub fn remote(&self) -> &Arc<RemoteReads> {
         &self.registry.remote
+    }
+
+    pub fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        self.registry.audit_log.as_ref()
     }
 
     /// The group's current rules.

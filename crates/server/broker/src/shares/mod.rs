@@ -13,6 +13,7 @@ pub(crate) mod waiting_fetch;
 
 use std::sync::{Arc, Mutex};
 
+use milena_auth::AuditLog;
 use milena_base::{ErrorCode, Now, TopicIdPartition, reached};
 use milena_config::keys;
 use milena_protocol::Str;
@@ -43,13 +44,18 @@ pub(crate) struct PartitionAcks<'a> {
 }
 
 impl Shares {
-    pub(crate) fn new(waiting: Arc<Waiting>, remote: Arc<RemoteReads>) -> Shares {
+    pub(crate) fn new(
+        waiting: Arc<Waiting>,
+        remote: Arc<RemoteReads>,
+        audit_log: Option<Arc<AuditLog>>,
+    ) -> Shares {
         let layers = waiting.partitions.view.layers();
         let sessions_max = layers.current().get(keys::GROUP_SHARE_MAX_SHARE_SESSIONS);
         Shares {
             registry: Arc::new(ShareLeaderRegistry {
                 leaders: Mutex::default(),
                 remote,
+                audit_log,
                 rules: GroupRulesCache::new(waiting.partitions.view.clone()),
             }),
             waiting,

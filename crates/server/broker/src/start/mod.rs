@@ -48,6 +48,8 @@ use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::quorum::{Quorum, QuorumParts};
 use crate::view::View;
+use crate::view::loggers::Loggers;
+use crate::view::memory::MemoryBudget;
 use crate::view::peer_logins::{PeerLogins, derive_key};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
@@ -94,6 +96,9 @@ pub struct HostInfo {
     pub host: String,
     /// The number of cores that the process may use.
     pub cores: usize,
+    pub memory_budget: MemoryBudget,
+    /// Set if clients can read and change the log levels of this process.
+    pub loggers: Option<Loggers>,
     /// Secret random bytes from the operating system, which make authentication unpredictable.
     pub random_seed: [u8; 32],
     /// The system's Kerberos library, for GSSAPI.
@@ -227,7 +232,7 @@ fn load_scram_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartErr
     let users = metadata_log::scram_users(log);
     let users = users.map_err(|fault| StartError::Other(fault.to_string()))?;
     let has_users = !users.scram.is_empty();
-    broker.view.set_bootstrap_users(users);
+    broker.security.logins.set_bootstrap_users(users);
     Ok(has_users)
 }
 
@@ -286,11 +291,14 @@ fn settings(
     peer_logins: PeerLogins,
 ) -> Settings {
     let forwarding_key = derive_key(&host.random_seed, FORWARDING_KEY_PURPOSE);
+    let fetch_sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     Settings {
         node: config.node_id(),
         cluster_id: cluster_id.to_owned(),
         listeners: listeners(config, host),
         threads: Threads::new(config, host.cores),
+        memory_budget: host.memory_budget,
+        loggers: host.loggers.clone(),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
         forwarding_key: Arc::new(ForwardingKey::new(forwarding_key)),
@@ -311,9 +319,7 @@ fn settings(
         concurrent_dir_moves: concurrent_moves(config),
         is_rack_aware_fetch: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
         fetch_bytes_max: config.get(keys::FETCH_MAX_BYTES).max(0) as usize,
-        fetch_sessions_max: config
-            .get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS)
-            .max(0) as usize,
+        fetch_sessions_max: fetch_sessions.max(0) as usize,
         partitions_per_page_max: config.get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT).max(1),
         unstable_apis: config.get(keys::UNSTABLE_API_VERSIONS_ENABLE),
         auto_create_topics: config.get(keys::AUTO_CREATE_TOPICS_ENABLE),

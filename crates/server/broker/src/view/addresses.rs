@@ -1,12 +1,8 @@
-//! Node addresses that depend on the requesting client or come from ZooKeeper.
+//! Node addresses that depend on the requesting client.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
-use arc_swap::ArcSwapOption;
-use milena_base::BrokerId;
 use milena_base::address::{is_loopback, trim_brackets};
 use milena_config::CONTAINERS;
 use milena_metadata::Broker;
@@ -15,17 +11,6 @@ use tracing::warn;
 
 use super::View;
 use crate::events::caller::Caller;
-
-/// Host and port of controllers, by their nodes' ids.
-pub type ControllerAddresses = BTreeMap<BrokerId, (String, u16)>;
-
-#[derive(Default)]
-pub(super) struct Addresses {
-    /// `None` unless the node is in ZooKeeper mode.
-    controllers: ArcSwapOption<ControllerAddresses>,
-    /// Whether the warning about a second broker and a missing advertised address has been logged.
-    has_warned: AtomicBool,
-}
 
 pub(crate) fn depends_on_dns(host: &str) -> bool {
     !is_loopback(host) && trim_brackets(host).parse::<IpAddr>().is_err()
@@ -40,21 +25,10 @@ impl View {
         own.is_some_and(|listener| depends_on_dns(&listener.advertised_host))
     }
 
-    /// Sets the running controllers' addresses from ZooKeeper. Those in the quorum's own records may all be stale.
-    pub fn set_controllers(&self, controllers: ControllerAddresses) {
-        self.addresses
-            .controllers
-            .store(Some(Arc::new(controllers)));
-    }
-
-    pub(crate) fn controllers(&self) -> Option<Arc<ControllerAddresses>> {
-        self.addresses.controllers.load_full()
-    }
-
     /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.
     fn is_single_broker(&self) -> bool {
         let is_single_broker = self.image().cluster.brokers.len() < 2;
-        if !is_single_broker && !self.addresses.has_warned.swap(true, Ordering::Relaxed) {
+        if !is_single_broker && !self.has_warned_of_address.swap(true, Ordering::Relaxed) {
             warn!(
                 "another broker has joined, and advertised.listeners is not set: this machine's name, {}, is \
                  advertised to clients. Set it, or the next start will fail",

@@ -88,6 +88,11 @@ impl View {
         self.layers.load_full()
     }
 
+    pub(crate) fn runs_under_strimzi(&self) -> bool {
+        let layers = self.layers();
+        layers.fixed().system_properties().strimzi_agent.is_some()
+    }
+
     /// The current number of threads that may execute requests at the same time.
     pub fn request_threads(&self) -> usize {
         let layers = self.layers.load();
@@ -105,8 +110,6 @@ impl View {
         let previous = self.layers.swap(Arc::new(layers));
         self.topic_creations.clear_violations();
         let current = self.layers.load();
-        self.logins
-            .apply_config_change(previous.current(), current.current());
         let peer_logins = &self.settings.peer_logins;
         peer_logins.apply_config_change(previous.current(), current.current());
         let threads = &self.settings.threads;

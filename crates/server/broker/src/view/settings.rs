@@ -10,6 +10,8 @@ use milena_protocol::ApiKey;
 use milena_quota::Windows;
 use milena_tiered::RemoteStorage;
 
+use super::loggers::Loggers;
+use super::memory::MemoryBudget;
 use super::peer_logins::PeerLogins;
 use super::threads::Threads;
 
@@ -47,6 +49,9 @@ pub struct Settings {
     pub cluster_id: String,
     pub listeners: Vec<ListenerSettings>,
     pub threads: Threads,
+    pub memory_budget: MemoryBudget,
+    /// Set if clients can read and change the log levels of this process.
+    pub loggers: Option<Loggers>,
     /// `inter.broker.listener.name`, or the listener of the inter-broker security protocol.
     pub inter_broker_listener: String,
     pub peer_logins: Arc<PeerLogins>,

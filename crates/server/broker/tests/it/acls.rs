@@ -315,7 +315,7 @@ fn cluster_action_changes_voters_and_creates_internal_topics_only_between_nodes_
     let node = &mut node;
     for is_zookeeper_mode in [false, true] {
         if is_zookeeper_mode {
-            node.parts.broker.view.set_controllers(Default::default());
+            node.parts.broker.peers.set_controllers(Default::default());
         }
         for route in [
             Route::BrokerListener,

@@ -37,7 +37,7 @@ fn start() -> TestNode {
 
 pub fn take_events(node: &TestNode) -> Vec<Value> {
     let mut events = Vec::new();
-    let log = node.parts.broker.view.audit_log().unwrap();
+    let log = node.parts.broker.security.audit_log().unwrap();
     log.drain(node.now, |line| {
         assert!(!line.contains(SECRET), "{line}");
         events.push(serde_json::from_str(line).unwrap());

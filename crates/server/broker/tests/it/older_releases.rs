@@ -247,8 +247,8 @@ fn open_link(node: &TestNode, peer: i32, channel: PeerChannel, max_version: i16)
         }],
         ..Default::default()
     });
-    let view = &node.parts.broker.view;
-    view.set_peer_versions(BrokerId(peer), channel, Arc::new(versions));
+    let known = &node.parts.broker.peers.controller_versions;
+    known.set_peer_versions(BrokerId(peer), channel, Arc::new(versions));
 }
 
 fn advertised(node: &mut TestNode, api: ApiKey) -> Option<i16> {

@@ -87,7 +87,12 @@ fn share_state_has_numbered_attempts_that_outlast_the_wait_of_their_coordinator(
 fn an_idle_link_closes_before_its_peer_would_close_it() {
     for (idle_ms, expected_seconds) in [(10_000, 9), (3_600_000, 540), (-1, 540)] {
         let node = TestNode::start(&format!("connections.max.idle.ms={idle_ms}"));
-        let options = node.parts.broker.view.link_options(PeerChannel::Forwarding);
+        let options = node
+            .parts
+            .broker
+            .peers
+            .links
+            .link_options(PeerChannel::Forwarding);
         assert_eq!(options.idle_timeout.as_secs(), expected_seconds);
     }
 }
@@ -129,9 +134,10 @@ fn a_late_heartbeat_does_not_unfence_a_broker_that_has_stopped() {
 fn lanes_leave_capacity_for_other_connections_and_only_lasting_refusals_are_reported() {
     let mut node = TestNode::start(LONG_SESSION_CONFIG);
     register_other_broker(&mut node, true);
-    let view = node.parts.broker.view.clone();
+    let peers = node.parts.broker.peers.clone();
+    let refusals = &peers.links.refusals;
     let peer = BrokerId(OTHER_BROKER);
-    let lanes = |limit: usize, now| view.lanes_max(peer, |_| limit, now).get();
+    let lanes = |limit: usize, now| peers.links.lanes_max(peer, |_| limit, now).get();
     let allowed = [0, 30, 1200, usize::MAX].map(|limit| lanes(limit, node.now.mono));
     assert_eq!(allowed, [1, 2, 100, u16::MAX]);
 
@@ -140,14 +146,14 @@ fn lanes_leave_capacity_for_other_connections_and_only_lasting_refusals_are_repo
         let response = node.request(connection, 4, &DescribeLogDirsRequest::default());
         response.refusing_brokers == [OTHER_BROKER]
     };
-    view.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
+    refusals.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
     assert_eq!(lanes(1200, node.now.mono), 1);
     node.advance_ms(3000);
     assert!(!is_reported(&mut node));
-    view.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
-    view.on_link_opened(peer, PeerChannel::Health);
+    refusals.on_link_refused(peer, PeerChannel::Fetch(0), node.now.mono);
+    refusals.on_link_opened(peer, PeerChannel::Health);
     assert!(is_reported(&mut node));
-    view.on_link_opened(peer, PeerChannel::Fetch(0));
+    refusals.on_link_opened(peer, PeerChannel::Fetch(0));
     assert!(!is_reported(&mut node));
     assert_eq!(lanes(1200, node.now.mono + Duration::from_secs(600)), 100);
 }

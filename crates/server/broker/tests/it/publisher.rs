@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -46,6 +47,8 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
+        memory_budget: MemoryBudget::UNLIMITED,
+        loggers: None,
         random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_auth::NoKerberos;
 use milena_base::{ErrorCode, Instant, Prng, Timestamp};
 use milena_broker::mailbox::{Mailbox, Outbox, Quorum};
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -41,6 +42,8 @@ fn elected_quorum(extra: &[(&str, &str)]) -> Quorum {
         ports: vec![29193],
         host: "here".into(),
         cores: 1,
+        memory_budget: MemoryBudget::UNLIMITED,
+        loggers: None,
         random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
 use milena_broker::mailbox::Outbox;
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::storage::IoWatchdog;
 use milena_config::{NodeConfig, Properties};
@@ -31,6 +32,8 @@ fn node() -> Parts {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
+        memory_budget: MemoryBudget::UNLIMITED,
+        loggers: None,
         random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
 use milena_broker::mailbox::{Mailbox, Outbox};
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -28,6 +29,8 @@ fn host_info() -> HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
+        memory_budget: MemoryBudget::UNLIMITED,
+        loggers: None,
         random_seed: [1; 32],
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,

@@ -15,6 +15,7 @@ use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_broker::requests::{
     Authorizer, Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, StripedArc,
 };
+use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::storage::LogSync;
 use milena_config::{NodeConfig, Properties};
@@ -97,6 +98,8 @@ impl TestNode {
             ports: vec![9092, 9093],
             host: "n1".to_owned(),
             cores: 1,
+            memory_budget: MemoryBudget::UNLIMITED,
+            loggers: None,
             random_seed: [1; 32],
             kerberos: Arc::new(NoKerberos),
             remote_storage: None,
@@ -157,7 +160,7 @@ impl TestNode {
     }
 
     fn collect_outbox(&mut self, out: Outbox) {
-        self.parts.broker.view.audit_replies(&out.replies);
+        self.parts.broker.security.audit_replies(&out.replies);
         for (to, reply) in out.replies {
             match reply {
                 Reply::Now(frame) => {
@@ -337,7 +340,7 @@ impl TestNode {
             port: 0,
             local_address: self.local_address,
             listener: self.listener,
-            session: self.parts.broker.view.begin_session(
+            session: self.parts.broker.security.logins.begin_session(
                 self.listener,
                 host,
                 self.principal.clone(),

@@ -169,8 +169,9 @@ fn audit_handshake(
         is_reauthentication: false,
         principal,
     };
+    let listener = node.broker.view.listener_name(listener);
     node.broker
-        .view
+        .security
         .audit_login(listener, (address.ip(), None), login, node.clock.now());
 }
 
@@ -185,8 +186,8 @@ fn serve_accepted(
 ) {
     let traffic = Traffic::default();
     traffic.last_request.set(node.clock.now().mono);
-    let view = &node.broker.view;
-    let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
+    let logins = &node.broker.security.logins;
+    let session = logins.begin_session(listener, address.ip(), accepted.certificate_name);
     let has_login = session.has_login();
     if accepted.tls.is_some() && !has_login {
         node.connections.record_login(listener); // by the handshake

@@ -251,7 +251,7 @@ impl NodeContext {
     ) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
-            self.broker.view.audit_replies(&out.replies);
+            self.broker.security.audit_replies(&out.replies);
             let is_for_caller =
                 |(reply_to, _): &mut (ReplyTo, Reply)| reply_to.connection == caller;
             for (reply_to, reply) in out.replies.extract_if(.., is_for_caller) {
@@ -321,7 +321,7 @@ impl NodeContext {
         if out.replies.is_empty() {
             return;
         }
-        self.broker.view.audit_replies(&out.replies);
+        self.broker.security.audit_replies(&out.replies);
         self.connections.send_replies(out.replies.drain(..));
     }
 
@@ -547,32 +547,42 @@ impl PeerContext for NodeContext {
     }
 
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
-        self.broker.view.resolve_peer(peer)
+        self.broker.peers.links.resolve_peer(peer)
     }
 
     fn expected_peer(&self, node: Option<BrokerId>) -> milena_connection::ExpectedPeer {
-        self.broker.view.expected_peer(node)
+        self.broker.peers.links.expected_peer(node)
     }
 
     fn link_options(&self, channel: PeerChannel) -> LinkOptions {
-        self.broker.view.link_options(channel)
+        self.broker.peers.links.link_options(channel)
     }
 
     fn lanes_max(&self, peer: BrokerId) -> NonZeroU16 {
         let view = &self.broker.view;
         let limit_of = |own: &str| per_ip_limit(view.layers().current(), |host| host == own);
-        view.lanes_max(peer, limit_of, self.clock.mono())
+        let links = &self.broker.peers.links;
+        links.lanes_max(peer, limit_of, self.clock.mono())
     }
 
     fn on_refused(&self, peer: BrokerId, channel: PeerChannel) {
         self.broker
-            .view
+            .peers
+            .links
+            .refusals
             .on_link_refused(peer, channel, self.clock.mono());
     }
 
     fn on_opened(&self, peer: BrokerId, channel: PeerChannel, versions: Arc<PeerVersions>) {
-        self.broker.view.set_peer_versions(peer, channel, versions);
-        self.broker.view.on_link_opened(peer, channel);
+        self.broker
+            .peers
+            .controller_versions
+            .set_peer_versions(peer, channel, versions);
+        self.broker
+            .peers
+            .links
+            .refusals
+            .on_link_opened(peer, channel);
     }
 
     fn socket_options(&self, channel: PeerChannel) -> SocketOptions {
@@ -585,7 +595,8 @@ impl PeerContext for NodeContext {
 
     fn login(&self, host: &str, channel: PeerChannel) -> Option<Box<dyn Login>> {
         self.broker
-            .view
+            .peers
+            .links
             .login_for_peer(host, channel, self.clock.now())
     }
 

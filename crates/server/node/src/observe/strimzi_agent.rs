@@ -162,8 +162,8 @@ impl Routes {
     }
 
     fn check_controller(&self) -> Result<(), String> {
-        let view = &self.node.broker.view;
-        view.review_controller_wait(self.node.clock.mono())
+        let waits = &self.node.broker.peers.waits;
+        waits.review_controller_wait(self.node.clock.mono())
     }
 
     /// Segments are not counted in advance. The operator only logs the numbers, and takes a missing one as 0.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_broker::View;
+use milena_broker::Security;
 
 use super::ServerError;
 use crate::observe::audit::{AuditSettings, AuditWriter};
@@ -10,13 +10,13 @@ use crate::os::clock::Clock;
 
 pub(super) fn start(
     settings: Option<AuditSettings>,
-    view: &Arc<View>,
+    security: &Arc<Security>,
     clock: Clock,
 ) -> Result<Option<AuditWriter>, ServerError> {
-    let Some((settings, log)) = settings.zip(view.audit_log().cloned()) else {
+    let Some((settings, log)) = settings.zip(security.audit_log().cloned()) else {
         return Ok(None);
     };
-    let view = view.clone();
-    let writer = AuditWriter::start(settings, log, clock, move |now| view.expire_audit(now));
+    let security = security.clone();
+    let writer = AuditWriter::start(settings, log, clock, move |now| security.expire_audit(now));
     writer.map(Some).map_err(ServerError::Threads)
 }

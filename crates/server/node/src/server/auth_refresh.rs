@@ -9,7 +9,7 @@ use crate::context::NodeContext;
 pub async fn poll_refreshers(node: Arc<NodeContext>) {
     loop {
         // A config change may add refreshers.
-        for refresher in &node.broker.view.refreshers() {
+        for refresher in &node.broker.security.logins.refreshers() {
             let clock = node.clock;
             for task in milena_http_client::refresh::poll(refresher, move || clock.now()) {
                 let on_panic = node.panic_handler("login");

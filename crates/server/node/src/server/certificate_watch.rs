@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub fn install_validator(node: &Arc<NodeContext>) {
     let weak_node = Arc::downgrade(node);
     node.broker
-        .view
+        .security
         .set_certificate_check(Box::new(move |config| {
             let node = weak_node.upgrade();
             let checked = node.map_or(Ok(()), |node| node.certificates.validate_change(config));

@@ -60,7 +60,7 @@ pub(super) fn check_refreshers(refreshers: &[Arc<dyn Refresher>]) -> Result<(), 
 /// Returns the error with which [`run_with`](super::run_with) would refuse this configuration. Another server may be
 /// running with it.
 pub fn dry_run(config: &NodeConfig, unresolved_properties: Properties) -> Result<(), ServerError> {
-    check_config(config, unresolved_properties, Clock::start())?;
+    let checked = check_config(config, unresolved_properties, Clock::start())?;
 
     let ports = config
         .listeners()
@@ -68,7 +68,7 @@ pub fn dry_run(config: &NodeConfig, unresolved_properties: Properties) -> Result
         .map(|listener| listener.endpoint.port);
     let host = HostInfo {
         ports: ports.collect(),
-        ..host_info(config, &[], None)?
+        ..host_info(config, &[], checked.budget, None)?
     };
     check_refreshers(&milena_broker::start::dry_run(config, &host, &OsDisk)?)
 }

@@ -26,18 +26,23 @@ impl LocalBroker for InProcessBroker {
     }
 
     fn mechanism_for(&self, listener: &str, user: &str, password: &str) -> Option<&'static str> {
-        self.0.broker.view.mechanism_for(listener, user, password)
+        self.0
+            .broker
+            .security
+            .logins
+            .mechanism_for(listener, user, password)
     }
 
     fn token_subject(&self, listener: &str, token: &str) -> Option<String> {
         self.0
             .broker
-            .view
+            .security
+            .logins
             .token_subject(listener, token, self.now())
     }
 
     fn audit_log(&self) -> Option<Arc<AuditLog>> {
-        self.0.broker.view.audit_log().cloned()
+        self.0.broker.security.audit_log().cloned()
     }
 
     fn now(&self) -> milena_base::Now {
@@ -45,7 +50,7 @@ impl LocalBroker for InProcessBroker {
     }
 
     fn reaches_every_broker(&self, listener: &str) -> bool {
-        self.0.broker.view.reaches_every_broker(listener)
+        self.0.broker.security.logins.reaches_every_broker(listener)
     }
 
     fn tls_setting(&self, listener: &str, key: &str) -> Result<Option<String>, String> {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use milena_auth::LocalBroker;
 use milena_broker::mailbox::{LifecycleEvent, Outbox};
 use milena_broker::peers::PeerCall;
-use milena_broker::settings::{ListenerKind, Loggers};
+use milena_broker::settings::{ListenerKind, Loggers, MemoryBudget};
 use milena_broker::start::{HostInfo, Parts, StartError, start};
 use milena_config::{NodeConfig, Properties, keys};
 use milena_connection::Limits;
@@ -95,7 +95,10 @@ pub fn run_with(
     let agent = agent.map_err(ServerError::InvalidConfig)?;
     let listeners = bind(&config, membership.as_ref())?;
     let storage = checked.remote.as_ref().map(|remote| remote.storage.clone());
-    let host_info = host_info(&config, &listeners, storage)?;
+    let host_info = HostInfo {
+        loggers: Some(loggers),
+        ..host_info(&config, &listeners, checked.budget, storage)?
+    };
     let seed = limits::seed().map_err(ServerError::Random)?;
     let mut out = Outbox::default();
     let disk = Arc::new(OsDisk);
@@ -107,13 +110,11 @@ pub fn run_with(
         clock.now(),
         &mut out,
     )?;
-    check_refreshers(&parts.broker.view.refreshers())?;
+    check_refreshers(&parts.broker.security.logins.refreshers())?;
     if let Some(membership) = &membership {
         enter_zookeeper_mode(&parts, membership)?;
     }
-    let _audit_writer = audit::start(checked.audit, &parts.broker.view, clock)?;
-    parts.broker.view.set_loggers(loggers);
-    parts.broker.view.set_memory_budget(checked.budget);
+    let _audit_writer = audit::start(checked.audit, &parts.broker.security, clock)?;
     let workers = Arc::new(threads::LogThreads);
     parts.broker.partitions.set_workers(workers);
     let process = ProcessResources {
@@ -148,12 +149,15 @@ pub fn run_with(
 fn host_info(
     config: &NodeConfig,
     listeners: &[Sockets],
+    memory_budget: MemoryBudget,
     remote_storage: Option<Arc<milena_tiered::RemoteStorage>>,
 ) -> Result<HostInfo, ServerError> {
     Ok(HostInfo {
         ports: listeners.iter().map(bound_port).collect(),
         host: crate::os::host::advertised_name(config),
         cores: limits::cores(),
+        memory_budget,
+        loggers: None,
         random_seed: limits::random_bytes().map_err(ServerError::Random)?,
         kerberos: milena_kerberos::system(),
         remote_storage,
@@ -166,7 +170,7 @@ fn enter_zookeeper_mode(
     membership: &zookeeper::Membership,
 ) -> Result<(), StartError> {
     let controllers = membership.controllers.clone();
-    parts.broker.view.set_controllers(controllers);
+    parts.broker.peers.set_controllers(controllers);
     let loaded = parts.quorum.authorize_by_stored_acls();
     loaded.map_err(|fault| StartError::Other(format!("the stored ACLs can't be read: {fault}")))
 }

@@ -44,6 +44,6 @@ impl RunningNode for LocalNode {
     }
 
     fn set_controllers(&self, controllers: Addresses) {
-        self.0.view.set_controllers(controllers);
+        self.0.peers.set_controllers(controllers);
     }
 }

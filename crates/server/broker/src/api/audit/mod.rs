@@ -17,8 +17,8 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, Json, Request, Str};
 
 use super::{Caller, Outbox};
 use crate::events::controller_call::ControllerCallback;
+use crate::security::audit::{Audit, Completion, outcome};
 use crate::view::View;
-use crate::view::audit::{Audit, Completion, outcome};
 
 /// An error code and its message. `None` if the response does not mention the resource.
 type Status = Option<(i16, Option<Str>)>;
@@ -203,12 +203,12 @@ fn events<Q: Audited>(
 
 /// Logs the automatic creations of a client's topics, and then calls `next`.
 pub(super) fn with_creation_events(
-    view: &View,
+    audit_log: Option<&Arc<AuditLog>>,
     caller: &Caller,
     request: &CreateTopicsRequest,
     next: Arc<dyn ControllerCallback>,
 ) -> Arc<dyn ControllerCallback> {
-    match view.audit_log() {
+    match audit_log {
         None => next,
         Some(log) => Arc::new(CreationEvents {
             log: log.clone(),

@@ -31,14 +31,14 @@ impl ProduceHandler<'_> {
         let topic = topic.and_then(|found| self.check_order(to, &header).map(|()| found));
         let outcome = self.produce_to_partition(position, topic, data, out);
         if matches!(&outcome, PartitionOutcome::Done(Err(error)) if is_misrouted(error.code)) {
-            let misrouted = &self.broker.view.misrouted_batches;
+            let misrouted = &self.broker.misrouted_batches;
             misrouted.insert(to, &header, self.now.mono);
         }
         outcome
     }
 
     fn check_order(&self, to: Destination<'_>, header: &BatchHeader) -> Result<(), ErrorCode> {
-        let misrouted = &self.broker.view.misrouted_batches;
+        let misrouted = &self.broker.misrouted_batches;
         if !misrouted.take_predecessor(to, header, self.now.mono) {
             return Ok(());
         }

@@ -61,7 +61,7 @@ impl Publisher {
     fn reconfigure_broker(&self, image: &Image, out: &mut Outbox) {
         let view = &self.broker.view;
         let partitions = &self.broker.partitions;
-        view.apply_dynamic_configs(image);
+        self.broker.apply_dynamic_configs(image);
         partitions.throttles.set_rates(view.layers().current());
         partitions.set_cordoned_dirs();
         out.post(FollowersEvent::Reconfigured);

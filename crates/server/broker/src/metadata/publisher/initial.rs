@@ -22,7 +22,7 @@ impl Publisher {
             let Some(registration) =
                 registration.filter(|broker| broker.incarnation == incarnation)
             else {
-                self.broker.view.set_image(self.loader.image().clone());
+                self.broker.publish_image(self.loader.image().clone());
                 return;
             };
             // The registration response may not have arrived yet. A fetch without the broker epoch would skip the epoch

@@ -17,7 +17,7 @@ static FAILING: Family<'static> = Family::without_bean(
 );
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
-    if let Some(log) = broker.view.audit_log() {
+    if let Some(log) = broker.security.audit_log() {
         sink.single(&DROPPED, log.dropped() as f64);
         sink.single(&FAILING, f64::from(log.failure(now).is_some()));
     }

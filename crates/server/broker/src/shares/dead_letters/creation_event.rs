@@ -12,8 +12,7 @@ use milena_protocol::create_topics_request::CreatableTopic;
 
 use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
-use crate::view::View;
-use crate::view::audit::outcome;
+use crate::security::audit::outcome;
 
 #[derive(Debug)]
 pub(super) struct CreationEvent {
@@ -25,9 +24,13 @@ pub(super) struct CreationEvent {
 
 impl CreationEvent {
     /// Returns `None` if the node has no audit log.
-    pub fn new(view: &View, topic: &CreatableTopic, now: Now) -> Option<CreationEvent> {
+    pub fn new(
+        audit_log: Option<&Arc<AuditLog>>,
+        topic: &CreatableTopic,
+        now: Now,
+    ) -> Option<CreationEvent> {
         Some(CreationEvent {
-            log: view.audit_log()?.clone(),
+            log: audit_log?.clone(),
             topic: topic.clone(),
             now,
             is_repeated: AtomicBool::new(false),

@@ -111,12 +111,13 @@ impl DeadLetterWrite {
         let rules = self.leader.rules();
         let view = &self.leader.waiting.partitions.view;
         let partition = self.leader.share_partition.partition;
-        let target =
-            match DeadLetterTarget::resolve(view, &rules.dead_letter_topic, partition, now, out) {
-                Ok(target) => target,
-                Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
-                Err(TargetError::Retriable) => return self.retry_later(now, out),
-            };
+        let audit_log = self.leader.audit_log();
+        let topic = &rules.dead_letter_topic;
+        let target = match DeadLetterTarget::resolve(view, audit_log, topic, partition, now, out) {
+            Ok(target) => target,
+            Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
+            Err(TargetError::Retriable) => return self.retry_later(now, out),
+        };
         let options = BatchOptions {
             copies_record: self.copies_record && rules.copies_records_to_dlq,
             records_max: self.records_max,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_auth::AuditLog;
 use milena_base::{BrokerId, ErrorCode, Now, TopicIdPartition};
 use milena_config::keys;
 use milena_protocol::Str;
@@ -34,6 +35,7 @@ impl DeadLetterTarget {
     /// Resolves the topic, which both the broker's and the topic's configuration must allow for dead letters.
     pub fn resolve(
         view: &View,
+        audit_log: Option<&Arc<AuditLog>>,
         name: &str,
         partition: i32,
         now: Now,
@@ -55,7 +57,7 @@ impl DeadLetterTarget {
                     format!("topic {name} does not exist, and automatic creation is disabled");
                 return Err(TargetError::Permanent(reason));
             }
-            create_dead_letter_topic(view, name, now, out)?;
+            create_dead_letter_topic(view, audit_log, name, now, out)?;
             return Err(TargetError::Retriable);
         };
         let settings = view.topic_settings(&image, name);
@@ -79,6 +81,7 @@ impl DeadLetterTarget {
 
 fn create_dead_letter_topic(
     view: &View,
+    audit_log: Option<&Arc<AuditLog>>,
     name: &str,
     now: Now,
     out: &mut Outbox,
@@ -95,7 +98,7 @@ fn create_dead_letter_topic(
         ..with_broker_defaults(&view.settings, name)
     };
     let verdict = view.with_policy(|rules| rules.creation(&topic, view.creation_defaults()));
-    let event = CreationEvent::new(view, &topic, now);
+    let event = CreationEvent::new(audit_log, &topic, now);
     if let Err(violation) = verdict {
         let reason = format!("topic {name} cannot be created: {violation}");
         if let Some(event) = event {

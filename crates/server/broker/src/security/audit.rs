@@ -16,7 +16,7 @@ use milena_config::{NodeConfig, keys};
 use milena_connection::{Frame, FramePart};
 use milena_protocol::Json;
 
-use super::View;
+use super::Security;
 use crate::events::controller_call::ControllerCall;
 use crate::events::reply::{ConnectionId, Reply, ReplyTo};
 
@@ -157,7 +157,7 @@ impl Audit {
     }
 }
 
-impl View {
+impl Security {
     /// The queue that the I/O layer writes to `audit.log.path`, if that is set.
     pub fn audit_log(&self) -> Option<&Arc<AuditLog>> {
         self.audit.as_ref().map(|audit| &audit.log)
@@ -201,7 +201,7 @@ impl View {
     /// Logs a login with SASL or with a certificate.
     pub fn audit_login(
         &self,
-        listener: usize,
+        listener: &str,
         (address, client_id): (IpAddr, Option<&str>),
         login: LoginResult<'_>,
         now: Now,
@@ -226,7 +226,7 @@ impl View {
             },
             operation: operation.into(),
             resource_type: "listener",
-            resource_name: self.listener_name(listener).into(),
+            resource_name: listener.into(),
             value: Json::object([
                 ("mechanism", AuditEvent::text(login.mechanism)),
                 (

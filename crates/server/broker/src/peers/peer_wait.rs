@@ -4,50 +4,56 @@
 //! counts the probes that arrive instead, so that it also waits for Apache Kafka's nodes, and under their controller.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::{BrokerId, Instant};
 use milena_health::{NotReady, PeerWait, WaitChange};
 use tracing::{info, warn};
 
-use super::View;
-use super::settings::ListenerKind;
 use crate::events::peers::controller_probe_sender;
+use crate::view::View;
+use crate::view::settings::ListenerKind;
 
 /// A request may name any node id.
 const PEERS_MAX: usize = 10_000;
 
-/// The nodes whose probes have arrived at this process: at its controller listener, if it has one.
-#[derive(Default)]
-pub(super) struct ProbingPeers(Mutex<BTreeSet<BrokerId>>);
-
-impl ProbingPeers {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<BrokerId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+pub struct PeerWaits {
+    view: Arc<View>,
+    /// The nodes whose probes have arrived at this process: at its controller listener, if it has one.
+    probing_peers: Mutex<BTreeSet<BrokerId>>,
 }
 
-impl View {
-    pub(crate) fn runs_under_strimzi(&self) -> bool {
-        let layers = self.layers();
-        layers.fixed().system_properties().strimzi_agent.is_some()
+impl PeerWaits {
+    pub(super) fn new(view: Arc<View>) -> PeerWaits {
+        PeerWaits {
+            view,
+            probing_peers: Mutex::default(),
+        }
+    }
+
+    fn probing_peers(&self) -> MutexGuard<'_, BTreeSet<BrokerId>> {
+        self.probing_peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// On a combined node, the controller's wait covers the brokers that send no probes.
     fn counts_broker_probes(&self) -> bool {
-        self.runs_under_strimzi() && !self.layers().fixed().is_controller()
+        self.view.runs_under_strimzi() && !self.view.layers().fixed().is_controller()
     }
 
     /// A controller's time runs even without a quorum, because the operator does not restart the next pod before this one
     /// is ready, and that restart may be what restores the quorum.
     pub(crate) fn begin_peer_waits(&self, now: Instant) {
-        let layers = self.layers();
-        if layers.fixed().is_broker() && self.is_reached_through_dns() {
-            self.status
+        let layers = self.view.layers();
+        if layers.fixed().is_broker() && self.view.is_reached_through_dns() {
+            self.view
+                .status
                 .update(|it| it.broker_wait = PeerWait::NotStarted);
         }
-        if layers.fixed().is_controller() && self.runs_under_strimzi() {
-            self.status
+        if layers.fixed().is_controller() && self.view.runs_under_strimzi() {
+            self.view
+                .status
                 .update(|it| it.controller_wait = PeerWait::starting_at(now));
         }
     }
@@ -60,6 +66,7 @@ impl View {
             awaited_peers.to_vec()
         };
         let change = self
+            .view
             .status
             .update(|it| it.broker_wait.review(&missing, now));
         self.log_wait("broker", change, &missing);
@@ -67,19 +74,24 @@ impl View {
 
     /// The limit also applies while no controller responds.
     pub(crate) fn expire_broker_wait(&self, now: Instant) {
-        if let Some(missing) = self.status.update(|it| it.broker_wait.expire(now)) {
+        if let Some(missing) = self.view.status.update(|it| it.broker_wait.expire(now)) {
             self.log_wait("broker", Some(WaitChange::Expired), &missing);
         }
     }
 
     /// Fails with the reason while this node's controller waits for its peers.
     pub fn review_controller_wait(&self, now: Instant) -> Result<(), String> {
-        let has_time_left = || self.status.read(|it| it.controller_wait.has_time_left(now));
-        if self.published_offset().0 < 0 && has_time_left() {
+        let has_time_left = || {
+            self.view
+                .status
+                .read(|it| it.controller_wait.has_time_left(now))
+        };
+        if self.view.published_offset().0 < 0 && has_time_left() {
             return Err(NotReady::NoMetadata.to_string());
         }
         let missing = self.peers_without_probe();
         let change = self
+            .view
             .status
             .update(|it| it.controller_wait.review(&missing, now));
         self.log_wait("controller", change, &missing);
@@ -96,7 +108,9 @@ impl View {
             Some(WaitChange::Missing) => info!(
                 "waiting up to a minute for nodes {missing:?} to reach this {role} by its host name"
             ),
-            Some(WaitChange::Reached { has_waited }) if has_waited || self.runs_under_strimzi() => {
+            Some(WaitChange::Reached { has_waited })
+                if has_waited || self.view.runs_under_strimzi() =>
+            {
                 info!("all other nodes reach this {role}");
             }
             Some(WaitChange::Expired) => warn!(
@@ -112,34 +126,35 @@ impl View {
         let Some(sender) = self.probe_sender(listener, client_id) else {
             return;
         };
-        let mut peers = self.probing_peers.lock();
+        let mut peers = self.probing_peers();
         if peers.len() < PEERS_MAX {
             peers.insert(sender);
         }
     }
 
     fn probe_sender(&self, listener: usize, client_id: &str) -> Option<BrokerId> {
-        if self.listener_kind(listener) == ListenerKind::Controller {
+        if self.view.listener_kind(listener) == ListenerKind::Controller {
             return controller_probe_sender(client_id);
         }
         // Each broker probes a new address, with its node id as the client id. Health probes come only from neighbors.
         let sender = BrokerId(client_id.parse().ok()?);
-        let is_awaited = self.listener_name(listener) == self.settings.inter_broker_listener
+        let is_awaited = self.view.listener_name(listener)
+            == self.view.settings.inter_broker_listener
             && self.counts_broker_probes();
         is_awaited.then_some(sender)
     }
 
     /// The unfenced brokers that have not reached this node since it started, and for a controller also the other voters.
     fn peers_without_probe(&self) -> Vec<i32> {
-        let layers = self.layers();
-        let image = self.image();
+        let layers = self.view.layers();
+        let image = self.view.image();
         let unfenced = image.cluster.brokers.values().filter(|it| !it.fenced);
         let mut peers: BTreeSet<BrokerId> = unfenced.map(|it| it.id).collect();
         if layers.fixed().is_controller() {
             peers.extend(layers.fixed().voters().iter().map(|it| it.id));
         }
-        peers.remove(&self.node());
-        let probing = self.probing_peers.lock();
+        peers.remove(&self.view.node());
+        let probing = self.probing_peers();
         peers.difference(&probing).map(|id| id.0).collect()
     }
 }

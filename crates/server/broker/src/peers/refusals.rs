@@ -2,14 +2,14 @@
 //! `max.connections.per.ip`. The sender keeps track, because the receiver cannot tell a broker from a client by then.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant};
 use tracing::warn;
 
-use super::View;
 use crate::events::peers::PeerChannel;
+use crate::view::View;
 
 /// For this long after a refusal, the peer gets no extra lanes.
 const EXTRA_LANES_BACKOFF: Duration = Duration::from_secs(600);
@@ -66,19 +66,26 @@ impl RefusingPeer {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Refusals(Mutex<BTreeMap<BrokerId, RefusingPeer>>);
-
-impl Refusals {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, RefusingPeer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+pub struct Refusals {
+    view: Arc<View>,
+    peers: Mutex<BTreeMap<BrokerId, RefusingPeer>>,
 }
 
-impl View {
+impl Refusals {
+    pub(super) fn new(view: Arc<View>) -> Refusals {
+        Refusals {
+            view,
+            peers: Mutex::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, RefusingPeer>> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// A proxy in front of a stopped broker also closes connections, so only a running process counts.
     fn running_epoch(&self, peer: BrokerId) -> Option<i64> {
-        let image = self.image();
+        let image = self.view.image();
         let broker = image.cluster.broker(peer)?;
         broker.is_active().then_some(broker.epoch)
     }
@@ -88,7 +95,7 @@ impl View {
         let Some(epoch) = epoch.filter(|_| !channel.is_to_controller()) else {
             return;
         };
-        let mut peers = self.refusals.lock();
+        let mut peers = self.lock();
         let is_due = peers.entry(peer).or_default().record(epoch, channel, now);
         drop(peers);
         if is_due {
@@ -100,14 +107,14 @@ impl View {
     }
 
     pub fn on_link_opened(&self, peer: BrokerId, channel: PeerChannel) {
-        if let Some(refusing) = self.refusals.lock().get_mut(&peer) {
+        if let Some(refusing) = self.lock().get_mut(&peer) {
             refusing.streaks.remove(&channel);
         }
     }
 
     /// Whether extra lanes to this broker could take the place of a connection that is needed.
     pub(super) fn has_recently_refused(&self, peer: BrokerId, now: Instant) -> bool {
-        self.refusals.lock().get(&peer).is_some_and(|it| {
+        self.lock().get(&peer).is_some_and(|it| {
             now.since(it.last_at) < EXTRA_LANES_BACKOFF
                 && self.running_epoch(peer) == Some(it.epoch)
         })
@@ -115,7 +122,7 @@ impl View {
 
     /// The brokers to which a needed connection cannot be opened.
     pub(crate) fn refusing_brokers(&self, now: Instant) -> Vec<i32> {
-        let peers = self.refusals.lock();
+        let peers = self.lock();
         let refusing = peers.iter().filter(|(_, it)| it.keeps_refusing(now));
         let running = refusing.filter(|(id, it)| self.running_epoch(**id) == Some(it.epoch));
         running.map(|(id, _)| id.0).collect()

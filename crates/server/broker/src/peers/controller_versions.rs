@@ -10,11 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use milena_base::BrokerId;
 use milena_connection::PeerVersions;
 
-use super::View;
 use crate::events::peers::PeerChannel;
 
 #[derive(Default)]
-pub(super) struct ControllerVersions(Mutex<KnownControllers>);
+pub struct ControllerVersions(Mutex<KnownControllers>);
 
 #[derive(Default)]
 struct KnownControllers {
@@ -25,7 +24,7 @@ struct KnownControllers {
 }
 
 impl ControllerVersions {
-    pub(super) fn set_active(&self, controller: BrokerId) {
+    pub(crate) fn set_active(&self, controller: BrokerId) {
         if controller != BrokerId::NONE {
             self.lock().last_active = Some(controller);
         }
@@ -34,9 +33,7 @@ impl ControllerVersions {
     fn lock(&self) -> MutexGuard<'_, KnownControllers> {
         self.0.lock().expect("no panic while held")
     }
-}
 
-impl View {
     /// Records the versions of a peer to which a link has opened.
     pub fn set_peer_versions(
         &self,
@@ -45,16 +42,13 @@ impl View {
         versions: Arc<PeerVersions>,
     ) {
         if channel.is_to_controller() {
-            self.controller_versions
-                .lock()
-                .versions
-                .insert(peer, versions);
+            self.lock().versions.insert(peer, versions);
         }
     }
 
     /// Returns `None` if the active controller is this node, or if no link to it has opened yet.
     pub(crate) fn active_controller_versions(&self) -> Option<Arc<PeerVersions>> {
-        let known = self.controller_versions.lock();
+        let known = self.lock();
         known.versions.get(&known.last_active?).cloned()
     }
 }

@@ -1,6 +1,6 @@
-//! Sets up the authorizer.
+//! Sets up the authorizer, and gives it the ACLs of each published image.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use milena_auth::{
     AuditLog, Authorizer, AuthorizerOptions, Principal, StandardAuthorizer, is_group_denial, jaas,
@@ -11,11 +11,22 @@ use milena_config::{NodeConfig, SecurityProtocol};
 use milena_metadata::Image;
 use tracing::{info, warn};
 
-use super::View;
-use crate::stripes::StripedArc;
+use crate::events::reply::ConnectionId;
+use crate::stripes::{StripedArc, Stripes};
+
+pub(crate) struct Acls {
+    /// Authorizes requests against the ACLs of the published metadata.
+    authorizer: Option<Arc<StandardAuthorizer>>,
+    /// The same authorizer, striped by connection, because every request holds a reference to it.
+    striped_authorizer: Option<Stripes<StripedArc<dyn Authorizer>>>,
+    /// Set only in ZooKeeper mode; see [`Acls::stored_acls`].
+    stored_acls: OnceLock<StripedArc<dyn Authorizer>>,
+    /// Whether principals get groups from their OAuth tokens.
+    reads_token_groups: bool,
+}
 
 /// Builds the authorizer from `authorizer.class.name`. Without one, every operation is allowed.
-pub(super) fn authorizer(
+fn build_authorizer(
     config: &NodeConfig,
     audit_log: Option<Arc<AuditLog>>,
 ) -> Option<Arc<StandardAuthorizer>> {
@@ -80,10 +91,33 @@ fn node_principal(
     Some(Principal::user(name.reveal()))
 }
 
-impl View {
+impl Acls {
+    pub(super) fn new(config: &NodeConfig, audit_log: Option<Arc<AuditLog>>) -> Acls {
+        let authorizer = build_authorizer(config, audit_log);
+        let striped_authorizer = authorizer.clone().map(|authorizer| {
+            let authorizer: Arc<dyn Authorizer> = authorizer;
+            StripedArc::stripes(authorizer)
+        });
+        Acls {
+            authorizer,
+            striped_authorizer,
+            stored_acls: OnceLock::new(),
+            reads_token_groups: config.reads_token_groups(),
+        }
+    }
+
+    /// The authorizer for a connection's requests. Without one, clients may do everything.
+    pub(crate) fn authorizer(
+        &self,
+        connection: ConnectionId,
+    ) -> Option<StripedArc<dyn Authorizer>> {
+        let stripes = self.striped_authorizer.as_ref()?;
+        Some(stripes.get(connection.0).clone())
+    }
+
     /// Sets the ACLs of the metadata on this node's disk. Called at most once, at startup.
-    pub(crate) fn set_stored_acls(&self, image: &Image) {
-        let authorizer = without_acls(self.layers().fixed());
+    pub(crate) fn set_stored_acls(&self, config: &NodeConfig, image: &Image) {
+        let authorizer = without_acls(config);
         authorizer.publish(&image.security.acls);
         let authorizer: Arc<dyn Authorizer> = Arc::new(authorizer);
         let result = self.stored_acls.set(StripedArc::new(authorizer));
@@ -97,10 +131,9 @@ impl View {
     }
 
     /// Reports each DENY for a group once: at startup, or when another node has accepted it.
-    fn warn_of_group_denials(&self, image: &Image) {
-        let published = self.image.load();
+    fn warn_of_group_denials(&self, published: &Image, image: &Image) {
         let acls = &image.security.acls;
-        if published.security.acls.ptr_eq(acls) || !self.layers().fixed().reads_token_groups() {
+        if published.security.acls.ptr_eq(acls) || !self.reads_token_groups {
             return;
         }
         let denials = acls
@@ -115,17 +148,18 @@ impl View {
         }
     }
 
-    pub(super) fn publish_acls(&self, image: &Image) {
+    /// Enforces the ACLs of `image`, which is about to replace `published`.
+    pub(crate) fn publish(&self, published: &Image, image: &Image) {
         // A new quorum commits its control records before the bootstrap records, which hold the ACLs of a migrated
         // cluster. An image without them would allow everything with `allow.everyone.if.no.acl.found`.
         let is_bootstrapped = |image: &Image| image.features.metadata_version().is_some();
         if !is_bootstrapped(image) {
             return;
         }
-        let is_first = !is_bootstrapped(&self.image.load());
+        let is_first = !is_bootstrapped(published);
         match &self.authorizer {
             Some(authorizer) => {
-                self.warn_of_group_denials(image);
+                self.warn_of_group_denials(published, image);
                 authorizer.publish(&image.security.acls);
                 if is_first {
                     info!(acls = image.security.acls.len(), "ACLs are now enforced");

@@ -6,16 +6,16 @@ use milena_base::{Now, Timestamp};
 use milena_config::{PASSWORD_MECHANISMS, keys};
 use milena_metadata::Broker;
 
-use super::View;
+use super::logins::CurrentLogins;
 
-impl View {
+impl CurrentLogins {
     /// Verifies the claim of a console against the published broker registrations.
     pub(crate) fn verify_forwarded_client(
         &self,
         claim: &[u8],
         now: Timestamp,
     ) -> Result<ForwardedClient, InvalidClaim> {
-        let image = self.image();
+        let image = self.view.image();
         let incarnation_of = |id| Some(image.cluster.broker(id)?.incarnation);
         ForwardedClient::verify(claim, incarnation_of, now)
     }
@@ -27,8 +27,8 @@ impl View {
         user: &str,
         password: &str,
     ) -> Option<&'static str> {
-        let logins = self.logins.for_listener(self.find_listener(listener)?)?;
-        let layers = self.layers();
+        let logins = self.for_listener(self.find_listener(listener)?)?;
+        let layers = self.view.layers();
         let config = layers.fixed();
         // A listener that accepts unsigned tokens may be private, so the operator must have chosen it or its tokens.
         let chosen = config.get(keys::CONSOLE_LOGIN_LISTENER).unwrap_or_default();
@@ -37,26 +37,31 @@ impl View {
                 .mechanisms()
                 .any(|name| PASSWORD_MECHANISMS.contains(&name));
         let accepts_unsigned = config.reads_token_groups() || is_chosen_for_tokens;
-        logins.mechanism_for(user, password, &self.image().security, accepts_unsigned)
+        logins.mechanism_for(
+            user,
+            password,
+            &self.view.image().security,
+            accepts_unsigned,
+        )
     }
 
     /// See [`milena_auth::LocalBroker::token_subject`].
     pub fn token_subject(&self, listener: &str, token: &str, now: Now) -> Option<String> {
-        let logins = self.logins.for_listener(self.find_listener(listener)?)?;
+        let logins = self.for_listener(self.find_listener(listener)?)?;
         logins.token_subject(token, now)
     }
 
     fn find_listener(&self, name: &str) -> Option<usize> {
-        let mut listeners = self.settings.listeners.iter();
+        let mut listeners = self.view.settings.listeners.iter();
         listeners.position(|settings| settings.name.eq_ignore_ascii_case(name))
     }
 
     /// See [`milena_auth::LocalBroker::reaches_every_broker`].
     pub fn reaches_every_broker(&self, listener: &str) -> bool {
-        let image = self.image();
+        let image = self.view.image();
         let brokers = image.cluster.brokers.values();
-        let mut others = brokers.filter(|broker| broker.id != self.node() && !broker.fenced);
-        let internal = &self.settings.inter_broker_listener;
+        let mut others = brokers.filter(|broker| broker.id != self.view.node() && !broker.fenced);
+        let internal = &self.view.settings.inter_broker_listener;
         others.all(|broker| is_usable_address(host(broker, listener), host(broker, internal)))
     }
 }
