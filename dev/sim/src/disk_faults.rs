@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use milena_base::{Instant, Now, Prng, Uuid};
-use milena_broker::storage::IoWatchdog;
+use milena_broker::storage::{DirIndex, IoWatchdog};
 use milena_disk::{Op, read_all, replace};
 use milena_records::batches;
 
@@ -31,13 +31,13 @@ impl World {
     pub fn hang_syncs(&mut self, node: usize, time: Time) {
         self.on_node(node, |live, now, out| {
             let partitions = &live.broker.partitions;
-            let _hanging = partitions.dirs.get(0).health.begin_sync();
+            let _hanging = partitions.dirs.get(DirIndex(0)).health.begin_sync();
             let mut watchdog = IoWatchdog::new(partitions.clone());
             for checks_ago in (0..WATCHDOG_CHECKS).rev() {
                 let mono = Instant(now.mono.0.saturating_sub(checks_ago * WATCHDOG_INTERVAL));
                 watchdog.check(Now { mono, ..now }, out);
             }
-            assert!(partitions.dirs.get(0).health.is_stalled());
+            assert!(partitions.dirs.get(DirIndex(0)).health.is_stalled());
         });
         self.syncs_hang_until.insert(node, self.now + time);
         self.schedule_at(self.now + time, Event::ResumeSyncs(node));
@@ -77,7 +77,7 @@ impl World {
         let new_id = Uuid::random(&mut self.prng).to_string();
         let target = &mut self.nodes[node];
         let live = target.live.as_ref().expect("the fault needs a process");
-        let old_id = live.broker.partitions.dirs.get(0).id.to_string();
+        let old_id = live.broker.partitions.dirs.get(DirIndex(0)).id.to_string();
         let path = Path::new(META_PROPERTIES);
         let text = read_all(&target.disk, path, u64::MAX).expect("a disk that is well");
         let text = String::from_utf8_lossy(&text.unwrap_or_default()).replace(&old_id, &new_id);

@@ -410,7 +410,7 @@ impl World {
             return;
         };
         let hosted = &all[index as usize].1;
-        let path = &self.nodes[node].config.log_dirs()[1 - hosted.dir()];
+        let path = &self.nodes[node].config.log_dirs()[1 - hosted.dir().0];
         let path = path.display().to_string();
         let name = hosted.partition.name.clone();
         self.request_admin_op(AdminOp::Move(node, name, path));

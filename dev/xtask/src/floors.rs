@@ -30,6 +30,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "view",
             "events",
             "counters mailboxes stripes",
+            "dir_index",
         ],
     ),
     ("client", &["producer share", "consumer"]),

@@ -12,6 +12,7 @@ mod broker;
 mod coordinators;
 mod counters;
 mod damage;
+mod dir_index;
 mod events;
 pub mod lag;
 mod lag_sampler;
@@ -110,6 +111,7 @@ pub mod settings {
 pub mod storage {
     pub use crate::counters::repairs::RepairState;
     pub use crate::damage::{DamagedReplica, Findings};
+    pub use crate::dir_index::DirIndex;
     pub use crate::events::task::RemoteTask;
     pub use crate::partitions::Partitions;
     pub use crate::partitions::dir_calls::{DiskThreads, DiskWork};

@@ -1,7 +1,7 @@
 //! The invariants of a single replica, which need no comparison with other replicas.
 
 use milena_base::TopicIdPartition;
-use milena_broker::storage::Hosted;
+use milena_broker::storage::{DirIndex, Hosted};
 use milena_replica::Offsets;
 
 use super::{Check, Replica, violation};
@@ -106,7 +106,7 @@ pub(super) fn check_single_copy(node: &Node, id: TopicIdPartition, hosted: &Host
         // A topic that was deleted while the directory was offline has left its log there, under the same name.
         let stored_metadata = files.get("partition.metadata");
         let is_other_topic = stored_metadata.is_some_and(|text| !text.ends_with(topic.as_bytes()));
-        if index != hosted.dir() && !is_other_topic && files.iter().any(is_log) {
+        if DirIndex(index) != hosted.dir() && !is_other_topic && files.iter().any(is_log) {
             return violation(
                 "a-replica-lies-once",
                 format!(

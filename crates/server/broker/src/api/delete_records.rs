@@ -13,6 +13,7 @@ use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
 use tracing::{debug, info};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
+use crate::dir_index::DirIndex;
 use crate::view::topics;
 
 /// Kafka Streams deletes the records that it has processed from these topics, by default every 30 seconds.
@@ -24,7 +25,7 @@ struct Deletion {
     old_start: Offset,
     new_start: Offset,
     /// The log directory, if the topic is flushed.
-    flushed_dir: Option<usize>,
+    flushed_dir: Option<DirIndex>,
 }
 
 pub(super) fn handle(
@@ -45,7 +46,7 @@ pub(super) fn handle(
         .with_policy(|rules| std::mem::take(&mut rules.policy));
     let mut topics = Vec::with_capacity(request.topics.len());
     // The positions in the response that wait for the checkpoint of each log directory.
-    let mut to_flush: BTreeMap<usize, Vec<(usize, usize)>> = BTreeMap::new();
+    let mut to_flush: BTreeMap<DirIndex, Vec<(usize, usize)>> = BTreeMap::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let mut deleted = Vec::new();
@@ -94,7 +95,7 @@ pub(super) fn handle(
 
 fn flush_log_starts(
     broker: &Broker,
-    to_flush: BTreeMap<usize, Vec<(usize, usize)>>,
+    to_flush: BTreeMap<DirIndex, Vec<(usize, usize)>>,
     topics: &mut [DeleteRecordsTopicResult],
     out: &mut Outbox,
 ) {

@@ -14,6 +14,7 @@ use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use milena_tiered::store::StoreHealth;
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
+use crate::dir_index::DirIndex;
 use crate::partitions::hosted::Hosted;
 use crate::repair::{describe_repairs, kept_folders};
 
@@ -39,7 +40,7 @@ pub(super) fn handle(
             .collect()
     });
     let hosted = requested_replicas(broker, &filter);
-    let dirs = broker.partitions.dirs.all().iter().enumerate();
+    let dirs = broker.partitions.dirs.indexed();
     let results = dirs.map(|(index, dir)| {
         let path: Str = dir.log_dir.path().display().to_string().into();
         if dir.is_offline() {
@@ -125,7 +126,7 @@ fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {
 
 /// An operator can remove these at any time, so the directory is listed. The folders that repairs have kept are
 /// reported with those repairs instead.
-fn count_stray_directories(broker: &Broker, dir: usize) -> i32 {
+fn count_stray_directories(broker: &Broker, dir: DirIndex) -> i32 {
     let kept = kept_folders::existing_in(&broker.partitions, dir);
     let strays = broker.partitions.dirs.get(dir).log_dir.count_strays();
     strays.unwrap_or(0).saturating_sub(kept.len()) as i32
@@ -186,7 +187,7 @@ fn requested_replicas(
 fn topics_in_dir(
     broker: &Broker,
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
-    dir: usize,
+    dir: DirIndex,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replicas in hosted.chunk_by(|(left, _), (right, _)| left.topic_id == right.topic_id) {

@@ -37,6 +37,7 @@ use milena_replica::{
 };
 
 use super::{Broker, Caller, Operation, Outbox, Reply, leader_hints, to_quorum};
+use crate::dir_index::DirIndex;
 use crate::events::caller::Resource;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
@@ -229,7 +230,7 @@ enum ReadPass {
     /// The parked request was woken or has expired. The attempt reads only from memory and the page cache.
     Retry,
     /// The request's turn has come in the read queue of this log directory, so the attempt may wait for that disk.
-    Device(usize),
+    Device(DirIndex),
 }
 
 fn acl_revision(caller: &Caller) -> Option<u64> {
@@ -752,7 +753,7 @@ impl ReadAttempt {
             };
         }
         if let Some(mut slice) = result.slice {
-            slice.dir = Some(hosted.dir() as u16);
+            slice.dir = Some(hosted.dir().for_slice());
             self.attach_records(&mut data, slice, hosted);
         }
         data

@@ -32,6 +32,7 @@ use milena_records::{Batch, BatchHeader, CheckOptions, ValidBatch, check_single,
 use milena_replica::{AppendFailure, Appended, TransactionCheck, Verification, VerificationGuard};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource, leader_hints};
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
 use crate::events::verification::{
@@ -165,7 +166,7 @@ impl VerificationWaiter for UnverifiedProduce {
 
 impl Deferred for UnverifiedProduce {
     /// The directory of the first batch. Other batches may go to other directories.
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         self.batches.first().map(|pending| pending.hosted.dir())
     }
 

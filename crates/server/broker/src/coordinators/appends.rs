@@ -8,6 +8,7 @@ use milena_records::ValidBatch;
 use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::{Deferred, LogEvent};
 use crate::events::reply::Outbox;
 use crate::view::topics;
@@ -37,7 +38,7 @@ impl fmt::Debug for CoordinatorAppend {
 }
 
 impl Deferred for CoordinatorAppend {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         self.broker.partitions.dir_of(self.topic, self.shard)
     }
 

@@ -8,6 +8,7 @@ use milena_base::Now;
 use tracing::error;
 
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -40,7 +41,7 @@ impl fmt::Debug for Diagnosis {
 }
 
 impl Deferred for Diagnosis {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.hosted.dir())
     }
 

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use crate::broker::Broker;
 use crate::coordinators::diagnosis::Diagnosis;
 use crate::coordinators::prefixes::is_truncated;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::{Deferred, LogEvent};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -198,7 +199,7 @@ impl Loader {
     /// Starts a read in each directory that has no buffer.
     fn start_reads(&mut self, out: &mut Outbox) {
         let with_buffer = self.loads.iter().filter(|load| load.has_buffer);
-        let mut busy_dirs: Vec<usize> = with_buffer.map(|load| load.hosted.dir()).collect();
+        let mut busy_dirs: Vec<DirIndex> = with_buffer.map(|load| load.hosted.dir()).collect();
         for load in self.loads.iter_mut().filter(|load| !load.has_buffer) {
             if busy_dirs.contains(&load.hosted.dir()) {
                 continue;
@@ -343,7 +344,7 @@ impl fmt::Debug for BufferRead {
 }
 
 impl Deferred for BufferRead {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.hosted.dir())
     }
 

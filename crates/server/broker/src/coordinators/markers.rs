@@ -8,6 +8,7 @@ use milena_log::AppendOrigin;
 use milena_replica::{Appended, MarkerAttempt, TransactionCheck};
 
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::gate::Leader;
@@ -30,7 +31,7 @@ impl fmt::Debug for WriteMarker {
 }
 
 impl Deferred for WriteMarker {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         let topic = &self.partition.topic;
         let partition = self.partition.partition;
         self.broker.partitions.dir_of(topic, partition)

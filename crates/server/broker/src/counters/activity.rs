@@ -9,6 +9,8 @@ use std::time::Duration;
 use milena_base::Instant;
 use milena_metrics::WindowedStat;
 
+use crate::dir_index::DirIndex;
+
 /// A thread is stuck if it has work, but has made no progress for this long.
 pub const STUCK_AFTER: Duration = Duration::from_secs(30);
 const LABEL_BYTES_MAX: usize = 47;
@@ -19,7 +21,7 @@ pub enum DiskUse {
     /// It does no I/O. It can still wait for a lock that is held during I/O, or for a log that is being opened.
     None,
     /// Only the log directory with this index.
-    Directory(usize),
+    Directory(DirIndex),
     Any,
 }
 

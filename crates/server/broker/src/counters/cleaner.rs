@@ -7,6 +7,8 @@ use std::time::Duration;
 use milena_base::Instant;
 use milena_metrics::Gauge;
 
+use crate::dir_index::DirIndex;
+
 #[derive(Debug, Default)]
 pub(crate) struct CleanerCounts {
     /// The percentage of uncleaned bytes in the dirtiest log.
@@ -24,11 +26,11 @@ pub(crate) struct CleanerReport {
     /// The time of the last scan, or the startup time before the first one.
     pub scanned_at: Instant,
     /// Partitions that can't be cleaned, by log directory.
-    pub uncleanable: BTreeMap<usize, usize>,
+    pub uncleanable: BTreeMap<DirIndex, usize>,
 }
 
 impl CleanerCounts {
-    pub fn record_scan(&self, now: Instant, uncleanable: impl Iterator<Item = usize>) {
+    pub fn record_scan(&self, now: Instant, uncleanable: impl Iterator<Item = DirIndex>) {
         let mut by_dir = BTreeMap::new();
         uncleanable.for_each(|dir| *by_dir.entry(dir).or_default() += 1);
         *self.report.lock().expect("no panic while held") = CleanerReport {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use milena_base::Instant;
 
+use crate::dir_index::DirIndex;
+
 /// The window over which the fill rate is computed.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// A shorter observation would extrapolate a single burst, or the time before retention first deletes a segment.
@@ -13,10 +15,10 @@ const OBSERVATION_PERIOD_MIN: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// Samples of free bytes by log directory index, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct DiskCounts(Mutex<BTreeMap<usize, VecDeque<(Instant, u64)>>>);
+pub(crate) struct DiskCounts(Mutex<BTreeMap<DirIndex, VecDeque<(Instant, u64)>>>);
 
 impl DiskCounts {
-    pub fn record(&self, dir: usize, free_bytes: u64, now: Instant) {
+    pub fn record(&self, dir: DirIndex, free_bytes: u64, now: Instant) {
         let mut by_dir = self.0.lock().expect("no panic while held");
         let samples = by_dir.entry(dir).or_default();
         while samples.front().is_some_and(|(at, _)| now.since(*at) > DAY) {
@@ -27,7 +29,7 @@ impl DiskCounts {
 
     /// Days until the directory is full at the rate of the last day; infinite if it is not filling. Returns `None` until
     /// the directory has been observed for six hours.
-    pub fn days_until_full(&self, dir: usize) -> Option<f64> {
+    pub fn days_until_full(&self, dir: DirIndex) -> Option<f64> {
         let by_dir = self.0.lock().expect("no panic while held");
         let samples = by_dir.get(&dir)?;
         let (first_at, first_free) = samples.front()?;
@@ -51,15 +53,20 @@ mod tests {
     fn days_until_full_follow_the_fill_rate_of_the_last_day() {
         let hour = |hours: u64| Instant::from_millis(hours * 3_600_000);
         let disks = DiskCounts::default();
-        disks.record(0, 1_000, hour(0));
-        assert_eq!(disks.days_until_full(0), None);
-        disks.record(0, 950, hour(1));
-        assert_eq!(disks.days_until_full(0), None, "an hour is too short");
-        disks.record(0, 900, hour(12));
-        assert_eq!(disks.days_until_full(0), Some(4.5));
-        assert_eq!(disks.days_until_full(1), None, "another directory");
+        let dir = DirIndex::FIRST;
+        disks.record(dir, 1_000, hour(0));
+        assert_eq!(disks.days_until_full(dir), None);
+        disks.record(dir, 950, hour(1));
+        assert_eq!(disks.days_until_full(dir), None, "an hour is too short");
+        disks.record(dir, 900, hour(12));
+        assert_eq!(disks.days_until_full(dir), Some(4.5));
+        assert_eq!(
+            disks.days_until_full(DirIndex(1)),
+            None,
+            "another directory"
+        );
         // The first twelve hours have left the window.
-        disks.record(0, 900, hour(36));
-        assert_eq!(disks.days_until_full(0), Some(f64::INFINITY));
+        disks.record(dir, 900, hour(36));
+        assert_eq!(disks.days_until_full(dir), Some(f64::INFINITY));
     }
 }

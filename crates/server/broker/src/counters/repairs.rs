@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard};
 
 use milena_base::TopicIdPartition;
 
+use crate::dir_index::DirIndex;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairState {
     /// The repair cannot begin yet.
@@ -45,7 +47,7 @@ pub(crate) struct RepairStatus {
 pub(crate) struct KeptFolder {
     pub id: TopicIdPartition,
     /// Index into the node's log directories.
-    pub dir: usize,
+    pub dir: DirIndex,
     pub path: PathBuf,
 }
 

@@ -25,6 +25,7 @@ use milena_metrics::Counter;
 use milena_protocol::Str;
 use milena_protocol::describe_log_dirs_response::{DamagedFile, DescribeLogDirsResult};
 
+use crate::dir_index::DirIndex;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 pub use scanner::Scanner;
@@ -91,7 +92,7 @@ impl Findings {
     }
 
     /// The number of passes over a log directory that have ended since the start.
-    pub fn completed_passes(&self, dir: usize) -> u64 {
+    pub fn completed_passes(&self, dir: DirIndex) -> u64 {
         self.stats[dir].passes.get()
     }
 
@@ -103,12 +104,12 @@ impl Findings {
             .sum()
     }
 
-    pub(crate) fn stats(&self, dir: usize) -> &ScanStats {
+    pub(crate) fn stats(&self, dir: DirIndex) -> &ScanStats {
         &self.stats[dir]
     }
 
     /// A result with only the findings and the scan of a log directory.
-    pub(crate) fn describe_dir(&self, dir: usize, now: Now) -> DescribeLogDirsResult {
+    pub(crate) fn describe_dir(&self, dir: DirIndex, now: Now) -> DescribeLogDirsResult {
         let mut closed_bytes = 0u64;
         let mut damaged_files = Vec::new();
         for (_, hosted) in self
@@ -172,7 +173,7 @@ fn was_suspected(hosted: &Hosted) -> bool {
 }
 
 /// The replica, unless it was removed or has moved to another log directory.
-fn replica_in(partitions: &Partitions, dir: usize, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+fn replica_in(partitions: &Partitions, dir: DirIndex, id: TopicIdPartition) -> Option<Arc<Hosted>> {
     partitions
         .hosted_if_open(id)
         .filter(|hosted| hosted.dir() == dir)

@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::Findings;
 use super::walk::{Place, Walk};
+use crate::dir_index::DirIndex;
 use crate::partitions::hosted::Hosted;
 
 const FILE_NAME: &str = "scan-progress.json";
@@ -65,7 +66,7 @@ struct Progress {
 
 pub(super) struct Passes {
     findings: Arc<Findings>,
-    dir: usize,
+    dir: DirIndex,
     started_at: Instant,
     /// The rest of the running pass.
     walk: Option<Walk>,
@@ -75,7 +76,7 @@ pub(super) struct Passes {
 }
 
 impl Passes {
-    pub(super) fn load(findings: Arc<Findings>, dir: usize, now: Instant) -> Passes {
+    pub(super) fn load(findings: Arc<Findings>, dir: DirIndex, now: Instant) -> Passes {
         let mut passes = Passes {
             findings,
             dir,

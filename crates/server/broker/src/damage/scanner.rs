@@ -26,6 +26,7 @@ use super::suspects::Suspects;
 use super::walk::{Place, Walk};
 use super::{Findings, replica_in, was_suspected};
 use crate::counters::activity::DiskUse;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::{HousekeepingTask, ScannerEvent};
 use crate::events::reply::Outbox;
@@ -45,7 +46,7 @@ pub struct Scanner {
     findings: Arc<Findings>,
     partitions: Arc<Partitions>,
     /// The index in `log.dirs`.
-    dir: usize,
+    dir: DirIndex,
     poll_at: Instant,
     /// `log.scan.max.bytes.per.second` as of the last poll. `None` if the passes are turned off.
     rate: Option<u64>,
@@ -92,7 +93,7 @@ impl Scanner {
         let shard = |owner: Owner| Scanner {
             findings: findings.clone(),
             partitions: partitions.clone(),
-            dir: owner.index,
+            dir: DirIndex(owner.index),
             poll_at: if is_broker { now.mono } else { Instant::NEVER },
             rate: None,
             pace: Pace::new(now.mono),
@@ -317,7 +318,7 @@ impl Scanner {
 
 fn route(event: ScannerEvent, count: usize, deliver: DeliverFn<'_, ScannerEvent>) {
     match event {
-        ScannerEvent::ReadEnded { dir } => deliver(dir, event),
+        ScannerEvent::ReadEnded { dir } => deliver(dir.0, event),
         ScannerEvent::Stop => broadcast(count, deliver, || event),
     }
 }

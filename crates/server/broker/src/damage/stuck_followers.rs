@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::BrokerId;
 
 use super::walk::Place;
+use crate::dir_index::DirIndex;
 use crate::partitions::Partitions;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub(super) struct StuckFollowers {
 }
 
 impl StuckFollowers {
-    pub(super) fn poll(&mut self, partitions: &Partitions, dir: usize) {
+    pub(super) fn poll(&mut self, partitions: &Partitions, dir: DirIndex) {
         let previous = std::mem::take(&mut self.positions);
         for position in followers_behind(partitions, dir) {
             let before = previous.get(&position).copied();
@@ -48,7 +49,7 @@ impl StuckFollowers {
 }
 
 /// The fetch offsets of the running followers that lack records.
-fn followers_behind(partitions: &Partitions, dir: usize) -> Vec<(Place, BrokerId)> {
+fn followers_behind(partitions: &Partitions, dir: DirIndex) -> Vec<(Place, BrokerId)> {
     let image = partitions.view.image();
     let leaders = partitions
         .open_partitions_where(|hosted| hosted.dir() == dir && hosted.partition.role().is_leader);

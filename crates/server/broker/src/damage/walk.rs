@@ -10,6 +10,7 @@ use std::sync::Arc;
 use milena_base::{Offset, TopicIdPartition};
 
 use super::replica_in;
+use crate::dir_index::DirIndex;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 
@@ -21,12 +22,12 @@ pub(super) struct Place {
 }
 
 pub(super) struct Walk {
-    dir: usize,
+    dir: DirIndex,
     unvisited: VecDeque<(TopicIdPartition, Range<Offset>)>,
 }
 
 impl Walk {
-    pub(super) fn new(partitions: &Partitions, dir: usize) -> Walk {
+    pub(super) fn new(partitions: &Partitions, dir: DirIndex) -> Walk {
         let replicas = partitions.open_partitions_where(|hosted| {
             hosted.dir() == dir && hosted.partition.reader().segment_count() > 1
         });

@@ -17,6 +17,7 @@ use super::lag_sampler::SampledGroups;
 use super::peers::PeerResponse;
 use super::reply::{Outbox, ReplyTo};
 use super::verification::{PendingVerification, VerificationRequest};
+use crate::dir_index::DirIndex;
 
 pub trait CoordinatorKind: fmt::Debug + 'static {
     type Shard: Shard;
@@ -235,7 +236,7 @@ pub(crate) fn respond(
 /// or lock is held, so that a device that does not respond blocks only this work.
 pub trait Deferred: fmt::Debug + Send {
     /// The index of the target directory in `log.dirs`, or `None` if the append will fail immediately.
-    fn dir(&self) -> Option<usize>;
+    fn dir(&self) -> Option<DirIndex>;
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox);
 }

@@ -9,6 +9,7 @@ use milena_protocol::AlterReplicaLogDirsRequest;
 use milena_raft::SnapshotBuilder;
 
 use super::caller::Caller;
+use crate::dir_index::DirIndex;
 
 #[derive(Debug)]
 pub enum HousekeepingTask {
@@ -23,10 +24,10 @@ pub enum HousekeepingTask {
         before: Offset,
     },
     /// A follower with `flush.messages=1` in the log directory with this index has raised its log start offset.
-    LogStartRaised(usize),
+    LogStartRaised(DirIndex),
     /// A deleted partition's directory, which was renamed, is to be removed at this time.
     RemoveDir {
-        dir: usize,
+        dir: DirIndex,
         path: PathBuf,
         due_at: Instant,
     },
@@ -42,7 +43,7 @@ pub enum HousekeepingTask {
     /// The logs found at startup are open, or will be opened on first access.
     LogsLoaded,
     /// The next part of a job in the log directory with this index. Its shard posts this to itself.
-    Run(DirJob, usize),
+    Run(DirJob, DirIndex),
     Stop,
 }
 
@@ -95,7 +96,7 @@ pub enum CleanerEvent {
 pub enum ScannerEvent {
     /// The shard of this log directory posts this to itself after a read, to learn how long that took.
     ReadEnded {
-        dir: usize,
+        dir: DirIndex,
     },
     Stop,
 }
@@ -107,7 +108,7 @@ pub enum MovesEvent {
     /// The directory of a future replica was found at startup.
     FutureReplicaFound {
         name: TopicPartition,
-        dir: usize,
+        dir: DirIndex,
         path: PathBuf,
     },
     /// The metadata may have the wrong directory for this replica. The assignment is sent to the controller until it

@@ -13,6 +13,7 @@ use milena_raft::SnapshotId;
 use super::controller_call::ControllerCall;
 use super::peers::PeerResponse;
 use super::reply::{ConnectionId, ReplyTo};
+use crate::dir_index::DirIndex;
 
 #[derive(Debug)]
 pub enum QuorumEvent {
@@ -44,7 +45,7 @@ pub enum MetadataEvent {
     /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
     Responses(Vec<(ReplyTo, Reply)>),
     /// A lazily opened log failed to open in the log directory with this index.
-    OpenFailed(TopicIdPartition, usize),
+    OpenFailed(TopicIdPartition, DirIndex),
     /// A replica has moved to another log directory.
     ReplicaMoved(TopicIdPartition),
     /// An empty log has been compared with remote storage, so this broker may lead it in this epoch.

@@ -4,6 +4,7 @@ use milena_base::{BrokerId, Epoch, TopicIdPartition};
 use milena_protocol::AlterPartitionResponse;
 
 use super::peers::PeerResponse;
+use crate::dir_index::DirIndex;
 
 /// The leader to copy from, and its epoch.
 pub type Leader = (BrokerId, Epoch);
@@ -17,7 +18,7 @@ pub struct FollowerAssignment {
     /// Whether the metadata counts this broker's replica as in sync.
     pub in_sync: bool,
     /// The index of the replica's log directory, which selects its shard.
-    pub dir: usize,
+    pub dir: DirIndex,
 }
 
 #[derive(Debug)]

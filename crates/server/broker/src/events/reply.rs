@@ -11,6 +11,7 @@ use milena_coordinator::Response;
 use milena_disk::FileSlice;
 use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
 
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Action;
 use crate::events::peers::PeerCall;
 
@@ -25,7 +26,7 @@ pub(crate) struct WaiterId(pub Option<ConnectionId>, pub u64);
 /// A parked request that needs the device of a log directory.
 #[derive(Clone, Copy, Debug)]
 pub struct DeviceRead {
-    pub dir: usize,
+    pub dir: DirIndex,
     pub(crate) waiter: WaiterId,
 }
 

@@ -22,6 +22,7 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::counters::activity::DiskUse;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
@@ -61,7 +62,7 @@ struct SharedState {
     scan_locks: Vec<Mutex<()>>,
     claims: Mutex<Claims>,
     /// The highest dirty ratio in each directory, in percent.
-    dirtiest_percent: Mutex<BTreeMap<usize, i64>>,
+    dirtiest_percent: Mutex<BTreeMap<DirIndex, i64>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -75,7 +76,7 @@ pub struct Cleaner {
     broker: Broker,
     owner: Owner,
     /// The index of this shard's log directory.
-    dir: usize,
+    dir: DirIndex,
     shared: Arc<SharedState>,
     prng: Prng,
     jobs: VecDeque<CleaningJob>,
@@ -119,7 +120,7 @@ impl Cleaner {
             } else {
                 Instant::NEVER
             },
-            dir: owner.index % shared.scan_locks.len(),
+            dir: broker.partitions.dirs.dir_of_shard(owner.index),
             broker,
             prng,
             owner,

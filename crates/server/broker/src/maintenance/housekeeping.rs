@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::counters::activity::DiskUse;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::QuorumEvent;
@@ -37,7 +38,7 @@ pub struct Housekeeper {
 impl Housekeeper {
     pub fn sharded(broker: &Broker, now: Now) -> Sharded<Housekeeper> {
         let shard = |owner: Owner| {
-            let dir = owner.index.checked_sub(1);
+            let dir = owner.index.checked_sub(1).map(DirIndex);
             Housekeeper {
                 broker: broker.clone(),
                 directory: dir.map(|dir| DirHousekeeper::new(broker.clone(), dir, now)),
@@ -92,8 +93,8 @@ fn route(
     deliver: DeliverFn<'_, HousekeepingTask>,
 ) {
     let dir_of = |id: &TopicIdPartition| Some(partitions.hosted_if_open(*id)?.dir());
-    let dirs = 0..partitions.dirs.all().len();
-    let mut to_dir = |dir: usize, task| deliver(1 + dir, task);
+    let dirs = partitions.dirs.indexes();
+    let mut to_dir = |dir: DirIndex, task| deliver(1 + dir.0, task);
     match task {
         HousekeepingTask::Flush { partition, .. } | HousekeepingTask::Prune { partition, .. } => {
             // Otherwise the partition was deleted meanwhile.
@@ -118,7 +119,8 @@ fn route(
         }
         HousekeepingTask::Snapshot { .. } => deliver(0, task),
         HousekeepingTask::Stop => {
-            (0..=dirs.end).for_each(|shard| deliver(shard, HousekeepingTask::Stop))
+            let shards = 0..=partitions.dirs.all().len();
+            shards.for_each(|shard| deliver(shard, HousekeepingTask::Stop))
         }
     }
 }

@@ -47,6 +47,7 @@ use milena_raft::{Fault, walk};
 use milena_replica::Assignment;
 
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
 use crate::events::mailbox::{Action, Mailbox};
 use crate::events::maintenance::HousekeepingTask;
@@ -70,7 +71,7 @@ pub struct Publisher {
     caught_up: bool,
     /// Logs that were opened in advance, with their directory index. The boxes are freed one by one as the logs are
     /// hosted.
-    preloaded: BTreeMap<TopicIdPartition, (usize, Box<preload::OpenResult>)>,
+    preloaded: BTreeMap<TopicIdPartition, (DirIndex, Box<preload::OpenResult>)>,
     /// The topic that was looked up last, while one delta is published.
     cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
@@ -272,7 +273,7 @@ impl Publisher {
                 id,
                 leader: leader.filter(|_| !is_paused),
                 in_sync,
-                dir: dir.unwrap_or_default(),
+                dir: dir.unwrap_or(DirIndex::FIRST),
             });
             let recovering = LeaderRecoveryState::Recovering;
             if local.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {

@@ -6,12 +6,13 @@ use milena_base::{Offset, TopicIdPartition, TopicPartition};
 use milena_log::{Closed, Fault, LogDir};
 
 use super::hosted::{FutureReplica, Hosted};
+use crate::dir_index::DirIndex;
 
 /// The checkpoint values of one partition in one directory.
 pub(crate) struct CheckpointRow {
     pub hosted: Arc<Hosted>,
     /// Index of that directory.
-    pub dir: usize,
+    pub dir: DirIndex,
     pub offsets: Closed,
     pub high_watermark: Offset,
 }
@@ -58,7 +59,7 @@ pub(crate) fn write_cleaner_offsets(dir: &LogDir, rows: &[CheckpointRow]) -> Res
 /// The rows of one directory's checkpoints, for these partitions.
 pub(crate) fn checkpoint_rows(
     all: Vec<(TopicIdPartition, Arc<Hosted>)>,
-    dir: usize,
+    dir: DirIndex,
 ) -> Vec<CheckpointRow> {
     let mut rows = Vec::new();
     for (_, hosted) in all {

@@ -16,6 +16,7 @@ use super::Partitions;
 use super::checkpoints::{CheckpointRow, write_checkpoints};
 use super::dirs::Dir;
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 
 /// Up to this many segments are synced individually, because a file system sync also waits for the writes of other
 /// processes.
@@ -23,14 +24,14 @@ const INDIVIDUAL_SYNCS_MAX: usize = 16;
 
 struct ClosingLog {
     hosted: Arc<Hosted>,
-    dir: usize,
+    dir: DirIndex,
     high_watermark: Offset,
     log: Log,
 }
 
 impl ClosingLog {
     /// Takes the partition's log or future replica that is in this directory.
-    fn take(hosted: Arc<Hosted>, dir: usize) -> Option<ClosingLog> {
+    fn take(hosted: Arc<Hosted>, dir: DirIndex) -> Option<ClosingLog> {
         let high_watermark = hosted.partition.high_watermark();
         let log = if hosted.dir() == dir {
             hosted.partition.take_log()?
@@ -47,7 +48,7 @@ impl ClosingLog {
 
     fn row(
         hosted: Arc<Hosted>,
-        dir: usize,
+        dir: DirIndex,
         high_watermark: Offset,
         offsets: Closed,
     ) -> CheckpointRow {
@@ -104,12 +105,14 @@ fn check_fully_written(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault
 impl Partitions {
     /// Closes one directory after the other; see [`Partitions::close_dir`].
     pub fn close(&self, now: Now) {
-        (0..self.dirs.all().len()).for_each(|index| self.close_dir(index, now));
+        self.dirs
+            .indexes()
+            .for_each(|index| self.close_dir(index, now));
     }
 
     /// Closes the logs of a directory, and marks it as cleanly shut down. If a log fails to close, the directory is
     /// left to recovery. This waits for no other directory.
-    pub fn close_dir(&self, index: usize, now: Now) {
+    pub fn close_dir(&self, index: DirIndex, now: Now) {
         let dir = self.dirs.get(index);
         if dir.health.is_stalled() {
             return; // shutdown does not wait for an unresponsive device; the next startup recovers it

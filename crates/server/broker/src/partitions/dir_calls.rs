@@ -12,6 +12,7 @@ use milena_base::TopicIdPartition;
 
 use super::Partitions;
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 
 pub type DiskWork = Box<dyn FnOnce(&mut Outbox) + Send>;
@@ -53,7 +54,7 @@ impl<T> LateResult<T> {
     }
 }
 
-type CallKey = (DirCaller, Vec<usize>);
+type CallKey = (DirCaller, Vec<DirIndex>);
 
 #[derive(Default)]
 pub(super) struct DirCalls {
@@ -76,7 +77,7 @@ impl Partitions {
     pub(crate) fn call_in_dirs<T: Send + 'static>(
         &self,
         caller: DirCaller,
-        dirs: &[usize],
+        dirs: &[DirIndex],
         out: &mut Outbox,
         work: impl FnOnce(&mut Outbox) -> T + Send + 'static,
     ) -> DirCall<T> {
@@ -116,7 +117,7 @@ impl Partitions {
     pub(crate) fn call_in_dir<T: Send + 'static>(
         &self,
         caller: DirCaller,
-        dir: usize,
+        dir: DirIndex,
         out: &mut Outbox,
         work: impl FnOnce(&mut Outbox) -> T + Send + 'static,
     ) -> Option<T> {
@@ -158,13 +159,13 @@ impl Partitions {
     }
 
     /// Whether a call for this directory would be refused.
-    pub(crate) fn is_unresponsive(&self, caller: DirCaller, dir: usize) -> bool {
+    pub(crate) fn is_unresponsive(&self, caller: DirCaller, dir: DirIndex) -> bool {
         self.dirs.get(dir).health.is_stalled()
             || lock(&self.dir_calls.in_progress).contains(&(caller, vec![dir]))
     }
 
     /// The directories of each call that is in progress and may change a log.
-    pub fn dirs_of_running_calls(&self) -> Vec<Vec<usize>> {
+    pub fn dirs_of_running_calls(&self) -> Vec<Vec<DirIndex>> {
         let calls = lock(&self.dir_calls.in_progress);
         let calls = calls.iter().filter(|call| call.0 != DirCaller::Search);
         calls.map(|(_, dirs)| dirs.clone()).collect()

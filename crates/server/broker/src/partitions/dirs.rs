@@ -18,6 +18,7 @@ use milena_replica::AppendFailure;
 use tracing::{error, info, warn};
 
 use super::Partitions;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Action;
 use crate::events::maintenance::MovesEvent;
 use crate::events::metadata::LifecycleEvent;
@@ -114,7 +115,7 @@ pub struct Dirs {
     _metadata_dir: Option<LogDir>,
     /// The directories requested by AlterReplicaLogDirs for replicas that do not exist yet, with the topic id if the
     /// topic existed.
-    preferred_dirs: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, usize)>>,
+    preferred_dirs: Mutex<BTreeMap<TopicPartition, (Option<Uuid>, DirIndex)>>,
     /// The logs that belong to this broker have been opened.
     in_use: AtomicBool,
     /// The number of requests that failed for lack of file descriptors or memory.
@@ -177,12 +178,27 @@ impl Dirs {
         &self.dirs
     }
 
-    pub fn get(&self, index: usize) -> &Dir {
+    /// The index of each directory, in ascending order.
+    pub fn indexes(&self) -> impl Iterator<Item = DirIndex> + use<> {
+        (0..self.dirs.len()).map(DirIndex)
+    }
+
+    /// Each directory with its index.
+    pub fn indexed(&self) -> impl Iterator<Item = (DirIndex, &Dir)> {
+        self.indexes().zip(&self.dirs)
+    }
+
+    /// The directory of a shard, in a mailbox whose shards are assigned to the directories in turn.
+    pub(crate) fn dir_of_shard(&self, shard: usize) -> DirIndex {
+        DirIndex(shard % self.dirs.len())
+    }
+
+    pub fn get(&self, index: DirIndex) -> &Dir {
         &self.dirs[index]
     }
 
-    pub fn index_of(&self, id: Uuid) -> Option<usize> {
-        self.dirs.iter().position(|dir| dir.id == id)
+    pub fn index_of(&self, id: Uuid) -> Option<DirIndex> {
+        self.indexes().find(|index| self.dirs[*index].id == id)
     }
 
     /// Whether every log directory was shut down cleanly.
@@ -191,9 +207,8 @@ impl Dirs {
     }
 
     /// The directories whose devices are currently unresponsive.
-    pub(crate) fn stalled_dirs(&self) -> BTreeSet<usize> {
-        let all = self.dirs.iter().enumerate();
-        let stalled = all.filter(|(_, dir)| dir.health.is_stalled());
+    pub fn stalled_dirs(&self) -> BTreeSet<DirIndex> {
+        let stalled = self.indexed().filter(|(_, dir)| dir.health.is_stalled());
         stalled.map(|(index, _)| index).collect()
     }
 
@@ -209,11 +224,9 @@ impl Dirs {
     }
 
     /// The index of the directory with this path in `log.dirs`.
-    pub(crate) fn index_of_path(&self, path: &str) -> Option<usize> {
-        let paths = self.dirs.iter().map(|dir| dir.log_dir.path());
-        let mut all = paths.enumerate();
-        all.find(|(_, dir_path)| dir_path.as_os_str() == path)
-            .map(|(index, _)| index)
+    pub(crate) fn index_of_path(&self, path: &str) -> Option<DirIndex> {
+        self.indexes()
+            .find(|index| self.dirs[*index].log_dir.path().as_os_str() == path)
     }
 
     /// Remembers the directory in which to create a future replica. The number of entries is bounded because a client
@@ -222,7 +235,7 @@ impl Dirs {
         &self,
         partition: TopicPartition,
         topic: Option<Uuid>,
-        index: usize,
+        index: DirIndex,
     ) {
         let mut preferred = self.preferred_dirs.lock().expect("no panic while held");
         if preferred.len() < PREFERRED_DIRS_MAX || preferred.contains_key(&partition) {
@@ -231,14 +244,14 @@ impl Dirs {
     }
 
     /// Removes and returns the preferred directory of a new replica.
-    fn take_preferred_dir(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
+    fn take_preferred_dir(&self, partition: &TopicPartition, topic: Uuid) -> Option<DirIndex> {
         let mut preferred = self.preferred_dirs.lock().expect("no panic while held");
         let (topic_id, index) = preferred.remove(partition)?;
         let is_same_topic = topic_id.is_none_or(|id| id == topic);
         (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
     }
 
-    pub(crate) fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn contains_partition(&self, index: DirIndex, partition: &TopicPartition) -> bool {
         let log_dir = &self.dirs[index].log_dir;
         let path = log_dir.partition_path(partition);
         !log_dir.has_name_conflict(partition)
@@ -251,8 +264,8 @@ impl Dirs {
         &self,
         partition: &TopicPartition,
         assigned: Uuid,
-        searched: &[usize],
-    ) -> Result<Option<usize>, Fault> {
+        searched: &[DirIndex],
+    ) -> Result<Option<DirIndex>, Fault> {
         if self.dirs.len() == 1 {
             return Ok(None); // there is no choice
         }
@@ -268,7 +281,7 @@ impl Dirs {
     }
 
     /// Whether a partition can be nowhere but in this directory.
-    pub(crate) fn is_only_possible_dir(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn is_only_possible_dir(&self, index: DirIndex, partition: &TopicPartition) -> bool {
         let is_online = !self.dirs[index].is_offline();
         is_online && (self.dirs.len() == 1 || self.contains_partition(index, partition))
     }
@@ -276,7 +289,7 @@ impl Dirs {
     /// Opens or creates a partition's log.
     pub fn open(
         &self,
-        index: usize,
+        index: DirIndex,
         partition: &TopicPartition,
         options: LogOptions,
         now: Now,
@@ -289,7 +302,7 @@ impl Dirs {
 
     fn open_log(
         &self,
-        index: usize,
+        index: DirIndex,
         partition: &TopicPartition,
         options: LogOptions,
         now: Now,
@@ -330,7 +343,7 @@ impl Dirs {
     /// Takes a partition's directory out of service; its log must have been dropped.
     pub fn retire_partition_dir(
         &self,
-        index: usize,
+        index: DirIndex,
         partition: &TopicPartition,
         kind: DirectoryKind,
         unique_id: Uuid,
@@ -350,9 +363,9 @@ impl Dirs {
         }
     }
 
-    fn dir_of_fault(&self, fault: &Fault) -> Option<(usize, &Dir)> {
-        let mut all = self.dirs.iter().enumerate();
-        all.find(|(_, dir)| fault.dir.starts_with(dir.log_dir.path()))
+    fn dir_of_fault(&self, fault: &Fault) -> Option<(DirIndex, &Dir)> {
+        self.indexed()
+            .find(|(_, dir)| fault.dir.starts_with(dir.log_dir.path()))
     }
 }
 
@@ -363,18 +376,18 @@ impl Partitions {
         &self,
         partition: &TopicPartition,
         topic: Uuid,
-        (assigned, found): (Uuid, Option<usize>),
-        searched: &[usize],
+        (assigned, found): (Uuid, Option<DirIndex>),
+        searched: &[DirIndex],
         partition_counts: &mut Vec<usize>,
-    ) -> Option<usize> {
+    ) -> Option<DirIndex> {
         let dirs = &self.dirs;
         let preferred = dirs.take_preferred_dir(partition, topic);
         let is_in_failed_dir =
             !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
         let assigned = dirs.index_of(assigned);
-        let is_online = |index: &usize| !dirs.get(*index).is_offline();
+        let is_online = |index: &DirIndex| !dirs.get(*index).is_offline();
         if dirs.dirs.len() == 1 {
-            return Some(0).filter(is_online);
+            return Some(DirIndex::FIRST).filter(is_online);
         }
         if assigned.is_some_and(|dir| is_online(&dir) && !searched.contains(&dir)) {
             return assigned; // the log may be there
@@ -397,9 +410,9 @@ impl Partitions {
     /// `partition_counts` holds the number of partitions in each directory. If it is empty, they are counted first.
     fn least_loaded_dir(
         &self,
-        usable: &[usize],
+        usable: &[DirIndex],
         partition_counts: &mut Vec<usize>,
-    ) -> Option<usize> {
+    ) -> Option<DirIndex> {
         let dirs = &self.dirs.dirs;
         if partition_counts.is_empty() {
             partition_counts.resize(dirs.len(), 0);
@@ -409,7 +422,7 @@ impl Partitions {
             open.chain(unopened.into_iter().filter_map(|id| self.unopened.dir(id)))
                 .for_each(|dir| partition_counts[dir] += 1);
         }
-        let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
+        let online = self.dirs.indexes().filter(|i| !dirs[*i].is_offline());
         online.min_by_key(|i| {
             (
                 dirs[*i].is_cordoned(),
@@ -469,7 +482,7 @@ impl Partitions {
     /// so they are sent together. A withdrawn replica is left out.
     pub(crate) fn report_directories(
         &self,
-        replicas: &[(TopicIdPartition, usize)],
+        replicas: &[(TopicIdPartition, DirIndex)],
         out: &mut Outbox,
     ) {
         if !self
@@ -483,7 +496,7 @@ impl Partitions {
         let mut replicas = replicas.to_vec();
         replicas.retain(|(id, _)| !self.is_withdrawn(*id));
         for replicas in replicas.chunks(REQUEST_ASSIGNMENTS_MAX) {
-            let directories = self.dirs.all().iter().enumerate().map(|(index, dir)| {
+            let directories = self.dirs.indexed().map(|(index, dir)| {
                 let in_dir = replicas.iter().filter(|(_, dir)| *dir == index);
                 assign::DirectoryData {
                     id: dir.id,

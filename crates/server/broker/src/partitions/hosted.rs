@@ -12,13 +12,14 @@ use super::delayed_removal::DelayedOffset;
 use super::held_tombstones::HeldTombstones;
 use super::load_failure::LoadFailure;
 use crate::counters::topics::PartitionTraffic;
+use crate::dir_index::DirIndex;
 use crate::view::topic_rules::TopicRules;
 
 /// A hosted partition and the settings derived from its topic's configuration.
 pub struct Hosted {
     pub partition: Partition,
     topic_rules: ArcSwap<TopicRules>,
-    /// Index into the node's log directories. It changes only under the partition lock.
+    /// A [`DirIndex`]. It changes only under the partition lock.
     dir: AtomicUsize,
     /// The future replica, while the partition is moving to another directory.
     future_replica: ArcSwapOption<FutureReplica>,
@@ -48,14 +49,14 @@ impl Hosted {
     pub(crate) fn new(
         partition: Partition,
         rules: TopicRules,
-        dir: usize,
+        dir: DirIndex,
         cleaned_to: Option<Offset>,
         traffic: PartitionTraffic,
     ) -> Hosted {
         Hosted {
             partition,
             topic_rules: ArcSwap::from_pointee(rules),
-            dir: AtomicUsize::new(dir),
+            dir: AtomicUsize::new(dir.0),
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
             is_uncleanable: AtomicBool::new(false),
@@ -72,9 +73,9 @@ impl Hosted {
         }
     }
 
-    /// Index into the node's log directories.
-    pub fn dir(&self) -> usize {
-        self.dir.load(Ordering::Acquire)
+    /// The directory that holds the log.
+    pub fn dir(&self) -> DirIndex {
+        DirIndex(self.dir.load(Ordering::Acquire))
     }
 
     /// This follower's lag, in records.
@@ -92,7 +93,7 @@ impl Hosted {
     }
 
     /// Whether this directory holds the partition or its future replica.
-    pub(crate) fn is_in_dir(&self, dir: usize) -> bool {
+    pub(crate) fn is_in_dir(&self, dir: DirIndex) -> bool {
         let has_future_in_dir = || {
             self.future_replica()
                 .is_some_and(|future| future.dir == dir)
@@ -147,8 +148,8 @@ impl Hosted {
         self.retention_changes.fetch_add(1, Ordering::AcqRel);
     }
 
-    pub(crate) fn set_dir(&self, dir: usize) {
-        self.dir.store(dir, Ordering::Release);
+    pub(crate) fn set_dir(&self, dir: DirIndex) {
+        self.dir.store(dir.0, Ordering::Release);
     }
 
     /// The future replica in another log directory, if any.
@@ -177,13 +178,13 @@ impl Hosted {
 /// A copy of a replica in another log directory, which will replace it.
 pub struct FutureReplica {
     /// Index into the node's log directories.
-    pub dir: usize,
+    pub dir: DirIndex,
     pub reader: LogReader,
     log: Mutex<Option<Log>>,
 }
 
 impl FutureReplica {
-    pub(crate) fn new(dir: usize, log: Log) -> FutureReplica {
+    pub(crate) fn new(dir: DirIndex, log: Log) -> FutureReplica {
         FutureReplica {
             dir,
             reader: log.reader(),

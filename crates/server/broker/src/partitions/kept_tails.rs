@@ -9,10 +9,11 @@ use tracing::{info, warn};
 
 use super::Partitions;
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 
 impl Partitions {
     /// Removes the kept tails of all logs in a full directory. Returns their size, or `None` if there are none.
-    pub(super) fn remove_kept_tails(&self, dir: usize) -> Option<u64> {
+    pub(super) fn remove_kept_tails(&self, dir: DirIndex) -> Option<u64> {
         let in_dir = self.open_partitions_where(|hosted| hosted.dir() == dir);
         let bytes = in_dir
             .iter()

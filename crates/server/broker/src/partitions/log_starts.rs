@@ -7,6 +7,7 @@ use milena_replica::AppendFailure;
 use super::Partitions;
 use super::checkpoints::{checkpoint_rows, write_log_starts};
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 
 impl Hosted {
     /// Whether the topic has `flush.messages=1`. This takes the partition's lock.
@@ -32,7 +33,7 @@ impl Hosted {
 
 impl Partitions {
     /// Makes the log start offsets of one directory durable. This waits for the disk.
-    pub(crate) fn write_log_starts_now(&self, index: usize) -> Result<(), Fault> {
+    pub(crate) fn write_log_starts_now(&self, index: DirIndex) -> Result<(), Fault> {
         let dir = self.dirs.get(index);
         milena_disk::run_blocking(|| {
             let _io_guard = dir.health.begin_sync();

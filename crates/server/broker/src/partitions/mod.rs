@@ -34,6 +34,7 @@ use milena_base::TopicIdPartition;
 use milena_disk::ReadLimit;
 use milena_health::Successors;
 
+use crate::dir_index::DirIndex;
 use crate::stripes::{Stripes, stripe_key};
 use crate::view::View;
 use dir_calls::DirCalls;
@@ -119,7 +120,7 @@ impl Partitions {
     }
 
     /// The log directory of a partition whose log is open.
-    pub(crate) fn dir_of(&self, topic: &str, index: i32) -> Option<usize> {
+    pub(crate) fn dir_of(&self, topic: &str, index: i32) -> Option<DirIndex> {
         let id = TopicIdPartition::new(self.view.topic_id(topic)?, index);
         Some(self.hosted_if_open(id)?.dir())
     }

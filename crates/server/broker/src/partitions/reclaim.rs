@@ -18,6 +18,7 @@ use super::Partitions;
 use super::dirs::Dir;
 use super::hosted::Hosted;
 use super::reserve::SpaceUsage;
+use crate::dir_index::DirIndex;
 use crate::view::topics;
 
 /// If the space has not appeared after this time, the file system is synced, which makes Btrfs commit.
@@ -137,7 +138,7 @@ impl Partitions {
     fn reclaim(
         &self,
         droppable_topics: &BTreeSet<Uuid>,
-        index: usize,
+        index: DirIndex,
         reclaimed: &mut ReclaimedSpace,
         now: Now,
     ) -> Result<bool, Fault> {
@@ -160,7 +161,7 @@ impl Partitions {
     fn remove_oldest_segment(
         &self,
         droppable_topics: &BTreeSet<Uuid>,
-        index: usize,
+        index: DirIndex,
         now: Now,
     ) -> Result<Option<u64>, Fault> {
         if let Some(bytes) = self.remove_kept_tails(index) {

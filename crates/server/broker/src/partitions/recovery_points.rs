@@ -8,14 +8,15 @@ use milena_base::{Offset, Plant, TopicPartition, planted};
 use super::Partitions;
 use super::checkpoints::checkpoint_rows;
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 
 /// The log directories in which a truncation has gone below a recovery point.
 #[derive(Default)]
-pub(crate) struct LoweredRecoveryPoints(BTreeSet<usize>);
+pub(crate) struct LoweredRecoveryPoints(BTreeSet<DirIndex>);
 
 impl LoweredRecoveryPoints {
-    pub(crate) fn in_dir(dir: usize) -> LoweredRecoveryPoints {
+    pub(crate) fn in_dir(dir: DirIndex) -> LoweredRecoveryPoints {
         LoweredRecoveryPoints(BTreeSet::from([dir]))
     }
 
@@ -61,7 +62,7 @@ impl Partitions {
 
     /// The recovery points of one directory. Unopened logs stay unopened, because their checkpointed values are still
     /// valid.
-    fn recovery_points(&self, dir: usize) -> BTreeMap<TopicPartition, Offset> {
+    fn recovery_points(&self, dir: DirIndex) -> BTreeMap<TopicPartition, Offset> {
         let mut points = BTreeMap::new();
         for id in self.unopened.in_dir(dir) {
             let hint = self.unopened.with_log_entry(id, |unopened| {

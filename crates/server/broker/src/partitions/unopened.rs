@@ -16,13 +16,14 @@ use tracing::warn;
 use super::Partitions;
 use super::dirs::OpenLog;
 use super::hosted::Hosted;
+use crate::dir_index::DirIndex;
 use crate::view::topic_rules;
 
 /// The data needed to open a partition's log later.
 pub(crate) struct UnopenedLog {
     pub name: TopicPartition,
     /// Index of the log directory that holds it.
-    pub dir: usize,
+    pub dir: DirIndex,
     pub settings: Arc<TopicSettings>,
     pub assignment: Assignment,
     pub registered_at: Now,
@@ -38,7 +39,7 @@ pub(crate) struct UnopenedLogs {
     /// The number of other logs, which the startup is still opening.
     pub preloading: AtomicUsize,
     /// Each has the index of its log directory, which can thus be read while the log is being opened.
-    slots: RwLock<BTreeMap<TopicIdPartition, (usize, UnopenedSlot)>>,
+    slots: RwLock<BTreeMap<TopicIdPartition, (DirIndex, UnopenedSlot)>>,
 }
 
 impl UnopenedLogs {
@@ -70,14 +71,14 @@ impl UnopenedLogs {
 
     /// The partitions in one log directory. Like `all`, it includes logs that a client has opened, until housekeeping
     /// removes them.
-    pub(crate) fn in_dir(&self, dir: usize) -> Vec<TopicIdPartition> {
+    pub(crate) fn in_dir(&self, dir: DirIndex) -> Vec<TopicIdPartition> {
         let slots = self.slots.read().expect("no panic while held");
         let in_dir = slots.iter().filter(|(_, slot)| slot.0 == dir);
         in_dir.map(|(id, _)| *id).collect()
     }
 
     /// The log directory of each log that is not open.
-    pub(crate) fn dirs(&self) -> Vec<usize> {
+    pub(crate) fn dirs(&self) -> Vec<DirIndex> {
         let all = self.all().into_iter();
         all.filter_map(|id| self.with_log_entry(id, |unopened| unopened.dir))
             .collect()
@@ -103,7 +104,7 @@ impl UnopenedLogs {
     }
 
     /// The log directory of a partition in `all`. It does not wait for a log that is being opened.
-    pub(super) fn dir(&self, id: TopicIdPartition) -> Option<usize> {
+    pub(super) fn dir(&self, id: TopicIdPartition) -> Option<DirIndex> {
         let slots = self.slots.read().expect("no panic while held");
         slots.get(&id).map(|(dir, _)| *dir)
     }
@@ -150,7 +151,7 @@ impl Partitions {
     }
 
     /// The partitions that have their log or a future replica in one directory. It opens the logs there, and no others.
-    pub(crate) fn hosted_in(&self, dir: usize) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+    pub(crate) fn hosted_in(&self, dir: DirIndex) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         if self.unopened.has_any() {
             self.parallel_map_in_dir(self.unopened.in_dir(dir), |id| self.open_log_now(id));
         }
@@ -184,7 +185,7 @@ impl Partitions {
         &self,
         id: TopicIdPartition,
         name: &TopicPartition,
-        dir: usize,
+        dir: DirIndex,
         opened: OpenLog,
         settings: &TopicSettings,
     ) -> Hosted {
@@ -206,7 +207,7 @@ impl Partitions {
     }
 
     /// The log directory of a partition that this broker holds.
-    pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
+    pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<DirIndex> {
         // In this order, a log that is opened meanwhile is found.
         let unopened = self.unopened.dir(id);
         let open = self.hosted_if_open(id).map(|hosted| hosted.dir());

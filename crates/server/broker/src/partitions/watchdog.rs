@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::Partitions;
 use super::dirs::Dir;
+use crate::dir_index::DirIndex;
 use crate::events::metadata::{HealthEvent, LifecycleEvent};
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
@@ -38,6 +39,23 @@ pub struct IoWatchdog {
     /// Since when the metadata log has been stalled.
     metadata_stalled_at: Option<Instant>,
     next_review: Instant,
+}
+
+/// A disk that can hang.
+#[derive(Clone, Copy)]
+enum WatchedDisk {
+    LogDir(DirIndex),
+    MetadataLog,
+}
+
+impl WatchedDisk {
+    /// Whether a hang of this disk affects the partitions in a directory. All of them depend on the metadata log.
+    fn affects(self, dir: DirIndex) -> bool {
+        match self {
+            WatchedDisk::LogDir(index) => index == dir,
+            WatchedDisk::MetadataLog => true,
+        }
+    }
 }
 
 /// What giving up a disk would mean for its partitions.
@@ -69,7 +87,7 @@ impl IoWatchdog {
         let now = now.mono;
         let was_paused = self.pauses.observe(now);
         self.pauses.expect(now + WATCHDOG_INTERVAL_MAX);
-        for index in 0..self.dirs.len() {
+        for index in self.partitions.dirs.indexes() {
             self.observe_dir(index, was_paused, now, out);
         }
         self.observe_metadata_log(was_paused, now, out);
@@ -89,7 +107,7 @@ impl IoWatchdog {
         !self.dirs.iter().all(Directory::is_idle)
     }
 
-    fn observe_dir(&mut self, index: usize, was_paused: bool, now: Instant, out: &mut Outbox) {
+    fn observe_dir(&mut self, index: DirIndex, was_paused: bool, now: Instant, out: &mut Outbox) {
         let dir = self.partitions.dirs.get(index);
         let state = self.dirs[index].observe(dir.health.sample(), was_paused, now);
         let previous = dir.health.publish(&self.dirs[index], state, now);
@@ -131,8 +149,8 @@ impl IoWatchdog {
             .map_or(Duration::ZERO, |at| now.since(at) + STALLED_AFTER)
     }
 
-    fn online_dirs(&self) -> impl Iterator<Item = (usize, &Directory)> {
-        let dirs = self.dirs.iter().enumerate();
+    fn online_dirs(&self) -> impl Iterator<Item = (DirIndex, &Directory)> {
+        let dirs = self.partitions.dirs.indexes().zip(&self.dirs);
         dirs.filter(|(index, _)| !self.partitions.dirs.get(*index).is_offline())
     }
 
@@ -147,22 +165,22 @@ impl IoWatchdog {
         (self.metadata_blocked_for(now) >= HUNG_AFTER).then_some(Hang::MetadataLog)
     }
 
-    /// Looks for successors for each disk that has been blocked for long. `None` stands for the metadata log.
+    /// Looks for successors for each disk that has been blocked for long.
     fn review(&mut self, now: Instant, out: &mut Outbox) {
         let dirs = self
             .online_dirs()
-            .map(|(index, dir)| (Some(index), dir.blocked_for(now)));
-        let disks = dirs.chain([(None, self.metadata_blocked_for(now))]);
+            .map(|(index, dir)| (WatchedDisk::LogDir(index), dir.blocked_for(now)));
+        let disks = dirs.chain([(WatchedDisk::MetadataLog, self.metadata_blocked_for(now))]);
         let blocked: Vec<_> = disks.filter(|(_, time)| *time >= INQUIRY_AFTER).collect();
         if blocked.is_empty() || self.partitions.view.status.read(|it| it.has_resigned()) {
             return;
         }
         self.next_review = now + REVIEW_INTERVAL;
         let mut followers = BTreeSet::new();
-        for (index, blocked_for) in blocked {
-            let prospects = self.prospects(index, now);
+        for (disk, blocked_for) in blocked {
+            let prospects = self.prospects(disk, now);
             if blocked_for >= FAILOVER_AFTER && prospects.has_successor {
-                self.fail_over(index, &prospects, out);
+                self.fail_over(disk, &prospects, out);
             }
             followers.extend(prospects.followers);
         }
@@ -171,13 +189,13 @@ impl IoWatchdog {
         }
     }
 
-    /// Examines the partitions in one directory, or all of them.
-    fn prospects(&self, dir: Option<usize>, now: Instant) -> Prospects {
+    /// Examines the partitions that depend on a disk.
+    fn prospects(&self, disk: WatchedDisk, now: Instant) -> Prospects {
         let image = self.partitions.view.image();
         let node = self.partitions.view.node();
         let affected = self
             .partitions
-            .open_partitions_where(|it| dir.is_none_or(|dir| it.dir() == dir));
+            .open_partitions_where(|hosted| disk.affects(hosted.dir()));
         let successors = self.partitions.successors();
         let mut prospects = Prospects::default();
         for (id, hosted) in affected {
@@ -199,19 +217,21 @@ impl IoWatchdog {
     }
 
     /// Fencing ends with the hang. It affects all partitions, so it needs successors for those that still work.
-    fn fail_over(&self, index: Option<usize>, prospects: &Prospects, out: &mut Outbox) {
+    fn fail_over(&self, disk: WatchedDisk, prospects: &Prospects, out: &mut Outbox) {
         let dirs = &self.partitions.dirs;
         let is_responsive = |dir: &Dir| !dir.is_offline() && !dir.health.is_stalled();
-        match index {
-            Some(_) if !dirs.all().iter().any(is_responsive) => self.resign(Hang::Directories, out),
+        match disk {
+            WatchedDisk::LogDir(_) if !dirs.all().iter().any(is_responsive) => {
+                self.resign(Hang::Directories, out)
+            }
             _ if prospects.lacks_successors => {}
-            Some(_) if prospects.needs_replica => {}
-            Some(index) => {
+            WatchedDisk::LogDir(_) if prospects.needs_replica => {}
+            WatchedDisk::LogDir(index) => {
                 let error = std::io::ErrorKind::TimedOut.into();
                 let fault = Fault::new(dirs.get(index).log_dir.path(), error);
                 self.partitions.take_offline(&fault, out);
             }
-            None => self.resign(Hang::MetadataLog, out),
+            WatchedDisk::MetadataLog => self.resign(Hang::MetadataLog, out),
         }
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use milena_base::Now;
 
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -11,7 +12,7 @@ use crate::events::task::RemoteTask;
 
 /// Calls `callback` with the result of `work`. `dir` is the log directory that `callback` may read.
 pub(crate) fn spawn<T: Send + 'static>(
-    dir: usize,
+    dir: DirIndex,
     work: impl Future<Output = T> + Send + 'static,
     callback: impl FnOnce(T, Now, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
@@ -25,7 +26,7 @@ pub(crate) fn spawn<T: Send + 'static>(
 }
 
 struct Continuation<F> {
-    dir: usize,
+    dir: DirIndex,
     callback: F,
 }
 
@@ -36,7 +37,7 @@ impl<F> fmt::Debug for Continuation<F> {
 }
 
 impl<F: FnOnce(Now, &mut Outbox) + Send> Deferred for Continuation<F> {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.dir)
     }
 

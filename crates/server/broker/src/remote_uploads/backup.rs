@@ -19,6 +19,7 @@ use super::health::BackupReporter;
 use crate::broker::Broker;
 use crate::counters::backup::BackupState;
 use crate::counters::tiering::TieringActivity;
+use crate::dir_index::DirIndex;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::maintenance::HousekeepingTask;
@@ -133,7 +134,7 @@ impl Host for BackupHost {
             .current()
             .millis(keys::LOG_SEGMENT_DELETE_DELAY_MS);
         let removal = HousekeepingTask::RemoveDir {
-            dir: log.dir,
+            dir: DirIndex(log.dir),
             path: log.path.clone(),
             due_at: self.storage.runtime().now().mono + delay,
         };

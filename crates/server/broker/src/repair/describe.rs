@@ -11,7 +11,7 @@ use crate::partitions::Partitions;
 /// Returns a row for each kept folder, and one for each unfinished repair that has none.
 pub(crate) fn describe_repairs(partitions: &Partitions) -> Vec<ReplicaRepair> {
     // The folders are read first, because a repair is reported as fetching before its folder is renamed.
-    let dirs = 0..partitions.dirs.all().len();
+    let dirs = partitions.dirs.indexes();
     let folders: Vec<_> = dirs
         .flat_map(|dir| kept_folders::existing_in(partitions, dir))
         .collect();

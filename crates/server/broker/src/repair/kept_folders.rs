@@ -14,6 +14,7 @@ use tracing::warn;
 
 use crate::broker::Broker;
 use crate::counters::repairs::KeptFolder;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::MovesEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
@@ -64,7 +65,12 @@ pub(crate) fn set_aside(broker: &Broker, damaged: &Hosted, random: u64, out: &mu
 }
 
 /// Remembers a stray that was found at startup, if a repair has kept it and its topic still exists.
-pub(crate) fn recognize(partitions: &Partitions, image: &Image, dir: usize, stray: PartitionDir) {
+pub(crate) fn recognize(
+    partitions: &Partitions,
+    image: &Image,
+    dir: DirIndex,
+    stray: PartitionDir,
+) {
     if let Some(topic_id) = repaired_topic(image, &stray) {
         let id = TopicIdPartition::new(topic_id, stray.partition.partition);
         let path = stray.path;
@@ -97,7 +103,7 @@ fn remember(partitions: &Partitions, folder: KeptFolder) {
 
 /// The kept folders in one log directory. Those that the operator has deleted are forgotten, and so are those of
 /// deleted topics, which become ordinary strays.
-pub(crate) fn existing_in(partitions: &Partitions, dir: usize) -> Vec<KeptFolder> {
+pub(crate) fn existing_in(partitions: &Partitions, dir: DirIndex) -> Vec<KeptFolder> {
     let image = partitions.view.image();
     let counts = &partitions.view.counts.repairs;
     let known = counts.lock().kept_folders.clone();

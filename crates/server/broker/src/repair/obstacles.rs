@@ -12,6 +12,7 @@ use milena_metadata::{Image, Partition as Assigned};
 
 use super::kept_folders;
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
@@ -149,7 +150,7 @@ pub(super) enum DiskCheck {
 }
 
 impl DiskCheck {
-    pub fn new(broker: &Broker, dir: usize, out: &mut Outbox) -> DiskCheck {
+    pub fn new(broker: &Broker, dir: DirIndex, out: &mut Outbox) -> DiskCheck {
         let shared = broker.clone();
         let measure = move |_: &mut Outbox| DiskCheck::measure(&shared, dir);
         let measured = broker
@@ -160,7 +161,7 @@ impl DiskCheck {
             .unwrap_or(DiskCheck::Unusable(Obstacle::UnavailableDirectory))
     }
 
-    fn measure(broker: &Broker, index: usize) -> Option<DiskCheck> {
+    fn measure(broker: &Broker, index: DirIndex) -> Option<DiskCheck> {
         let dirs = &broker.partitions.dirs;
         let dir = dirs.get(index);
         if dir.is_offline() {
@@ -193,7 +194,7 @@ impl DiskCheck {
 }
 
 /// Counts the damaged copies in a directory, kept or in use, that had replaced an earlier one.
-fn count_relapses(broker: &Broker, dir: usize) -> usize {
+fn count_relapses(broker: &Broker, dir: DirIndex) -> usize {
     let folders = kept_folders::existing_in(&broker.partitions, dir);
     let repaired: BTreeSet<_> = folders.iter().map(|folder| folder.id).collect();
     let in_dir = repaired

@@ -15,6 +15,7 @@ use super::RepairEffect;
 use super::obstacles::{Obstacle, check_cluster, is_withdrawn};
 use crate::broker::Broker;
 use crate::counters::repairs::{RepairState, RepairStatus};
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
@@ -54,7 +55,7 @@ pub(super) struct Repair {
     pub id: TopicIdPartition,
     pub name: TopicPartition,
     /// The log directory of the damaged copy.
-    dir: usize,
+    dir: DirIndex,
     phase: Phase,
     /// The partition epoch and the time of the last request to withdraw.
     last_request: Option<(i32, Instant)>,

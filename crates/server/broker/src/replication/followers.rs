@@ -167,6 +167,7 @@ impl Mailbox for Followers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dir_index::DirIndex;
     use milena_base::Uuid;
 
     const ID: TopicIdPartition = TopicIdPartition {
@@ -181,7 +182,7 @@ mod tests {
             id: ID,
             leader,
             in_sync,
-            dir: 0,
+            dir: DirIndex::FIRST,
         }
     }
 

@@ -15,6 +15,7 @@ use milena_share::{Backlog, RecordCount, SharePartition};
 use super::Shares;
 use super::batches::timestamp_at;
 use super::leader::{load_deliveries, readable_end_offset, remote_start_lookup};
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -119,7 +120,7 @@ impl fmt::Debug for StoredBacklogTask {
 }
 
 impl Deferred for StoredBacklogTask {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.hosted.dir())
     }
 

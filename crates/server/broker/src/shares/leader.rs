@@ -24,6 +24,7 @@ use super::ack_result::AckResult;
 use super::dead_letters::DeadLetterWrite;
 use super::group_rules::{GroupRules, GroupRulesCache};
 use super::waiting_fetch::WaitingFetch;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -140,7 +141,7 @@ impl fmt::Debug for LeaderTask {
 }
 
 impl Deferred for LeaderTask {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.leader.hosted.dir())
     }
 

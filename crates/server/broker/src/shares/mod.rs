@@ -19,6 +19,7 @@ use milena_config::keys;
 use milena_protocol::Str;
 use milena_share::{Acknowledgement, SharePartition};
 
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
@@ -231,8 +232,8 @@ impl std::fmt::Debug for CloseSessionsTask {
 }
 
 impl Deferred for CloseSessionsTask {
-    fn dir(&self) -> Option<usize> {
-        Some(0)
+    fn dir(&self) -> Option<DirIndex> {
+        Some(DirIndex::FIRST)
     }
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {

@@ -12,6 +12,7 @@ use milena_share::{AcquireRequest, Acquired, Acquisition};
 use super::batches::{not_before_times, scan_batches};
 use super::group_rules::GroupRules;
 use super::leader::{ShareLeader, readable_end_offset};
+use crate::dir_index::DirIndex;
 use crate::events::caller::Caller;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -93,7 +94,7 @@ impl std::fmt::Debug for ExpiredFetchTask {
 }
 
 impl Deferred for ExpiredFetchTask {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         self.0.leaders.first().map(|leader| leader.hosted.dir())
     }
 
@@ -366,8 +367,10 @@ impl WaitingFetch {
             };
             match self.acquire_from(permit, leader, remaining, bytes, now, out) {
                 Ok(Some((mut fetched, count))) => {
-                    fetched.slice.dir =
-                        fetched.remote.is_none().then(|| leader.hosted.dir() as u16);
+                    fetched.slice.dir = fetched
+                        .remote
+                        .is_none()
+                        .then(|| leader.hosted.dir().for_slice());
                     records += count;
                     bytes += fetched.slice.length as usize;
                     result.slices.push(fetched);

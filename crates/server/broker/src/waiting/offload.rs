@@ -10,6 +10,7 @@ use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceRe
 use milena_protocol::{ApiKey, Message, ProduceRequest, ProduceResponse};
 
 use super::Waiting;
+use crate::dir_index::DirIndex;
 use crate::events::caller::Caller;
 use crate::events::reply::Reply;
 use crate::partitions::Partitions;
@@ -25,9 +26,9 @@ const INLINE_ACLS_MAX: usize = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OffloadQueue {
     /// The queue of a log directory, by its index in `log.dirs`.
-    Directory(usize),
+    Directory(DirIndex),
     /// The queue of the fetches that need an index or a batch header from the device of a log directory.
-    Reads(usize),
+    Reads(DirIndex),
     /// The queue of one API's requests whose responses grow with the cluster.
     Large(ApiKey),
     /// The queue of requests that no longer wait for a directory, because their partitions have other leaders.
@@ -155,9 +156,9 @@ impl Waiting {
     }
 
     /// The directory that a produce would wait for.
-    fn slow_dir(&self, incoming: &IncomingRequest) -> Option<usize> {
+    fn slow_dir(&self, incoming: &IncomingRequest) -> Option<DirIndex> {
         let request = ProduceRequest::from_bytes(incoming.body.clone(), incoming.version).ok()?;
-        let is_slow = |dir: &usize| {
+        let is_slow = |dir: &DirIndex| {
             let dir = self.partitions.dirs.get(*dir);
             dir.health.is_slow() && !dir.is_offline()
         };

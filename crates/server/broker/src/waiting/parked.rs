@@ -11,6 +11,7 @@ use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 
 use super::Waiting;
 use super::waiters::Watchable;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Action;
 pub(crate) use crate::events::reply::WaiterId;
 use crate::events::reply::{ConnectionId, DeviceRead, Outbox, Reply, ReplyTo};
@@ -47,7 +48,7 @@ pub(crate) trait Parked: Send + Sync {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox);
 
     /// Runs after [`ParkedSlot::queue_read`], on a thread that may wait for this log directory.
-    fn read_from_device(&self, _: &ParkedSlot<'_>, _dir: usize, _: Instant, _: &mut Outbox) {}
+    fn read_from_device(&self, _: &ParkedSlot<'_>, _dir: DirIndex, _: Instant, _: &mut Outbox) {}
 
     /// Whether one of its events may have occurred between its last check and the moment when it was parked.
     fn may_have_missed_event(&self, _waiting: &Waiting) -> bool {
@@ -131,7 +132,7 @@ impl<'a> ParkedSlot<'a> {
     }
 
     /// Adds the request to the read queue of a log directory. It stays parked.
-    pub fn queue_read(&self, dir: usize, out: &mut Outbox) {
+    pub fn queue_read(&self, dir: DirIndex, out: &mut Outbox) {
         let waiter = self.id;
         out.post(Action::DeviceRead(DeviceRead { dir, waiter }));
     }

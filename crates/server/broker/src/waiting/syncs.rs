@@ -12,6 +12,7 @@ use milena_replica::{CompletedSync, PreparedSync, SyncProgress};
 
 use super::Waiting;
 use super::parked::{Parked, ParkedSlot, WatchKey};
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -35,7 +36,7 @@ pub struct LogSync<Stage = ()> {
 
 impl LogSync {
     /// The index of the partition's directory in `log.dirs`.
-    pub fn dir(&self) -> usize {
+    pub fn dir(&self) -> DirIndex {
         self.hosted.dir()
     }
 

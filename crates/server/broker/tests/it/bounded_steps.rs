@@ -9,6 +9,7 @@ use milena_broker::mailbox::{Action, CoordinatorEvent, DirJob, HousekeepingTask,
 use milena_broker::monitoring::metrics::liveness;
 use milena_broker::monitoring::{DiskUse, STUCK_AFTER, WorkLabel};
 use milena_broker::requests::OffloadQueue;
+use milena_broker::storage::DirIndex;
 use milena_coordinator::partition_for;
 use milena_disk::{Op, SimDisk};
 use milena_protocol::*;
@@ -65,7 +66,7 @@ fn log_starts(node: &TestNode, topic: &str) -> Vec<(usize, i64)> {
     let all = node.parts.broker.partitions.all_open().into_iter();
     let all = all.filter(|(_, hosted)| hosted.partition.name.topic == topic);
     let mut starts =
-        Vec::from_iter(all.map(|(_, it)| (it.dir(), it.partition.reader().log_start().0)));
+        Vec::from_iter(all.map(|(_, it)| (it.dir().0, it.partition.reader().log_start().0)));
     starts.sort();
     starts
 }
@@ -75,7 +76,12 @@ fn retention_and_checkpoints_continue_beside_a_directory_that_hangs() {
     let disk = SimDisk::new(1);
     let mut node = start(&disk, "/one,/other", RETENTION_CONFIG);
     create_topic_with(&mut node, "t", 2, "retention.ms", "1000");
-    node.holds = |action| matches!(action, Action::Housekeeping(HousekeepingTask::Run(_, 0)));
+    node.holds = |action| {
+        matches!(
+            action,
+            Action::Housekeeping(HousekeepingTask::Run(_, DirIndex(0)))
+        )
+    };
     (0..2).for_each(|index| produce(&mut node, "t", index));
     node.advance_ms(10_000);
     assert_eq!(log_starts(&node, "t"), [(0, 0), (1, 1)]);
@@ -135,7 +141,7 @@ fn a_checkpoint_counts_as_a_sync_which_does_not_make_its_directory_slow() {
             .broker
             .partitions
             .dirs
-            .get(0)
+            .get(DirIndex(0))
             .health
             .completed_syncs()
     };
@@ -269,7 +275,7 @@ fn a_stuck_thread_is_reported_but_needs_a_restart_only_if_no_disk_may_be_the_cau
     let _groups = hang("groups", DiskUse::None);
     assert_eq!(state(began + Duration::from_secs(29)), (0, false));
     assert_eq!(state(began + STUCK_AFTER), (1, true));
-    let housekeeping = hang("housekeeping-1", DiskUse::Directory(0));
+    let housekeeping = hang("housekeeping-1", DiskUse::Directory(DirIndex(0)));
     assert_eq!(state(began + STUCK_AFTER), (2, false));
     housekeeping.end_step(began);
     housekeeping.on_queued(began);

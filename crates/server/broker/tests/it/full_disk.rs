@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Offset};
+use milena_broker::storage::DirIndex;
 use milena_disk::{Disk, File, Op, OpenMode, SimDisk};
 use milena_log::RemovedRecords;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -458,7 +459,11 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
         );
         node.advance_ms(61_000);
         let partitions = &node.parts.broker.partitions;
-        assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");
+        assert_eq!(
+            partitions.dirs.get(DirIndex(1)).is_offline(),
+            is_offline,
+            "{op:?}"
+        );
         partitions.close(node.now);
         assert!(!is_marked_clean(&sim, "/second"), "{op:?}");
     }
@@ -510,7 +515,7 @@ fn a_sync_that_fails_during_recovery_is_not_repeated() {
     }
     let node = node_with_two_dirs(&sim);
     let partitions = &node.parts.broker.partitions;
-    assert!(partitions.dirs.get(1).is_offline());
+    assert!(partitions.dirs.get(DirIndex(1)).is_offline());
     partitions.close(node.now);
     assert!(is_marked_clean(&sim, "/first") && !is_marked_clean(&sim, "/second"));
 }

@@ -10,7 +10,7 @@ use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_broker::requests::ConnectionId;
-use milena_broker::storage::{IoWatchdog, LogSync};
+use milena_broker::storage::{DirIndex, IoWatchdog, LogSync};
 use milena_disk::{Op, SimDisk};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::offset_commit_request::{
@@ -210,7 +210,15 @@ fn a_produce_fails_if_its_topic_is_deleted_during_the_sync() {
     finish_sync(&mut node, prepared.run());
     let error = result(&mut node, request);
     assert_eq!(error, Some(ErrorCode::NotLeaderOrFollower));
-    assert!(!node.parts.broker.partitions.dirs.get(0).is_offline());
+    assert!(
+        !node
+            .parts
+            .broker
+            .partitions
+            .dirs
+            .get(DirIndex(0))
+            .is_offline()
+    );
 }
 
 fn offset_commit(committed_offset: i64) -> OffsetCommitRequest {
@@ -336,7 +344,7 @@ fn a_follower_continues_without_a_partition_whose_sync_is_slow() {
 fn a_follower_whose_sync_hangs_still_appends_the_records_of_other_topics() {
     let (mut node, _) = start("", &[OTHER_BROKER, 1]);
     let partitions = node.parts.broker.partitions.clone();
-    let health = &partitions.dirs.get(0).health;
+    let health = &partitions.dirs.get(DirIndex(0)).health;
     let (mut watchdog, _hanging) = (IoWatchdog::new(partitions.clone()), health.begin_sync());
     for _ in 0..6 {
         node.advance_ms(500);

@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use milena_broker::mailbox::{Mailbox, Outbox};
 use milena_broker::monitoring::DiskUse;
 use milena_broker::peers::PeerChannel;
-use milena_broker::storage::{DiskThreads, DiskWork, Hosted, IoWatchdog, Partitions};
+use milena_broker::storage::{DirIndex, DiskThreads, DiskWork, Hosted, IoWatchdog, Partitions};
 use milena_disk::SimDisk;
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -35,7 +35,7 @@ struct HangingThreads {
 
 impl DiskThreads for HangingThreads {
     fn run(&self, work: DiskWork) -> Option<Outbox> {
-        let hung_dir = self.hung_dir.load(Ordering::Relaxed);
+        let hung_dir = DirIndex(self.hung_dir.load(Ordering::Relaxed));
         let calls = self.partitions.upgrade().unwrap().dirs_of_running_calls();
         let calls = calls.iter().filter(|dirs| dirs.contains(&hung_dir));
         if calls.count() > self.held.lock().unwrap().len() {
@@ -86,11 +86,11 @@ fn replicas(node: &TestNode, topic: &str) -> Vec<Arc<Hosted>> {
     Vec::from_iter(all.filter(|hosted| hosted.partition.name.topic == topic))
 }
 
-/// The directory of each replica that leads.
+/// The position in `DIRS` of each replica that leads.
 fn leader_dirs(node: &TestNode, topic: &str) -> Vec<usize> {
     let leaders = replicas(node, topic).into_iter();
     let leaders = leaders.filter(|hosted| hosted.partition.role().is_leader);
-    leaders.map(|hosted| hosted.dir()).collect()
+    leaders.map(|hosted| hosted.dir().0).collect()
 }
 
 fn move_replica(node: &mut TestNode, index: i32, dir: usize) -> i16 {
@@ -172,7 +172,7 @@ fn a_late_removal_never_takes_the_files_of_a_recreated_topic() {
     node.advance_ms(2000);
     assert_eq!(leader_dirs(&node, TOPIC), [0; 4]);
     let dirs = &node.parts.broker.partitions.dirs;
-    let current = [0, 1].map(|dir| {
+    let current = [DirIndex(0), DirIndex(1)].map(|dir| {
         let found = dirs.get(dir).log_dir.partitions().unwrap().into_iter();
         found
             .filter(|it| it.path.ends_with(it.partition.to_string()))
@@ -208,7 +208,7 @@ fn a_move_completes_beside_one_that_hangs() {
 fn a_follower_is_fetched_by_the_thread_of_its_directory_also_after_a_move() {
     let (mut node, _) = start(2, LONG_SESSION_CONFIG);
     let uses = Vec::from_iter(node.parts.followers.shards.iter().map(Mailbox::disk_use));
-    assert_eq!(uses, [0, 1].map(DiskUse::Directory));
+    assert_eq!(uses, [DirIndex(0), DirIndex(1)].map(DiskUse::Directory));
     register_other_broker(&mut node, true);
     create_topic_on(&mut node, TOPIC, 1, &[OTHER_BROKER, 1]);
     for dir in [0, 1, 0] {
@@ -241,7 +241,7 @@ fn a_cleaning_that_hangs_does_not_count_against_the_limit() {
     hung.tick(now, &mut Outbox::default());
     let partitions = node.parts.broker.partitions.clone();
     let mut watchdog = IoWatchdog::new(partitions.clone());
-    let _io_guard = partitions.dirs.get(0).health.begin_io();
+    let _io_guard = partitions.dirs.get(DirIndex(0)).health.begin_io();
     let mut is_cleaned_within = |millis| {
         for _ in 0..millis / 10 {
             now.mono += std::time::Duration::from_millis(10);

@@ -10,7 +10,7 @@ use milena_base::{BrokerId, ErrorCode, Offset, Timestamp};
 use milena_broker::mailbox::{Action, LifecycleEvent, Outbox};
 use milena_broker::monitoring::metrics::readiness;
 use milena_broker::requests::Reply;
-use milena_broker::storage::{Hosted, IoWatchdog};
+use milena_broker::storage::{DirIndex, Hosted, IoWatchdog};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -153,7 +153,7 @@ fn a_leader_whose_sync_hangs_rejects_records_once_it_has_requested_fencing() {
         create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
         let partitions = node.parts.broker.partitions.clone();
         let watchdog = &mut IoWatchdog::new(partitions.clone());
-        let hanging = partitions.dirs.get(0).health.begin_sync();
+        let hanging = partitions.dirs.get(DirIndex(0)).health.begin_sync();
         assert!(!requests_fencing(&watch(&mut node, watchdog, 29)));
         assert!(hosted(&node, TOPIC).partition.role().is_leader);
         let fencing = watch(&mut node, watchdog, 2);
@@ -206,7 +206,7 @@ fn a_directory_that_hangs_is_given_up_only_if_all_its_partitions_have_healthy_su
 fn slow_reads_that_complete_do_not_hide_a_sync_that_hangs() {
     let node = start(&SimDisk::new(1), LONG_SESSION_CONFIG);
     let partitions = node.parts.broker.partitions.clone();
-    let health = &partitions.dirs.get(0).health;
+    let health = &partitions.dirs.get(DirIndex(0)).health;
     let mut watchdog = IoWatchdog::new(partitions.clone());
     let hanging = health.begin_sync();
     // No mailbox runs, so no other sync completes.
@@ -228,7 +228,7 @@ fn a_broker_whose_only_disk_hangs_is_not_ready() {
     register_other_broker(&mut node, true);
     let broker = node.parts.broker.clone();
     let watchdog = &mut IoWatchdog::new(broker.partitions.clone());
-    let blocked_append = broker.partitions.dirs.get(0).health.begin_io();
+    let blocked_append = broker.partitions.dirs.get(DirIndex(0)).health.begin_io();
     watch(&mut node, watchdog, 4);
     assert_eq!(readiness(&broker, true), Ok(()));
     watch(&mut node, watchdog, 2);
@@ -246,7 +246,7 @@ fn a_leader_whose_sync_hangs_still_replicates_new_records() {
     create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     produce(&mut node, "k", None);
     let partitions = node.parts.broker.partitions.clone();
-    let health = &partitions.dirs.get(0).health;
+    let health = &partitions.dirs.get(DirIndex(0)).health;
     let (watchdog, _hanging) = (
         &mut IoWatchdog::new(partitions.clone()),
         health.begin_sync(),
@@ -302,7 +302,7 @@ fn a_broker_that_cannot_learn_of_its_fencing_sends_its_clients_away() {
     create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
     let (partitions, began) = (node.parts.broker.partitions.clone(), node.now.mono);
     let watchdog = &mut IoWatchdog::new(partitions.clone());
-    let _hanging = partitions.dirs.get(0).health.begin_sync();
+    let _hanging = partitions.dirs.get(DirIndex(0)).health.begin_sync();
     let are_closed = |node: &mut TestNode| {
         let connection = node.connect();
         let outboxes = [

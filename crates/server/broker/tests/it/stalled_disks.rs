@@ -7,7 +7,7 @@ use milena_base::{Prng, Timestamp};
 use milena_broker::mailbox::Outbox;
 use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::storage::IoWatchdog;
+use milena_broker::storage::{DirIndex, IoWatchdog};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{FormatRequest, format};
@@ -44,7 +44,10 @@ fn node() -> Parts {
 #[test]
 fn an_unresponsive_directory_is_avoided_until_it_responds() {
     let broker = node().broker;
-    let (first, other) = (broker.partitions.dirs.get(0), broker.partitions.dirs.get(1));
+    let (first, other) = (
+        broker.partitions.dirs.get(DirIndex(0)),
+        broker.partitions.dirs.get(DirIndex(1)),
+    );
     let mut watchdog = IoWatchdog::new(broker.partitions.clone());
     let mut check = |millis| watchdog.check(at(millis), &mut Outbox::default());
     check(0);
@@ -68,7 +71,7 @@ fn an_unresponsive_directory_is_avoided_until_it_responds() {
 #[test]
 fn a_hanging_sync_is_noticed_although_appends_complete() {
     let broker = node().broker;
-    let health = &broker.partitions.dirs.get(0).health;
+    let health = &broker.partitions.dirs.get(DirIndex(0)).health;
     let mut watchdog = IoWatchdog::new(broker.partitions.clone());
     let mut append_and_check = |millis| {
         drop(health.begin_io());
@@ -86,7 +89,7 @@ fn a_hanging_sync_is_noticed_although_appends_complete() {
 #[test]
 fn a_process_pause_is_not_attributed_to_a_device() {
     let broker = node().broker;
-    let first = broker.partitions.dirs.get(0);
+    let first = broker.partitions.dirs.get(DirIndex(0));
     let mut watchdog = IoWatchdog::new(broker.partitions.clone());
     let mut check = |millis| watchdog.check(at(millis), &mut Outbox::default());
     check(0);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use milena_base::Timestamp;
 use milena_broker::requests::{ConnectionId, Reply};
+use milena_broker::storage::DirIndex;
 use milena_connection::FramePart;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -217,7 +218,7 @@ fn with_slow_directory<T>(node: &mut TestNode, meanwhile: impl FnOnce(&mut TestN
         watchdog.check(node.now, &mut out);
         node.run_outbox(out);
     };
-    let io_guard = partitions.dirs.get(0).health.begin_io();
+    let io_guard = partitions.dirs.get(DirIndex(0)).health.begin_io();
     (0..3).for_each(|_| check(node));
     let result = meanwhile(node);
     drop(io_guard);

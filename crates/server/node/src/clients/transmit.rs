@@ -19,6 +19,7 @@ use std::os::fd::AsFd;
 use std::sync::Once;
 
 use bytes::{Buf, Bytes};
+use milena_broker::storage::DirIndex;
 use milena_connection::{Frame, FramePart};
 use milena_disk::{FileSlice, ReadLimit, ReadSlot, without_blocking};
 use tokio::io::Interest;
@@ -55,7 +56,7 @@ pub enum WriteOutcome {
     /// The next bytes are not in the page cache: another thread has to read them before the next write.
     NotCached(FileSlice),
     /// The next bytes may need the device of this log directory, and too many threads wait for it already.
-    DirectoryBusy(usize),
+    DirectoryBusy(DirIndex),
 }
 
 /// Runs `read`, and then checks that the slice was not truncated. If the read would block, it takes a slot of the
@@ -86,7 +87,7 @@ fn try_begin_read<'a>(slice: &FileSlice, limit: &'a ReadLimit) -> Option<ReadSlo
 }
 
 fn busy_directory(slice: &FileSlice) -> WriteOutcome {
-    WriteOutcome::DirectoryBusy(slice.dir.map_or(0, usize::from))
+    WriteOutcome::DirectoryBusy(DirIndex::of_slice(slice))
 }
 
 /// Replaces the parts of a small frame with one buffer, if its file slices can be read without waiting for a device.

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use milena_broker::storage::DirIndex;
 use milena_disk::{FileSlice, ReadLimit};
 use milena_http_client::run_on_thread;
 use tokio::sync::Semaphore;
@@ -45,8 +46,8 @@ impl ColdReads {
 }
 
 pub async fn read_into_cache(node: Arc<NodeContext>, slice: FileSlice) -> io::Result<()> {
-    let dir = slice.dir.map_or(0, usize::from);
-    let permits = node.cold_reads.get(dir).map(|it| it.permits_for(&slice));
+    let dir = DirIndex::of_slice(&slice);
+    let permits = node.cold_reads.get(dir.0).map(|it| it.permits_for(&slice));
     let permits = permits.ok_or_else(|| io::Error::other("there is no log directory"))?;
     let permit = permits.acquire_owned().await.map_err(io::Error::other)?;
     let reading = run_on_thread(move || {
@@ -61,7 +62,7 @@ pub async fn read_into_cache(node: Arc<NodeContext>, slice: FileSlice) -> io::Re
 
 /// Waits before a network thread tries again to read from a busy directory. Fails if that has gone offline, so that the
 /// client reconnects and finds the new leader.
-pub async fn wait_for_read_slot(node: Arc<NodeContext>, dir: usize) -> io::Result<()> {
+pub async fn wait_for_read_slot(node: Arc<NodeContext>, dir: DirIndex) -> io::Result<()> {
     let partitions = &node.broker.partitions;
     if partitions.dirs.get(dir).is_offline() {
         return Err(io::Error::other(

@@ -28,7 +28,7 @@ use milena_broker::requests::{
     Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo, reject_queued_produce,
 };
 use milena_broker::settings::ListenerKind;
-use milena_broker::storage::RemoteTask;
+use milena_broker::storage::{DirIndex, RemoteTask};
 use milena_connection::{Connection, IncomingRequest, Limits, LinkOptions, Login, PeerVersions};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
@@ -345,7 +345,7 @@ impl NodeContext {
             action @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(action),
             Action::Deferred(work) => {
                 // An append to a partition that is not hosted here fails immediately.
-                let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
+                let queue_id = OffloadQueue::Directory(work.dir().unwrap_or(DirIndex::FIRST));
                 self.offload(queue_id, OffloadedWork::Deferred(work));
             }
             Action::DeviceRead(read) => {
@@ -440,7 +440,7 @@ impl NodeContext {
             return;
         };
         let bytes_max = pool_bytes / 4 / (dirs.len() - 1);
-        for index in (0..dirs.len()).filter(|index| dirs[*index].health.is_stalled()) {
+        for index in self.broker.partitions.dirs.stalled_dirs() {
             for (caller, incoming) in self
                 .offload
                 .take_excess(OffloadQueue::Directory(index), bytes_max)
@@ -453,8 +453,7 @@ impl NodeContext {
     /// Moves the requests whose partitions have other leaders out of the queues of unresponsive directories, so that
     /// their clients are sent on.
     pub fn release_queued_requests(&self) {
-        let dirs = self.broker.partitions.dirs.all();
-        for index in (0..dirs.len()).filter(|index| dirs[*index].health.is_stalled()) {
+        for index in self.broker.partitions.dirs.stalled_dirs() {
             let queue_id = OffloadQueue::Directory(index);
             let is_released = |caller: &Caller, incoming: &IncomingRequest| {
                 self.broker.waiting.offload_queue(caller, incoming) != Some(queue_id)

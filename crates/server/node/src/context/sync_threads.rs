@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use milena_base::TopicIdPartition;
 use milena_broker::mailbox::{Action, Outbox};
 use milena_broker::monitoring::{DiskUse, WorkLabel};
-use milena_broker::storage::LogSync;
+use milena_broker::storage::{DirIndex, LogSync};
 
 use super::NodeContext;
 use crate::os::{platform, thread};
@@ -131,8 +131,9 @@ impl NodeContext {
     /// Starts the threads that could not be started earlier. Fails the queued syncs of an offline directory, because
     /// its threads may be blocked forever.
     pub fn check_sync_queues(&self) {
-        for (dir, pool) in self.sync_threads.pools.iter().enumerate() {
-            if self.broker.partitions.dirs.get(dir).is_offline() {
+        let dirs = &self.broker.partitions.dirs;
+        for (dir, pool) in dirs.indexes().zip(&self.sync_threads.pools) {
+            if dirs.get(dir).is_offline() {
                 let queued = std::mem::take(&mut pool.state().queue);
                 let mut out = Outbox::default();
                 let abandon = |sync| self.broker.waiting.abandon_sync(sync, &mut out);
@@ -146,7 +147,7 @@ impl NodeContext {
 
     /// Ends a directory's threads, and waits until its logs can be closed. No further sync begins during a shutdown,
     /// and the logs in an unresponsive directory are not closed.
-    pub fn stop_sync_threads(&self, dir: usize) {
+    pub fn stop_sync_threads(&self, dir: DirIndex) {
         let pool = &self.sync_threads.pools[dir];
         pool.state().is_stopped = true;
         pool.has_work.notify_all();
@@ -166,7 +167,7 @@ impl NodeContext {
         }
     }
 
-    fn start_sync_threads(&self, dir: usize) {
+    fn start_sync_threads(&self, dir: DirIndex) {
         let pool = &self.sync_threads.pools[dir];
         while pool.reserve_thread() {
             let spawn = |node: Arc<NodeContext>| {
@@ -181,7 +182,7 @@ impl NodeContext {
         }
     }
 
-    fn run_sync_thread(&self, dir: usize) {
+    fn run_sync_thread(&self, dir: DirIndex) {
         // A sync wakes its thread several times, and each time would interrupt a thread that serves clients.
         platform::disable_wakeup_preemption();
         let pool = &self.sync_threads.pools[dir];

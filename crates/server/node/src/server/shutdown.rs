@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_base::BrokerId;
 use milena_broker::monitoring::{DiskUse, STUCK_AFTER};
+use milena_broker::storage::DirIndex;
 use milena_metadata::Image;
 use tracing::{error, warn};
 
@@ -93,7 +94,7 @@ pub fn wait_for_exit(node: &NodeContext, thread: &JoinHandle<()>) -> Result<(), 
 pub fn stop_mailboxes(
     node: &NodeContext,
     mailboxes: RunningMailboxes,
-) -> Result<BTreeSet<usize>, ServerError> {
+) -> Result<BTreeSet<DirIndex>, ServerError> {
     let started_at = node.clock.mono();
     for action in mailboxes.stops {
         node.dispatch_action(action);
@@ -128,10 +129,10 @@ pub fn stop_mailboxes(
 }
 
 /// Waits for the overdue disk work of the stopped mailboxes. Returns the log directories in which some is still blocked.
-pub fn wait_for_disk_work(node: &NodeContext) -> Result<Vec<usize>, ServerError> {
+pub fn wait_for_disk_work(node: &NodeContext) -> Result<Vec<DirIndex>, ServerError> {
     let partitions = &node.broker.partitions;
     let deadline = node.clock.mono() + STUCK_AFTER;
-    let is_stalled = |dir: &usize| partitions.dirs.get(*dir).health.is_stalled();
+    let is_stalled = |dir: &DirIndex| partitions.dirs.get(*dir).health.is_stalled();
     loop {
         let calls = partitions.dirs_of_running_calls();
         if node.has_halted() {
@@ -147,14 +148,14 @@ pub fn wait_for_disk_work(node: &NodeContext) -> Result<Vec<usize>, ServerError>
 /// Closes all other log directories, each on a thread of its own.
 pub fn close_dirs(
     node: &Arc<NodeContext>,
-    blocked_dirs: &BTreeSet<usize>,
+    blocked_dirs: &BTreeSet<DirIndex>,
 ) -> Result<(), ServerError> {
     let dirs = &node.broker.partitions.dirs;
     let mut threads = Vec::new();
     for dir in blocked_dirs {
         warn_of_unclosed_dir(node, *dir);
     }
-    for dir in (0..dirs.all().len()).filter(|dir| !blocked_dirs.contains(dir)) {
+    for dir in dirs.indexes().filter(|dir| !blocked_dirs.contains(dir)) {
         let close = move |node: &NodeContext| {
             node.guard("closing", || {
                 node.stop_sync_threads(dir);
@@ -186,7 +187,7 @@ pub fn close_dirs(
     Ok(())
 }
 
-fn warn_of_unclosed_dir(node: &NodeContext, dir: usize) {
+fn warn_of_unclosed_dir(node: &NodeContext, dir: DirIndex) {
     let path = node
         .broker
         .partitions

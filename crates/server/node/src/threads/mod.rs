@@ -206,7 +206,7 @@ fn watch(node: &Arc<NodeContext>, network: &Arc<NetworkThreads>) {
         let now = node.clock.now();
         activity.begin_step(WorkLabel::of(&format_args!("Check")), now.mono);
         activity.set_deadline(now.mono + IDLE_SLEEP_MAX, now.mono);
-        for (dir, reads) in hung_reads.iter_mut().enumerate() {
+        for (dir, reads) in partitions.dirs.indexes().zip(&mut hung_reads) {
             let register = || partitions.dirs.get(dir).health.begin_hung_read();
             reads.check(
                 &partitions.read_limits[dir],

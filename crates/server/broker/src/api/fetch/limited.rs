@@ -9,12 +9,13 @@ use milena_disk::without_blocking;
 use milena_replica::{PartitionRead, ReadFailure, ReadFrom, ReadResult};
 
 use super::{HostedPartition, PartitionReader, ReadPass};
+use crate::dir_index::DirIndex;
 
 /// The log directories in which an attempt has skipped partitions.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SkippedReads {
     /// The first such directory whose disk does not hang. The fetch waits in its read queue.
-    pub dir: Option<usize>,
+    pub dir: Option<DirIndex>,
     pub has_hung_dir: bool,
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use milena_base::Instant;
 
 use super::{Fetch, ReadAttempt, ReadPass};
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::waiting::Waiting;
 use crate::waiting::available::AvailableBytes;
@@ -34,7 +35,7 @@ pub(super) struct ParkedFetch {
 
 /// A fetch's place in the read queue of a log directory.
 struct QueuedRead {
-    dir: usize,
+    dir: DirIndex,
     /// Whether a thread is reading for the fetch, which then no longer expires. In a long queue, every read would
     /// otherwise begin just before its fetch is overdue, and its result would be discarded.
     has_begun: bool,
@@ -84,7 +85,7 @@ impl ParkedFetch {
     }
 
     /// Keeps the fetch in a read queue, or adds it to that of `dir`. Returns false if it does not wait for a read.
-    fn await_read(&self, dir: Option<usize>, slot: &ParkedSlot<'_>, out: &mut Outbox) -> bool {
+    fn await_read(&self, dir: Option<DirIndex>, slot: &ParkedSlot<'_>, out: &mut Outbox) -> bool {
         let mut queued = self.queued();
         let Some(dir) = queued.as_ref().map(|read| read.dir).or(dir) else {
             return false;
@@ -163,7 +164,13 @@ impl Parked for ParkedFetch {
         }
     }
 
-    fn read_from_device(&self, slot: &ParkedSlot<'_>, dir: usize, now: Instant, out: &mut Outbox) {
+    fn read_from_device(
+        &self,
+        slot: &ParkedSlot<'_>,
+        dir: DirIndex,
+        now: Instant,
+        out: &mut Outbox,
+    ) {
         let fetch = &self.fetch;
         if let Some(read) = self.queued().as_mut() {
             read.has_begun = true;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use milena_base::TopicIdPartition;
 
+use crate::dir_index::DirIndex;
 use crate::partitions::Partitions;
 
 pub(super) struct Claims {
@@ -25,8 +26,8 @@ impl Claims {
         }
     }
 
-    fn dir_of(&self, shard: usize) -> usize {
-        shard % self.partitions.dirs.all().len()
+    fn dir_of(&self, shard: usize) -> DirIndex {
+        self.partitions.dirs.dir_of_shard(shard)
     }
 
     /// The shard of each cleaning that counts.

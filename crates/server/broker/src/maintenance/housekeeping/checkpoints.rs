@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use milena_base::{Offset, TopicIdPartition};
 
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::CheckpointKind;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
@@ -28,7 +29,7 @@ impl Checkpoints {
         &mut self,
         kind: CheckpointKind,
         partitions: &Partitions,
-        index: usize,
+        index: DirIndex,
         out: &mut Outbox,
     ) {
         let dir = partitions.dirs.get(index);

@@ -16,6 +16,7 @@ use tracing::{debug, info, warn};
 use super::checkpoints::Checkpoints;
 use super::flushes::FlushQueue;
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::{CheckpointKind, DirJob, HousekeepingTask};
 use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
@@ -47,7 +48,7 @@ type HostedList = Vec<(TopicIdPartition, Arc<Hosted>)>;
 pub(super) struct DirHousekeeper {
     broker: Broker,
     /// The index in `log.dirs`.
-    pub(super) index: usize,
+    pub(super) index: DirIndex,
     /// When jobs are due.
     schedule: BTreeMap<DirJob, Instant>,
     /// The jobs whose next part is in the mailbox's queue.
@@ -61,7 +62,7 @@ pub(super) struct DirHousekeeper {
 }
 
 impl DirHousekeeper {
-    pub(super) fn new(broker: Broker, index: usize, now: Now) -> DirHousekeeper {
+    pub(super) fn new(broker: Broker, index: DirIndex, now: Now) -> DirHousekeeper {
         let mut housekeeper = DirHousekeeper {
             broker,
             index,

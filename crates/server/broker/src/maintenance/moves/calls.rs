@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Now, TopicIdPartition};
 
 use super::Moves;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::{DirCall, DirCaller, LateResult};
 
@@ -23,7 +24,7 @@ impl Moves {
         &mut self,
         caller: DirCaller,
         id: TopicIdPartition,
-        dirs: &[usize],
+        dirs: &[DirIndex],
         now: Now,
         out: &mut Outbox,
         work: impl FnOnce(&mut Moves, &mut Outbox) -> Result<(), ErrorCode> + Send + 'static,
@@ -35,7 +36,7 @@ impl Moves {
         let move_dirs = current
             .iter()
             .flat_map(|it| [it.hosted.dir(), it.future.dir]);
-        let dirs: BTreeSet<usize> = move_dirs.chain(dirs.iter().copied()).collect();
+        let dirs: BTreeSet<DirIndex> = move_dirs.chain(dirs.iter().copied()).collect();
         let mut part = Moves::new(self.partitions.clone(), self.prng.fork());
         part.moves.extend(current.map(|it| (id, it)));
         part.next_sequence = self.next_sequence;

@@ -22,6 +22,7 @@ use milena_log::{Fault, Log};
 use milena_replica::{CopyError, copy_some};
 use tracing::{info, warn};
 
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::metadata::MetadataEvent;
@@ -99,7 +100,7 @@ impl Moves {
 
     /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
     /// record.
-    fn start_move(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: usize, log: Log) {
+    fn start_move(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: DirIndex, log: Log) {
         let future = Arc::new(FutureReplica::new(dir, log));
         hosted.set_future_replica(Some(future.clone()));
         // The log cleaner looks for the copy under this lock.
@@ -351,7 +352,7 @@ impl Moves {
         StepResult::Done
     }
 
-    fn deletion_path(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
+    fn deletion_path(&mut self, dir: DirIndex, name: &TopicPartition) -> PathBuf {
         let unique_id = Uuid::random(&mut self.prng);
         let name = directory_as(name, DirectoryKind::Deleted, unique_id);
         self.partitions.dirs.get(dir).log_dir.path().join(name)
@@ -381,7 +382,7 @@ impl Moves {
     /// Removes the log from the checkpoints and schedules its files for deletion.
     fn schedule_dir_removal(
         &self,
-        dir: usize,
+        dir: DirIndex,
         path: PathBuf,
         log: &Log,
         now: Now,

@@ -10,6 +10,7 @@ use milena_replica::CopyError;
 use tracing::{info, warn};
 
 use super::Moves;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -21,7 +22,7 @@ impl Moves {
     pub(super) fn on_future_replica_found(
         &mut self,
         name: &TopicPartition,
-        dir: usize,
+        dir: DirIndex,
         path: PathBuf,
         now: Now,
         out: &mut Outbox,
@@ -77,7 +78,7 @@ impl Moves {
 
     /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the
     /// original.
-    fn mark_stray(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
+    fn mark_stray(&mut self, name: &TopicPartition, dir: DirIndex, mut log: Log, out: &mut Outbox) {
         let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
         let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
         match log.rename_dir(&stray) {

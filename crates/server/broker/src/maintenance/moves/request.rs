@@ -14,6 +14,7 @@ use milena_replica::CopyError;
 use tracing::{info, warn};
 
 use super::Moves;
+use crate::dir_index::DirIndex;
 use crate::events::caller::Caller;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::DirCaller;
@@ -126,7 +127,7 @@ impl Moves {
     fn retarget(
         &mut self,
         id: TopicIdPartition,
-        target_dir: usize,
+        target_dir: DirIndex,
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
@@ -174,7 +175,7 @@ impl Moves {
         &mut self,
         id: TopicIdPartition,
         hosted: &Arc<Hosted>,
-        target_dir: usize,
+        target_dir: DirIndex,
         now: Now,
     ) -> Result<Log, CopyError> {
         let name = &hosted.partition.name;

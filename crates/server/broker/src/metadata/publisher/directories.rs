@@ -8,16 +8,17 @@ use milena_base::{TopicIdPartition, Uuid};
 use milena_metadata::{Delta, Image};
 
 use super::Publisher;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::MovesEvent;
 use crate::events::reply::Outbox;
 
 impl Publisher {
     /// The index of the log directory that the metadata records for a replica. If the replica is older than such
     /// records, the index is known only on a broker with one directory.
-    pub(super) fn recorded_dir_index(&self, recorded: Uuid) -> Option<usize> {
+    pub(super) fn recorded_dir_index(&self, recorded: Uuid) -> Option<DirIndex> {
         let dirs = &self.broker.partitions.dirs;
         if recorded == Uuid::DIRECTORY_MIGRATING && dirs.all().len() == 1 {
-            return Some(0);
+            return Some(DirIndex::FIRST);
         }
         dirs.index_of(recorded)
     }

@@ -22,6 +22,7 @@ use tracing::warn;
 
 use super::Publisher;
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::events::tiering::{EmptyLeader, TieringEvent};
 use crate::partitions::dir_calls::DirCaller;
@@ -68,7 +69,7 @@ impl Publisher {
     pub(super) fn may_open_lazily(
         &self,
         settings: &TopicSettings,
-        dir: usize,
+        dir: DirIndex,
         name: &TopicPartition,
     ) -> bool {
         let dirs = &self.broker.partitions.dirs;

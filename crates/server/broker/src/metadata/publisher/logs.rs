@@ -10,6 +10,7 @@ use milena_metadata::Partition as Assigned;
 use tracing::warn;
 
 use super::Publisher;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -41,7 +42,7 @@ impl Publisher {
     /// Renames directories of partitions that the metadata does not place here.
     pub(super) fn retire_stray_dirs(&mut self, now: Now, out: &mut Outbox) {
         let broker = self.broker.clone();
-        for (dir_index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+        for (dir_index, dir) in broker.partitions.dirs.indexed() {
             let found = match dir.log_dir.partitions() {
                 Ok(found) => found,
                 Err(fault) => {
@@ -74,12 +75,12 @@ impl Publisher {
     }
 
     /// Returns when to remove a deleted directory that an earlier process has left.
-    fn resume_final_upload(&self, path: &Path, dir: usize, now: Now) -> Instant {
+    fn resume_final_upload(&self, path: &Path, dir: DirIndex, now: Now) -> Instant {
         let partitions = &self.broker.partitions;
         let due_at = self.default_removal_time(now);
         let log = partitions
             .undo_period()
-            .and_then(|_| DeletedLog::find(&*partitions.dirs.disk, path, dir));
+            .and_then(|_| DeletedLog::find(&*partitions.dirs.disk, path, dir.0));
         log.map_or(due_at, |log| {
             partitions.keep_deleted_log(log, due_at, now.mono)
         })
@@ -95,7 +96,7 @@ impl Publisher {
         now.mono + layers.current().millis(keys::LOG_SEGMENT_DELETE_DELAY_MS)
     }
 
-    fn retire_if_stray(&mut self, dir_index: usize, name: &TopicPartition, out: &mut Outbox) {
+    fn retire_if_stray(&mut self, dir_index: DirIndex, name: &TopicPartition, out: &mut Outbox) {
         let image = self.loader.image();
         let existing = image.topics.named(&name.topic);
         let assigned = existing.and_then(|topic| topic.partitions.get(&name.partition));

@@ -82,7 +82,10 @@ fn is_directory_lost(dirs: &Dirs, name: &TopicPartition, assigned: Uuid) -> bool
     };
 
     // An operator may have moved it to another log directory.
-    has_evidence && !(0..dirs.all().len()).any(|index| dirs.contains_partition(index, name))
+    has_evidence
+        && !dirs
+            .indexes()
+            .any(|index| dirs.contains_partition(index, name))
 }
 
 impl Publisher {

@@ -5,12 +5,13 @@ use milena_base::{Now, TopicIdPartition, TopicPartition};
 use tracing::error;
 
 use super::Publisher;
+use crate::dir_index::DirIndex;
 
 impl Publisher {
     /// Returns whether the log may be opened in this directory. If not, that is retried.
     pub(super) fn claim_name(
         &mut self,
-        dir: usize,
+        dir: DirIndex,
         id: TopicIdPartition,
         name: &TopicPartition,
         now: Now,

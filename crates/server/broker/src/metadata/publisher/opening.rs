@@ -13,6 +13,7 @@ use super::empty_logs::has_marker;
 use super::losses::Loss;
 use super::preload::OpenResult;
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::mailbox::Action;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::reply::Outbox;
@@ -81,7 +82,7 @@ impl Publisher {
         self.mark_if_lost(&hosted, assigned, out);
 
         partitions.add_hosted(id, hosted.clone());
-        if let Some(size) = self.partitions_per_dir.get_mut(dir) {
+        if let Some(size) = self.partitions_per_dir.get_mut(dir.0) {
             *size += 1;
         }
         if !is_reported {
@@ -93,7 +94,7 @@ impl Publisher {
     fn on_open_fault(
         &mut self,
         id: TopicIdPartition,
-        dir: Option<usize>,
+        dir: Option<DirIndex>,
         fault: Fault,
         now: Now,
         out: &mut Outbox,
@@ -105,7 +106,7 @@ impl Publisher {
     }
 
     /// Whether no log may be opened in this directory now.
-    fn is_blocked(&self, dir: usize) -> bool {
+    fn is_blocked(&self, dir: DirIndex) -> bool {
         self.published_once
             && (self.retries.has_removal_in(dir)
                 || self
@@ -125,15 +126,15 @@ impl Publisher {
         assigned: Uuid,
         now: Now,
         out: &mut Outbox,
-    ) -> Option<usize> {
+    ) -> Option<DirIndex> {
         let partitions = self.broker.partitions.clone();
-        let is_online = |dir: &usize| !partitions.dirs.get(*dir).is_offline();
+        let is_online = |dir: &DirIndex| !partitions.dirs.get(*dir).is_offline();
         let is_opening = self.retries.late_opens.contains_key(&id);
         let attempted = self.retries.open_dir(id);
         if let Some(dir) = attempted.filter(|dir| is_opening || is_online(dir)) {
             return Some(dir);
         }
-        let online = (0..partitions.dirs.all().len()).filter(is_online);
+        let online = partitions.dirs.indexes().filter(is_online);
         let usable = Vec::from_iter(online.filter(|dir| !self.is_blocked(*dir)));
         let searched = usable.clone();
         let partition = name.clone();
@@ -163,7 +164,7 @@ impl Publisher {
     /// Returns `None` if this is retried.
     fn open_in_dir(
         &mut self,
-        dir: usize,
+        dir: DirIndex,
         id: TopicIdPartition,
         name: &TopicPartition,
         options: LogOptions,
@@ -223,7 +224,7 @@ impl Publisher {
 }
 
 struct Opening {
-    dir: usize,
+    dir: DirIndex,
     id: TopicIdPartition,
     name: TopicPartition,
     options: LogOptions,

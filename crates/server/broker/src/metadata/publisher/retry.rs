@@ -10,6 +10,7 @@ use milena_metadata::PartitionDelta;
 
 use super::Publisher;
 use super::opening::OpenedLog;
+use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::LateResult;
 
@@ -22,25 +23,25 @@ pub(super) struct PendingRetries {
     /// Those of them that may have been elected while they could not lead.
     late_elections: BTreeSet<TopicIdPartition>,
     /// The directories in which a log has failed to open, or is still being opened. It must not be created elsewhere.
-    open_dirs: BTreeMap<TopicIdPartition, usize>,
+    open_dirs: BTreeMap<TopicIdPartition, DirIndex>,
     pub late_opens: BTreeMap<TopicIdPartition, LateResult<OpenedLog>>,
     /// The replicas whose conflict with the name of another topic has been logged.
     pub name_conflicts: BTreeSet<TopicIdPartition>,
     /// The replicas that are still to be removed, with their log directories.
-    removals: BTreeMap<TopicIdPartition, (TopicPartition, usize)>,
-    dirs_with_removals: BTreeSet<usize>,
+    removals: BTreeMap<TopicIdPartition, (TopicPartition, DirIndex)>,
+    dirs_with_removals: BTreeSet<DirIndex>,
     retry_at: Instant,
 }
 
 impl PendingRetries {
     /// `dir` is the directory in which opening was attempted, if any.
-    pub(super) fn retry_open(&mut self, id: TopicIdPartition, dir: Option<usize>, now: Now) {
+    pub(super) fn retry_open(&mut self, id: TopicIdPartition, dir: Option<DirIndex>, now: Now) {
         reached("a log is to be opened again later");
         self.open_dirs.extend(dir.map(|dir| (id, dir)));
         self.defer_election(id, true, now);
     }
 
-    pub(super) fn open_dir(&self, id: TopicIdPartition) -> Option<usize> {
+    pub(super) fn open_dir(&self, id: TopicIdPartition) -> Option<DirIndex> {
         self.open_dirs.get(&id).copied()
     }
 
@@ -71,7 +72,7 @@ impl PendingRetries {
         &mut self,
         id: TopicIdPartition,
         name: &TopicPartition,
-        dir: usize,
+        dir: DirIndex,
         now: Now,
     ) {
         self.defer_role_change(id, now);
@@ -80,12 +81,12 @@ impl PendingRetries {
     }
 
     /// Such a directory gets no new log, because a recreated topic would find the files of the deleted one.
-    pub(super) fn has_removal_in(&self, dir: usize) -> bool {
+    pub(super) fn has_removal_in(&self, dir: DirIndex) -> bool {
         self.dirs_with_removals.contains(&dir)
     }
 
     /// Drops the retries of a replica. Returns the directory in which they have left files, if any.
-    pub(super) fn forget(&mut self, id: TopicIdPartition) -> Option<usize> {
+    pub(super) fn forget(&mut self, id: TopicIdPartition) -> Option<DirIndex> {
         let removal_dir = self.removals.remove(&id).map(|(_, dir)| dir);
         if self.removals.is_empty() {
             self.dirs_with_removals.clear();
@@ -107,7 +108,7 @@ impl PendingRetries {
 }
 
 impl Publisher {
-    pub(super) fn on_open_failed(&mut self, id: TopicIdPartition, dir: usize, now: Now) {
+    pub(super) fn on_open_failed(&mut self, id: TopicIdPartition, dir: DirIndex, now: Now) {
         let assigned = self
             .loader
             .image()

@@ -16,6 +16,7 @@ use milena_replica::{Assignment, Partition};
 
 use super::{Publisher, to_assignment};
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::{DirCall, DirCaller};
@@ -27,7 +28,7 @@ impl Publisher {
     pub(super) fn call<T: Send + 'static>(
         &self,
         caller: DirCaller,
-        dirs: &[usize],
+        dirs: &[DirIndex],
         out: &mut Outbox,
         work: impl FnOnce(&Broker, &mut Outbox) -> T + Send + 'static,
     ) -> DirCall<T> {
@@ -217,7 +218,7 @@ fn follow(partition: &Partition, assignment: &Assignment, should_truncate: bool,
 struct Removal {
     id: TopicIdPartition,
     name: TopicPartition,
-    dir: usize,
+    dir: DirIndex,
     kind: DirectoryKind,
     unique_id: Uuid,
     /// When to delete the files if the log could not be opened. On a full disk, that is the way to free space.
@@ -238,7 +239,7 @@ impl Removal {
         broker.partitions.undo_period()?;
         let image = self.last_image.as_ref()?;
         let cleaned_to = hosted.cleaned_to().unwrap_or(Offset::ZERO);
-        DeletedLog::new(log, image, self.id, cleaned_to, hosted.dir(), now)
+        DeletedLog::new(log, image, self.id, cleaned_to, hosted.dir().0, now)
     }
 
     /// Returns the new path if the directory was set aside.

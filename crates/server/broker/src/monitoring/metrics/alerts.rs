@@ -90,7 +90,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
     }
     if sink.family(&DAYS_UNTIL_FULL) {
-        for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+        for (index, dir) in broker.partitions.dirs.indexed() {
             if let Some(days) = counts
                 .disks
                 .days_until_full(index)

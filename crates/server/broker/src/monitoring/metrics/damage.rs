@@ -80,7 +80,7 @@ fn collect_by_dir(
     if !sink.family(family) {
         return;
     }
-    for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+    for (index, dir) in broker.partitions.dirs.indexed() {
         let count = counter(broker.damage.stats(index)).get();
         sink.series(
             &[("logDirectory", Label::Text(&quoted_path(dir)))],

@@ -81,7 +81,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let cleaner = &broker.view.counts.cleaner;
     let report = cleaner.report();
     if sink.family(&UNCLEANABLE_PARTITIONS) {
-        for (index, path) in paths.iter().enumerate() {
+        for (index, path) in broker.partitions.dirs.indexes().zip(&paths) {
             let count = report.uncleanable.get(&index).copied().unwrap_or(0);
             sink.series(&[("logDirectory", Label::Text(path))], count as f64);
         }

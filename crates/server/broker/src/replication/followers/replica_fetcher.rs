@@ -15,6 +15,7 @@ use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use super::sync_wait::{is_sync_pending, wake_when_synced};
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::older_versions::ReplicaFetch;
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::replication::Leader;
@@ -81,8 +82,8 @@ impl ReplicaFetcher {
     }
 
     /// The log directory of this shard's partitions.
-    pub fn dir(&self) -> usize {
-        self.owner.index % self.broker.partitions.dirs.all().len()
+    pub fn dir(&self) -> DirIndex {
+        self.broker.partitions.dirs.dir_of_shard(self.owner.index)
     }
 
     /// Sets the leader to fetch each partition from. `None` stops fetching it.

@@ -9,6 +9,7 @@ use milena_coordinator::Owner;
 
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
+use crate::dir_index::DirIndex;
 use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent};
 use crate::events::shards::{
     DeliverFn, Sharded, broadcast, shard_of, shard_of_call_id, topic_hash,
@@ -48,7 +49,9 @@ fn split_assignments(
         let first_shard = shard_of(assignment.id, count / dirs) * dirs;
         for dir in 0..dirs {
             parts[first_shard + dir].push(FollowerAssignment {
-                leader: assignment.leader.filter(|_| dir == assignment.dir),
+                leader: assignment
+                    .leader
+                    .filter(|_| DirIndex(dir) == assignment.dir),
                 ..assignment
             });
         }

@@ -17,6 +17,7 @@ use milena_share::DeadLetter;
 use tracing::{error, warn};
 
 use super::leader::ShareLeader;
+use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -59,7 +60,7 @@ impl fmt::Debug for DeadLetterWrite {
 }
 
 impl Deferred for DeadLetterWrite {
-    fn dir(&self) -> Option<usize> {
+    fn dir(&self) -> Option<DirIndex> {
         Some(self.leader.hosted.dir())
     }
 
