@@ -5,6 +5,9 @@
 //! entry at a time. Numbers are big-endian.
 //!
 //! A [`Heartbeat`] only shows that a cluster is running. It is plain text, and can be read without the encryption keys.
+//!
+//! A *piece* is a blob with a range of one log's batches. It is unrelated to [`BlobReader::next_piece`], which returns
+//! the next decoded bytes of any blob. `lib.rs` defines the other terms.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +31,8 @@ const BATCH_LENGTH_POSITION: usize = 8;
 /// A topic id, a partition index, a log start offset and a high watermark.
 const POSITION_BYTES: usize = 16 + 4 + 8 + 8;
 
-/// Shows that the store has accepted a whole object. Only [`close`] creates it.
+/// Shows that the store has accepted a whole object. Only [`close`] creates it, and `proof.rs` requires it before the
+/// backup that the object replaces may be deleted.
 #[derive(Debug)]
 pub struct Stored(());
 
@@ -73,6 +77,7 @@ impl Input {
         })
     }
 
+    /// The id of the key pair that the blob is encrypted with, if any.
     pub fn key_pair(&self) -> Option<&str> {
         self.blob.key_pair()
     }
@@ -270,7 +275,9 @@ impl Heartbeat {
         let mut heartbeats = Vec::new();
         let mut latest = BTreeMap::new();
         for object in list(storage, &layout.heartbeats_dir()).await? {
-            // A key without a number is read too, because the broker may have been downgraded.
+            // A broker regularly moves on to a key with a higher number, so that no key gets too many versions. The
+            // listing is sorted, so its last key is its current one. Earlier releases write a key without a number,
+            // which is read too, because the broker may have been downgraded.
             let writer = layout.parse_heartbeat(&object.key);
             let writer = writer.map(|(broker, number)| (broker, number.is_some()));
             latest.insert(writer, object.key);

@@ -27,7 +27,8 @@ pub(crate) struct FollowerReads {
     read_high_watermark: AtomicI64,
     /// On the leader: the time until which a redirected consumer may still be connecting to its follower.
     redirect_until: AtomicU64,
-    /// On the leader: when a follower's fetch last advanced the high watermark.
+    /// On the leader: when a follower's fetch last advanced the high watermark. From then on, the leader waits briefly
+    /// for further records, so that one response can carry both them and the high watermark.
     committed_at: AtomicU64,
 }
 
@@ -53,8 +54,8 @@ impl Partition {
             .store(self.high_watermark().0, Ordering::Relaxed);
     }
 
-    /// This follower's high watermark, if it hides records below `log_end` from consumers. A lagging or throttled
-    /// follower has no such records, so no leader has a reason to complete its fetches early.
+    /// The high watermark for this follower's next fetch, if it has consumers and records that they may not read yet. A
+    /// lagging or throttled follower reports none: all its records are committed, so its high watermark is `log_end`.
     pub fn high_watermark_to_report(&self, log_end: Offset, now: Instant) -> Option<Offset> {
         let reads = &self.follower_reads;
         let high_watermark = self.high_watermark();
@@ -74,7 +75,8 @@ impl Partition {
         Instant(self.follower_reads.committed_at.load(Ordering::Relaxed))
     }
 
-    /// Records that this leader redirects a consumer to a follower. Returns false if it has also done so recently.
+    /// Records that this leader redirects a consumer to a follower. Returns true if there was no recent redirect. The
+    /// caller then wakes the followers' parked fetches, which do not expect a consumer yet.
     pub fn record_redirect(&self, now: Instant) -> bool {
         let until = now + REDIRECT_TIMEOUT;
         let stored = &self.follower_reads.redirect_until;

@@ -94,7 +94,9 @@ pub struct ReadResult {
 /// Why a read failed.
 #[derive(Debug)]
 pub enum ReadFailure {
+    /// Only this read fails, and the client receives this code.
     Code(ErrorCode),
+    /// The disk failed, which can take the whole log directory offline.
     Fault(Fault),
 }
 
@@ -103,7 +105,8 @@ impl From<ReadError> for ReadFailure {
         match error {
             ReadError::OutOfRange => ReadFailure::Code(ErrorCode::OffsetOutOfRange),
             ReadError::Corrupt(_) => ReadFailure::Code(ErrorCode::CorruptMessage),
-            // Clients retry after this error, and continue once another replica leads.
+            // This copy lacks records that another replica may have. Unlike after CORRUPT_MESSAGE, clients retry after
+            // this error, and continue once that replica leads.
             ReadError::Damaged(_) => ReadFailure::Code(ErrorCode::KafkaStorageError),
             ReadError::Fault(fault) => ReadFailure::Fault(fault),
         }
@@ -123,8 +126,9 @@ impl Partition {
         self.unless_epoch_changed(role, self.read_log(request))
     }
 
-    /// Measures what [`Partition::read`] would return ([`LogReader::measure`]). Returns `None` if only a read can decide,
-    /// for example because the client's log diverges from this one.
+    /// Measures what [`Partition::read`] would return, so that a parked fetch can check its `min_bytes` without
+    /// reading. `previous` is its last measurement, whose positions [`LogReader::measure`] reuses. Returns `None` if
+    /// only a read can decide, for example because the client's log diverges from this one.
     pub fn measure(
         &self,
         request: PartitionRead,

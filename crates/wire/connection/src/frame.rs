@@ -33,7 +33,8 @@ pub struct Frame {
     pub throttle_time: Duration,
     /// Whether the server closes the connection after the frame.
     pub closes_connection: bool,
-    /// The API and the error codes of the response, or `None` if the frame is not a response.
+    /// The API and the error codes of the response, for metrics and the request log. `None` if the frame is not a
+    /// response.
     pub response_errors: Option<(ApiKey, ErrorCounts)>,
 }
 
@@ -58,7 +59,8 @@ impl Frame {
         Ok(Frame::from_encoded(api, encoded, slices))
     }
 
-    /// Like [`Frame::response`], with a function that writes the body.
+    /// Like [`Frame::response`], for a caller that has no concrete [`Message`] type. `encode` writes the body, which
+    /// cannot contain file slices.
     pub fn response_with_encoder(
         api: ApiKey,
         version: i16,
@@ -69,7 +71,7 @@ impl Frame {
         Ok(Frame::from_encoded(api, encoded, Vec::new()))
     }
 
-    /// A raw SASL token that is not wrapped in a response.
+    /// A SASL token with only a length prefix, as clients expect it after version 0 of SaslHandshake.
     pub fn raw_sasl_token(message: &[u8]) -> Frame {
         let mut bytes = BytesMut::with_capacity(4 + message.len());
         bytes.put_i32(message.len() as i32);

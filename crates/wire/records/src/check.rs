@@ -9,7 +9,7 @@
 //! ignored, and a wrong largest timestamp is corrected. Four rules are stricter, because Kafka would store batches that
 //! consumers cannot read:
 //! - A compressed record has to have the length that it states.
-//! - Offsets in a batch have to increase by 1, unless the batch is compressed again.
+//! - Offsets in a batch have to increase by 1, unless the topic requires another codec, which renumbers them.
 //! - A batch may not be larger than [`Limits::batch_bytes_max`] after decompression.
 //! - The checksum and the size that an LZ4 frame announces for its content have to be correct.
 //!
@@ -143,7 +143,8 @@ pub fn check(
     check_single(single_batch(records, options)?, options, now)
 }
 
-/// The part of [`check`] that follows [`single_batch`].
+/// The part of [`check`] that follows [`single_batch`]. The broker calls the two separately, because it checks its
+/// leadership between them.
 pub fn check_single(
     batch: Batch,
     options: &CheckOptions,

@@ -3,6 +3,9 @@
 //! A log can have hundreds of small pieces, and one round trip for each would dominate a restore. So several are opened
 //! at a time, within a limit on memory. If the original cluster is still running, it can replace the pieces meanwhile.
 //! The reader then lists the log again, and its caller starts over with the newer copy.
+//!
+//! One copy is a *chain*: a piece with the whole log, followed by pieces with what was appended since. A chain is
+//! identified by the leader epoch and the time at which it began, so the greater of two is the newer.
 
 use std::collections::VecDeque;
 
@@ -54,8 +57,9 @@ impl<'a> PieceReader<'a> {
         self.pieces.first()
     }
 
-    /// Returns the next piece with its contents. No request stays in flight while the caller reads it, because that
-    /// request could time out meanwhile.
+    /// Returns the next piece with its contents. Opening a piece downloads its first bytes, and all pieces of a group
+    /// are open before the first is returned. A request left in flight would not be polled while the caller reads, and
+    /// could time out.
     pub async fn next(&mut self) -> Option<(Piece, Result<Input, Error>)> {
         if self.opened.is_empty() {
             let storage = self.storage;

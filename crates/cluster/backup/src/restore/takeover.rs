@@ -4,6 +4,9 @@
 //! the same id and the same remote segments. The nodes share only the bucket. So each attempt writes a marker object
 //! named `GENERATION.ROLES.NODE.STATE.TIME` when it begins and when it is done, and looks for those of the others. A
 //! completed attempt blocks later ones. Of concurrent attempts that see each other, the lowest node id wins.
+//!
+//! A *generation* holds the backups of one history of a cluster. A restored cluster continues from one, and writes its
+//! own backups to a new one.
 
 use std::time::Duration;
 
@@ -18,7 +21,7 @@ use crate::layout::list;
 
 const BEGUN: &str = "begun";
 const DONE: &str = "done";
-/// An older attempt that is not done was interrupted.
+/// An attempt that began longer ago than this and is not done counts as interrupted, and no longer competes.
 const ATTEMPT_MS_MAX: i64 = 60_000;
 /// An attempt that has seen no other is done within this time.
 const COMPLETION_WAIT: Duration = Duration::from_secs(5);
@@ -26,6 +29,7 @@ const COMPLETION_WAIT: Duration = Duration::from_secs(5);
 /// This node's attempt to continue a generation.
 pub struct Takeover<'a> {
     storage: &'a RemoteStorage,
+    /// The start of the markers' keys, up to and including `GENERATION.`.
     prefix: String,
     generation: String,
     /// The letter `b` for the logs and `c` for the quorum. Separate nodes can restore them.
@@ -51,7 +55,7 @@ pub(super) fn with_restored_logs(marker: &str) -> Option<&str> {
 }
 
 impl<'a> Takeover<'a> {
-    /// With `is_repeated`, attempts that are already done are ignored.
+    /// `is_repeated` is the flag `--again`. With it, all other attempts are ignored, whether completed or concurrent.
     pub fn new(
         storage: &'a RemoteStorage,
         backup: &Backup,

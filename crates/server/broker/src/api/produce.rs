@@ -240,6 +240,7 @@ struct UnverifiedBatch {
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
     batch: CheckedBatch,
+    /// Identifies this verification to the partition, which rejects the append if the transaction has ended meanwhile.
     guard: VerificationGuard,
 }
 
@@ -412,6 +413,7 @@ impl<'a> ProduceHandler<'a> {
                     topic: &topic.name,
                     partition: index,
                 };
+                // This calls `produce_to_partition`, unless the batch would overtake a rejected one (`order.rs`).
                 match self.produce_in_order(to, (position, partition), found, data, out) {
                     PartitionOutcome::Done(result) => {
                         if let (Err(error), Ok((topic_id, _))) = (&result, found) {
@@ -502,6 +504,7 @@ impl<'a> ProduceHandler<'a> {
             Err(code) => return PartitionError::from(code).into(),
         };
 
+        // If the code below panics, the message names this partition.
         let _scope = hosted.partition.scope();
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let planned = self.check_records(&hosted, data.records).and_then(|batch| {
@@ -661,6 +664,7 @@ impl<'a> ProduceHandler<'a> {
         partitions.check_leader(hosted)?;
 
         let io_guard = partitions.begin_io(hosted);
+        // If the disk is full, `append` is repeated for as long as space can be freed.
         let appended = partitions.append_or_reclaim(id, hosted, self.now, append);
         drop(io_guard);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
@@ -692,6 +696,8 @@ impl<'a> ProduceHandler<'a> {
     fn replication(&self, hosted: &Hosted, appended: &Appended) -> Replication {
         let partitions = &self.broker.partitions;
         let replication = if self.acks == -1 {
+            // A leader whose ISR cannot change has no followers. It waits only for its own disk, for which
+            // `parked::effective_timeout` extends a short timeout.
             let awaits_followers = hosted.partition.role().isr_may_change;
             Replication::Required { awaits_followers }
         } else if partitions.is_metadata_stalled(self.now.mono) && can_replicate(partitions, hosted)
@@ -703,6 +709,8 @@ impl<'a> ProduceHandler<'a> {
         } else if partitions.view.status.holds_acks(self.now.mono)
             && can_replicate(partitions, hosted)
         {
+            // The controller may be about to move this broker's leaderships because of its health. For a limited time,
+            // the broker therefore *holds* each response until the followers have the batch.
             Replication::WhileHeld
         } else {
             return Replication::None;

@@ -6,6 +6,9 @@
 //!
 //! If a sync takes long, the fetcher continues without its partition, so that a slow disk does not delay the partitions
 //! on other disks.
+//!
+//! An append requires a sync if the topic's `flush.messages` is reached. A *check* is the step of [`Fetcher::next`]
+//! that looks at each waiting partition again before it builds a fetch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -71,7 +74,7 @@ impl Fetcher {
         }
     }
 
-    /// The partitions that have begun to wait for a sync. The owner calls [`Fetcher::next`] when they are synced.
+    /// The partitions that have begun to wait for a sync. The broker calls [`Fetcher::next`] when they are synced.
     pub fn take_unsynced(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.unsynced.added)
     }

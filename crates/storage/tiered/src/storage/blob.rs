@@ -25,13 +25,14 @@ const HEADER_JSON_BYTES_MAX: usize = 16 << 10;
 const DOWNLOAD_BYTES: u64 = 4 << 20;
 /// Enough for the magic bytes, the version and the first frame.
 const HEADER_DOWNLOAD_BYTES: u64 = HEADER_JSON_BYTES_MAX as u64 + 16;
+/// The bit of a frame's length that marks the last frame.
+const LAST: u32 = 1 << 31;
 
 /// The first frame of a blob.
 #[derive(Deserialize, Serialize)]
 struct HeaderJson {
     encryption: EncryptionJson,
 }
-const LAST: u32 = 1 << 31;
 
 fn context(number: u64, is_last: bool) -> Vec<u8> {
     [&number.to_be_bytes()[..], &[is_last.into()]].concat()

@@ -43,7 +43,9 @@ impl ReadAttempt {
 }
 
 impl Fetch {
-    /// Determines which changes of a partition wake this fetch. Only a fetch with a session needs `hosted`.
+    /// Determines which changes of a partition wake this fetch. A new high watermark wakes a follower only if it has or
+    /// expects consumers, and has records above the high watermark that it knows. Only a fetch with a session needs
+    /// `hosted`.
     pub(super) fn watcher(
         &self,
         requested: &RequestedPartition,
@@ -53,6 +55,8 @@ impl Fetch {
             return Watcher::Consumer;
         }
 
+        // A follower without consumers omits this field, whose default is `i64::MAX`. It thus appears to know every
+        // high watermark, unless this leader has just redirected a consumer.
         let reported = requested.parameters.high_watermark;
         let now = self.caller.now.mono;
         let expects_consumer =
@@ -94,6 +98,7 @@ impl Fetch {
         };
 
         let partition = &hosted.partition;
+        // A follower that is out of the ISR, or is being removed from it, sends its consumers back to the leader.
         if view.is_stale_follower(partition.id, hosted.rules().min_isr) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
@@ -129,7 +134,8 @@ impl PartitionReader<'_> {
         let now = self.fetch.caller.now.mono;
         partition.leader_for(self.parameters.current_leader_epoch)?;
         if partition.record_redirect(now) {
-            // The follower cannot add its high watermark to a fetch that is parked. This change wakes only followers.
+            // The follower cannot add its high watermark to a fetch that is already parked, so that fetch is woken to
+            // choose its `Watcher` again. The log end has not moved, but this kind of change wakes only followers.
             self.waiting
                 .record_change(found.id, PartitionChange::LogEnd, wakeups);
         }
@@ -137,8 +143,9 @@ impl PartitionReader<'_> {
     }
 }
 
-/// Selects the preferred read replica: one that is in sync, alive, not demoted, in the reader's rack, and has the offset. If several
-/// qualify, the most caught-up one wins (Kafka's `RackAwareReplicaSelector`).
+/// Selects the preferred read replica: one that is in sync, alive, in the reader's rack, has the offset, and is not
+/// *demoted*, which means that the controller avoids it as unhealthy. If several qualify, the most caught-up one wins
+/// (Kafka's `RackAwareReplicaSelector`).
 fn preferred_replica(
     view: &View,
     id: TopicIdPartition,
