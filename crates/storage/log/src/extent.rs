@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use milena_base::Offset;
 
 use crate::error::ReadError;
-use crate::reader::{LogReader, end_below, floor};
+use crate::reader::{LogReader, end_below, floor, has_later_segment};
 use crate::segment::{FoundBatch, Segment};
 
 /// The part of a segment that a read would return. The default is empty.
@@ -40,7 +40,7 @@ impl LogReader {
     /// Measures what [`LogReader::read`] would return, and reuses the positions of `previous` that are still valid.
     ///
     /// Returns `None` if only a read can decide: if the offset is outside of the local log or in a gap between segments,
-    /// or if the first batch exceeds `bytes_max`.
+    /// if a later segment begins below `upper_bound`, or if the first batch exceeds `bytes_max`.
     pub fn measure(
         &self,
         offset: Offset,
@@ -60,10 +60,12 @@ impl LogReader {
 
         self.checked(self.shared.generation.check_readable())?;
         let segments = self.shared.segments.load();
-        if offset < self.local_start() {
+        let index = floor(&segments, offset);
+        if offset < self.local_start() || has_later_segment(&segments, index, upper_bound) {
             return Ok(None);
         }
-        let segment = &segments[floor(&segments, offset)];
+
+        let segment = &segments[index];
         let known = previous.positions.as_ref().filter(|known| {
             known.generation == generation && known.segment.as_ptr() == Arc::as_ptr(segment)
         });

@@ -45,6 +45,8 @@ pub struct Slice {
     pub segment_base: Offset,
     /// Where the first batch begins in the segment's file.
     pub position: u32,
+    /// Whether a later segment begins below the read's upper bound. Appends then cannot make this slice larger.
+    pub has_later_segment: bool,
     /// The segments at the time of the read. The positions belong to their files, which a cleaning may replace.
     view: Option<Arc<Segments>>,
 }
@@ -57,6 +59,7 @@ impl Slice {
             first_batch_bytes: 0,
             segment_base: offset,
             position: 0,
+            has_later_segment: false,
             view: None,
         }
     }
@@ -233,6 +236,7 @@ impl LogReader {
                 first_batch_bytes: first.size,
                 segment_base: segment.base(),
                 position: first.position,
+                has_later_segment: has_later_segment(&segments, index, upper_bound.min(log_end)),
                 view: Some(Arc::clone(&segments)),
             });
         }
@@ -467,6 +471,17 @@ pub(crate) fn floor(segments: &[Arc<Segment>], offset: Offset) -> usize {
     segments
         .partition_point(|segment| segment.base() <= offset)
         .saturating_sub(1)
+}
+
+/// Whether the segment after the one at `index` begins below `upper_bound`.
+pub(crate) fn has_later_segment(
+    segments: &[Arc<Segment>],
+    index: usize,
+    upper_bound: Offset,
+) -> bool {
+    segments
+        .get(index + 1)
+        .is_some_and(|next| next.base() < upper_bound)
 }
 
 /// The position in the segment's file where the batches below `upper_bound` end.

@@ -86,6 +86,8 @@ pub struct ReadResult {
     pub aborted: Option<Vec<(i64, Offset)>>,
     /// Whether the requested offset is at or beyond the client's bound, so that there is nothing to read yet.
     pub at_bound: bool,
+    /// Whether there is a slice, and the client can also read from a later segment than the slice's.
+    pub has_later_segment: bool,
     /// The consumer's bound, if its offset is only in remote storage. The caller then reads from there, up to this
     /// bound.
     pub remote_bound: Option<Offset>,
@@ -223,6 +225,7 @@ impl Partition {
             log_start,
             aborted: None,
             at_bound: false,
+            has_later_segment: false,
             remote_bound: None,
         }
     }
@@ -320,6 +323,7 @@ fn read_local(
             .map(|txn| (txn.producer_id, txn.first_offset));
         result.aborted = Some(pairs.collect());
     }
+    result.has_later_segment = slice.has_later_segment;
     result.slice = slice.file.filter(|file| file.length > 0);
     Ok(())
 }

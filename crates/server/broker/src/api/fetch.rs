@@ -267,7 +267,8 @@ struct ReadAttempt {
     /// The partition of each slice.
     slice_partitions: Vec<Arc<Hosted>>,
     bytes: usize,
-    /// Whether a result must not wait for `min_bytes`: an error, a diverging epoch, a redirect or remote records.
+    /// Whether a result must not wait for `min_bytes`: an error, a diverging epoch, a redirect, or records from remote
+    /// storage or an older segment.
     must_respond: bool,
     /// The reads from remote storage, with their sizes.
     remote_reads: Vec<(Arc<Hosted>, RemoteBatches)>,
@@ -753,6 +754,8 @@ impl ReadAttempt {
             };
         }
         if let Some(mut slice) = result.slice {
+            // A read ends with its segment, so waiting would only delay the records of the next one.
+            self.must_respond |= result.has_later_segment;
             slice.dir = Some(hosted.dir().for_slice());
             self.attach_records(&mut data, slice, hosted);
         }

@@ -15,7 +15,8 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, timed_request,
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, set_config,
+    timed_request,
 };
 use crate::test_node::TestNode;
 
@@ -204,6 +205,34 @@ fn records_that_preceded_the_fetch_count_without_another_append_to_their_partiti
         let mut fetch = WaitingFetch::park(CONSUMER, BY_ID, session_epoch);
         (1..BATCHES).for_each(|_| produce(&mut fetch.node, 1));
         assert!(fetch.response().is_some());
+    }
+}
+
+#[test]
+fn records_in_a_later_segment_end_the_wait() {
+    const TOPIC_RESOURCE: i8 = 2;
+    for replica_id in [CONSUMER, OTHER_BROKER] {
+        for session_epoch in [NO_SESSION, NEW_SESSION] {
+            let mut fetch = WaitingFetch::park(replica_id, BY_ID, session_epoch);
+            let admin = fetch.node.connect();
+            let key = "internal.segment.bytes";
+            let one_batch = (batch().len() + 1).to_string();
+            set_config(
+                &mut fetch.node,
+                admin,
+                TOPIC_RESOURCE,
+                TOPIC,
+                key,
+                one_batch,
+            );
+            assert_eq!(fetch.response(), None);
+
+            produce(&mut fetch.node, 0);
+            let partitions = fetch.response().expect("the fetch has ended");
+            let records = partitions.into_iter().filter_map(|data| data.records);
+            let bytes: usize = records.map(|records| records.len()).sum();
+            assert_eq!(bytes, batch().len());
+        }
     }
 }
 

@@ -108,12 +108,14 @@ fn a_measurement_equals_the_read_across_appends_rolls_and_truncations() {
             append(&mut log, batch(2, value_bytes, 700));
             let bound = reader.log_end() - 2;
             if bound > OFFSET {
-                extent = reader
-                    .measure(OFFSET, bytes_max, bound, &extent)
-                    .unwrap()
-                    .unwrap();
+                let measured = reader.measure(OFFSET, bytes_max, bound, &extent).unwrap();
                 let slice = reader.read(OFFSET, bytes_max, bound, false).unwrap();
-                assert_eq!(extent.bytes(), slice.len());
+                let spans_segments = reader.segment_base_of(bound - 1) > slice.segment_base;
+                assert_eq!(slice.has_later_segment, spans_segments);
+
+                let expected = (!spans_segments).then_some(slice.len());
+                assert_eq!(measured.as_ref().map(ReadExtent::bytes), expected);
+                extent = measured.unwrap_or(extent);
             }
         }
 

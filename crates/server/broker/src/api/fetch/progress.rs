@@ -6,7 +6,8 @@
 //!
 //! A measurement can only prove that the fetch is incomplete. In every other case the fetch reads, from then on at each
 //! wake-up, and the read decides. That covers enough bytes, any error, a new leader, a truncation below the fetch offset,
-//! changed ACLs, and records that are remote or not cached. No part of a response comes from a measurement.
+//! changed ACLs, and records that are remote, not cached or in an older segment. No part of a response comes from a
+//! measurement.
 
 use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_disk::without_blocking;
