@@ -454,7 +454,8 @@ impl Cleaning {
         let next = self.view.get(index + 1).map(|next| next.base());
         let to = next.unwrap_or(segment.next_offset());
         // A cleaning allows gaps, so it would turn a hole into a valid one.
-        if !self.reader.shared.holes.is_gap_allowed_before(to)
+        let is_gap_allowed = self.reader.shared.holes.is_gap_allowed_before(to);
+        if (!is_gap_allowed || segment.known_hole_before(to).is_some())
             && let Some(hole) = self.reader.find_hole(segment, to - 1, to)?
         {
             return Err(source::invalid(hole));

@@ -7,7 +7,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use milena_base::Offset;
 use milena_disk::{read_all, replace};
@@ -18,7 +18,7 @@ use super::open::TEXT_BYTES_MAX;
 use super::{Log, Shared};
 use crate::damage::{Damage, DamageKind};
 use crate::error::Fault;
-use crate::names::FINDINGS;
+use crate::names::{FINDINGS, FileKind};
 use crate::reader::{LogReader, floor};
 use crate::segment::{Segment, Status, remove_files};
 
@@ -148,6 +148,39 @@ impl Entry {
     fn offsets(&self) -> Range<Offset> {
         Offset(self.first_offset)..Offset(self.end_offset)
     }
+
+    /// The segment and the kind of this finding after a restart. A damaged segment that is gone has left a hole after
+    /// its predecessor. Below the gap marker, nothing else tells that from compaction.
+    fn place_in<'a>(&self, segments: &'a [Arc<Segment>]) -> Option<(&'a Arc<Segment>, DamageKind)> {
+        let base = Offset(self.segment);
+        let at = floor(segments, base);
+        let segment = &segments[at];
+        let is_between_segments = segment.base() < base && at + 1 < segments.len();
+
+        match self.kind {
+            DamageKind::MissingStart => None,
+            kind if segment.base() == base => Some((segment, kind)),
+            // Compaction continues after these findings, so it may have removed the segment.
+            kind if kind == DamageKind::LeaderEpoch || kind.file() != FileKind::Log => None,
+            _ => is_between_segments.then_some((segment, DamageKind::MissingRecords)),
+        }
+    }
+}
+
+/// Where a log began before it lost its first segments. After a crash, only the findings show that loss.
+fn start_before_losses(entries: &[Entry], log_start: Offset) -> Offset {
+    let mut start = log_start;
+    for entry in entries.iter().rev() {
+        let offsets = entry.offsets();
+        let is_missing = matches!(
+            entry.kind,
+            DamageKind::MissingStart | DamageKind::MissingFile
+        );
+        if is_missing && offsets.start >= Offset::ZERO && offsets.end == start {
+            start = offsets.start;
+        }
+    }
+    start
 }
 
 impl Shared {
@@ -197,15 +230,10 @@ impl Log {
             Vec::new()
         });
 
+        self.mark_missing_from(start_before_losses(&entries, self.log_start()));
         for entry in &entries {
-            let offsets = entry.offsets();
-            let segment = &segments[floor(&segments, Offset(entry.segment))];
-            if entry.kind == DamageKind::MissingStart {
-                if offsets.start >= Offset::ZERO && offsets.end == self.log_start() {
-                    self.mark_missing_from(offsets.start);
-                }
-            } else if segment.base().0 == entry.segment {
-                segment.condition().findings.insert(entry.kind, offsets);
+            if let Some((segment, kind)) = entry.place_in(&segments) {
+                segment.condition().findings.insert(kind, entry.offsets());
                 segment.suspect();
             }
         }

@@ -5,7 +5,7 @@
 //!
 //! A hole is a partial batch in a closed segment, or a gap between segments that the gap marker
 //! ([`gaps`](crate::log::gaps)) forbids. Every other gap is valid. `cleanup.policy` proves nothing: it can change, and a
-//! mirror or a restore leaves gaps in any topic.
+//! mirror or a restore leaves gaps in any topic. The one exception is a gap where a stored finding names lost records.
 //!
 //! Only a read that has found no batch looks for a hole, and the background scan does after a start. So other reads and
 //! the opening of a log cost nothing more. A hole is always reported. Reads fail there only while another replica is in
@@ -150,9 +150,12 @@ impl LogReader {
             end = batch.last_offset + 1;
         }
 
+        let is_known = segment
+            .known_hole_before(next_base)
+            .is_some_and(|start| end <= start);
         let kind = if scan.position() < segment.size() {
             DamageKind::PartialBatch
-        } else if self.shared.holes.is_gap_allowed_before(next_base) {
+        } else if !is_known && self.shared.holes.is_gap_allowed_before(next_base) {
             return Ok(None);
         } else {
             DamageKind::MissingRecords

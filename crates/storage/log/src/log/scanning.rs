@@ -191,6 +191,7 @@ impl Shared {
         SegmentContext {
             segment: Some(Arc::clone(segment)),
             may_end_early: self.holes.is_gap_allowed_before(end),
+            known_hole: segment.known_hole_before(end),
             log_start: self.log_start(),
             epochs: self.epochs.load_full(),
             ..SegmentContext::of_offsets(segment.base()..end)

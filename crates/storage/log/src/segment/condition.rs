@@ -42,6 +42,14 @@ impl Segment {
         Damage::new(&self.env.dir(), self.base, kind, offsets)
     }
 
+    /// The first offset that was found to be missing before `next_base`. If the batches still end at or below it, the
+    /// gap is a hole, even below the gap marker.
+    pub(crate) fn known_hole_before(&self, next_base: Offset) -> Option<Offset> {
+        let condition = self.condition();
+        let hole = condition.findings.get(&DamageKind::MissingRecords)?;
+        (hole.end <= next_base).then_some(hole.start)
+    }
+
     /// Requests a check.
     pub(crate) fn suspect(&self) {
         let mut condition = self.condition();

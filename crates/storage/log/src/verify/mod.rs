@@ -48,6 +48,8 @@ pub struct SegmentContext {
     pub(crate) offsets: Range<Offset>,
     /// Whether the last batch may end before `offsets` does.
     pub(crate) may_end_early: bool,
+    /// See [`Segment::known_hole_before`].
+    pub(crate) known_hole: Option<Offset>,
     pub(crate) log_start: Offset,
     pub(crate) epochs: Arc<LeaderEpochs>,
     /// `None` if only the batches are verified.
@@ -91,6 +93,7 @@ impl SegmentContext {
             log_start: offsets.start,
             offsets,
             may_end_early: false,
+            known_hole: None,
             epochs: Arc::default(),
             indexes: None,
             open_transactions: BTreeMap::new(),
@@ -228,7 +231,11 @@ impl Verifier {
             .indexes
             .as_ref()
             .is_some_and(|(indexes, _)| indexes.has_entry_beyond(size, &missing));
-        !missing.is_empty() && (!self.context.may_end_early || are_indexed)
+        let is_known = self
+            .context
+            .known_hole
+            .is_some_and(|start| self.next_offset() <= start);
+        !missing.is_empty() && (!self.context.may_end_early || are_indexed || is_known)
     }
 
     fn check_batch(&mut self, batch: BatchView) -> Result<(), Damage> {

@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use milena_base::Timestamp;
 use milena_disk::Op;
 use milena_log::names::FINDINGS;
-use milena_log::{AppendOrigin, CheckOutcome, SegmentCheck, SourceLogStart};
+use milena_log::{AppendOrigin, CheckOutcome, CleanError, SegmentCheck, SourceLogStart};
 
 use super::verifier::with_transactions;
 use super::*;
+use crate::cleaning::{clean, cleaner};
 
 pub(super) fn run_check(reader: &LogReader, base: Offset) -> SegmentCheck {
     let mut check = reader.check_segment(base);
@@ -90,6 +91,49 @@ fn a_missing_start_survives_a_crash() {
 
     let (log, _) = stopped.0.open_after_crash(Offset(30), Offset::NONE);
     assert_eq!(known(&log), [(DamageKind::MissingStart, 0..10)]);
+}
+
+#[test]
+fn first_segments_that_were_removed_before_a_crash_are_a_missing_start() {
+    let stopped = Stopped::new();
+    let mut log = stopped.open();
+    for base in [0, 10] {
+        stopped.remove(FileKind::Log, base);
+        check(&mut log, base);
+    }
+    log.reader().store_findings().unwrap();
+
+    let (log, _) = stopped.0.open_after_crash(Offset(30), Offset::NONE);
+    assert_eq!(known(&log), [(DamageKind::MissingStart, 0..20)]);
+    assert_eq!(log.reader().proven_start(), Offset(0));
+}
+
+#[test]
+fn a_removed_segment_stays_a_hole_among_valid_gaps_until_it_is_put_back() {
+    let mut stopped = Stopped::new();
+    stopped.0.options.cleanup.compact = true;
+    stopped.remove_gap_marker();
+    let path = stopped.path(FileKind::Log, 10);
+    let content = read_all(&stopped.1, &path, u64::MAX).unwrap().unwrap();
+
+    let mut log = stopped.open();
+    stopped.remove(FileKind::Log, 10);
+    check(&mut log, 10);
+    for _ in 0..2 {
+        log.reader().store_findings().unwrap();
+        log = stopped.open();
+        let cleaned = clean(&mut log, None, START, &cleaner());
+        assert!(
+            matches!(cleaned, Err(CleanError::Uncleanable(reason)) if reason.contains("records are missing"))
+        );
+        assert!(matches!(check(&mut log, 0), CheckOutcome::Damaged));
+        assert_eq!(known(&log), [(DamageKind::MissingRecords, 10..20)]);
+    }
+
+    replace(&stopped.1, &path, &content).unwrap();
+    let mut log = stopped.open();
+    check(&mut log, 0);
+    assert_sound(&log.reader(), "put back");
 }
 
 #[test]
