@@ -24,7 +24,7 @@ use crate::counters::repairs::{RepairState, RepairStatus};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 pub(crate) use describe::describe_repairs;
-use obstacles::{DiskCheck, Obstacle, check_cluster, is_enabled};
+use obstacles::{DiskCheck, Obstacle, check_cluster, has_inherited_loss, is_enabled};
 use steps::{Outcome, Repair};
 
 /// How often the replicas that wait for a repair are checked. Without damage, no timer runs.
@@ -209,6 +209,9 @@ impl Repairs {
     ) -> Result<(), Obstacle> {
         check_cluster(&self.broker, hosted)?;
         disk.check(hosted)?;
+        if has_inherited_loss(&self.broker, hosted.partition.id) {
+            return Err(Obstacle::InheritedLoss);
+        }
 
         let backoff = self.backoffs.get(&hosted.partition.id);
         match backoff.filter(|backoff| now < backoff.until) {

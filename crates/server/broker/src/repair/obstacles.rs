@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use milena_base::{BrokerId, Uuid};
+use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_config::keys;
+use milena_log::DamageKind;
 use milena_metadata::{Image, Partition as Assigned};
 
 use super::kept_folders;
@@ -38,6 +39,7 @@ pub(super) enum Obstacle {
     UnavailableDirectory,
     NoRoom { bytes: u64 },
     FailingDisk,
+    InheritedLoss,
     OtherRepair,
     WithdrawalTimeout,
     Backoff(Box<Obstacle>),
@@ -66,6 +68,9 @@ impl fmt::Display for Obstacle {
             Obstacle::Moving => "it is moving to another log directory",
             Obstacle::UnavailableDirectory => "the log directory fails or does not respond",
             Obstacle::FailingDisk => "repaired replicas in this log directory were damaged again",
+            Obstacle::InheritedLoss => {
+                "the leader of its previous repair lacked the first offsets too"
+            }
             Obstacle::OtherRepair => "another replica of this broker is being repaired",
             Obstacle::WithdrawalTimeout => "it did not leave the ISR in time",
         };
@@ -200,6 +205,18 @@ fn count_relapses(broker: &Broker, dir: DirIndex) -> usize {
     let in_dir = repaired
         .iter()
         .filter(|id| broker.partitions.dir_index(**id) == Some(dir));
-    let damaged_again = in_dir.filter(|id| broker.damage.needs_repair(**id));
+    let damaged_again =
+        in_dir.filter(|id| broker.damage.needs_repair(**id) && !has_inherited_loss(broker, **id));
     folders.len() - repaired.len() + damaged_again.count()
+}
+
+/// Whether a repaired replica only lacks its first offsets, as after an operator has removed old segments on all brokers.
+/// Another copy would lack them too, and the disk is not at fault.
+pub(super) fn has_inherited_loss(broker: &Broker, id: TopicIdPartition) -> bool {
+    let lacks_only_start = broker.partitions.hosted_if_open(id).is_some_and(|hosted| {
+        let findings = hosted.partition.reader().findings();
+        matches!(&findings[..], [only] if only.kind == DamageKind::MissingStart)
+    });
+    let repairs = broker.view.counts.repairs.lock();
+    lacks_only_start && repairs.kept_folders.iter().any(|folder| folder.id == id)
 }

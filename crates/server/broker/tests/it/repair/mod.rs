@@ -321,6 +321,36 @@ fn a_disk_that_damages_the_new_copies_is_given_up() {
     cluster.advance_to("fetching");
 }
 
+#[test]
+fn new_copies_without_their_first_offsets_are_neither_repeated_nor_blamed_on_the_disk() {
+    let mut cluster = Cluster::start(ONE_DIR, None);
+    let mut first_segments = Vec::new();
+    for topic in ["a", "b"] {
+        cluster.create(topic, AS_FOLLOWER);
+        cluster.damage();
+        cluster.advance_to("fetching");
+        cluster.finish();
+        first_segments.push(cluster.folder().join("00000000000000000000.log"));
+    }
+    cluster.node.parts.broker.partitions.close(cluster.node.now);
+    for segment in first_segments {
+        cluster.disk.remove_file(&segment).unwrap();
+    }
+
+    let mut cluster = cluster.restart(SimDisk::kill);
+    assert_blocked(
+        &mut cluster,
+        "waiting: the leader of its previous repair lacked the first offsets too",
+    );
+
+    let kept = cluster.repairs()[0].kept_folder.clone().unwrap();
+    cluster
+        .disk
+        .remove_dir_all(Path::new(kept.as_str()))
+        .unwrap();
+    cluster.advance_to("fetching");
+}
+
 /// Crashes at this change of the disk, counted from the withdrawal. Returns false if the repair has fewer.
 fn survives_crash(cluster: &Cluster, call: u64, exit: fn(&SimDisk)) -> bool {
     let mut cluster = cluster.fork(call);
