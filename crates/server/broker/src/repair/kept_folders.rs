@@ -4,11 +4,13 @@
 //! unique id in that name begins with the first half of the topic id. One rename thus sets the folder aside and records
 //! the repair, and a restarted broker tells its kept folders from other strays without reading a damaged disk.
 
+use std::io;
 use std::path::Path;
 
-use milena_base::{TopicIdPartition, Uuid};
-use milena_log::PartitionDir;
+use milena_base::{TopicIdPartition, TopicPartition, Uuid};
+use milena_disk::Disk;
 use milena_log::names::{DirectoryKind, directory_as};
+use milena_log::{LogDir, PartitionDir, meta_properties};
 use milena_metadata::Image;
 use tracing::warn;
 
@@ -41,6 +43,9 @@ pub(crate) fn set_aside(broker: &Broker, damaged: &Hosted, random: u64, out: &mu
 
     // The log follows the rename, so a flush or a cleaning that is still running cannot touch the new log's files.
     let io_guard = partitions.begin_io(damaged);
+    if let Err(error) = recreate_if_removed(&*partitions.dirs.disk, log_dir, name) {
+        return warn!("The folder of {name} cannot be set aside: {error}");
+    }
     if let Some(Err(fault)) = damaged.partition.with_log(|log| log.rename_dir(&path)) {
         partitions.on_fault(fault, out);
     }
@@ -62,6 +67,20 @@ pub(crate) fn set_aside(broker: &Broker, damaged: &Hosted, random: u64, out: &mu
     remember(partitions, KeptFolder { id, dir, path });
     out.post(MovesEvent::RecheckMoves);
     broker.waiting.wake(id, out);
+}
+
+/// The rename of a folder that someone has removed would take the log directory offline. That is right only if the
+/// directory itself is gone.
+fn recreate_if_removed(disk: &dyn Disk, log_dir: &LogDir, name: &TopicPartition) -> io::Result<()> {
+    let folder = log_dir.partition_path(name);
+    if disk.stat(&folder)?.is_none()
+        && disk
+            .stat(&log_dir.path().join(meta_properties::FILE))?
+            .is_some()
+    {
+        disk.create_dir_all(&folder)?;
+    }
+    Ok(())
 }
 
 /// Remembers a stray that was found at startup, if a repair has kept it and its topic still exists.

@@ -254,6 +254,18 @@ fn disabling_repairs_cancels_a_withdrawal_but_not_a_copy() {
 }
 
 #[test]
+fn a_replica_whose_folder_was_removed_is_repaired() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
+    cluster.advance_to("withdrawing");
+    cluster.node.advance_ms(500);
+    cluster.disk.remove_dir_all(&cluster.folder()).unwrap();
+
+    cluster.advance_to("fetching");
+    cluster.finish();
+    assert_eq!(cluster.states(), ["done"]);
+}
+
+#[test]
 fn a_rename_that_fails_leaves_the_replica_in_service() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
     cluster.advance_to("withdrawing");
