@@ -172,7 +172,13 @@ fn restore_all(
     let (command, mut generations) = (Command::start(bucket, now), BTreeMap::new());
     let backups = command.list_as_of(as_of);
     for backup in backups.iter().filter(|it| it.image.is_some()) {
-        let restored = command.values_of_copy(&command.plan(backup, config)?, bucket, config)?;
+        let plan = command.plan(backup, config)?;
+        if let Some(loss) = plan.findings.losses.first() {
+            let id = &backup.generation.id;
+            return Err(Error::Refused(format!("generation {id}: {loss}")));
+        }
+
+        let restored = command.values_of_copy(&plan, bucket, config)?;
         generations.insert(backup.generation.id.clone(), restored);
     }
     Ok(generations)
