@@ -8,6 +8,7 @@
 //! tiered partition copies nothing. One controller receives the metadata and is the only voter. Both can be one node.
 
 mod assignment;
+mod attribution;
 mod deleted_groups;
 mod deleted_records;
 mod deleted_search;

@@ -5,7 +5,6 @@
 //! first two kinds are filtered out. The last intact segment of the latest leader then defines the log: its leader
 //! epochs show which earlier segments belong to the same history, and the log reaches back to the nearest gap.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use milena_base::{Epoch, Offset, Plant, Timestamp, TopicIdPartition, planted};
@@ -13,6 +12,7 @@ use milena_log::{LeaderEpochs, RemoteState};
 use milena_tiered::plan::earlier_epochs;
 use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
+use super::attribution::{History, remove_foreign};
 use super::missing::{Comparison, RetentionBounds};
 use super::ownership::Ownership;
 use super::plan::Findings;
@@ -179,20 +179,12 @@ impl TieredPartition<'_> {
         mut segments: Vec<SegmentMetadata>,
         ownership: &Ownership,
     ) -> Vec<SegmentMetadata> {
-        let mut own_end = Offset::ZERO;
-        let mut foreign_ends = BTreeSet::new();
-        segments.retain(|segment| {
-            let start = segment.start_offset;
-            let end = segment.end_offset + 1;
-            let continues_foreign = foreign_ends.contains(&start) && start != own_end;
-            let is_foreign = ownership.is_foreign(segment, segment.last_epoch(), self.epoch)
-                || (continues_foreign && !ownership.is_recorded(segment));
-            if is_foreign {
-                foreign_ends.insert(end);
+        remove_foreign(&mut segments, |segment| {
+            if ownership.is_foreign(segment, segment.last_epoch(), self.epoch) {
+                Some(History::Foreign)
             } else {
-                own_end = own_end.max(end);
+                ownership.is_recorded(segment).then_some(History::Own)
             }
-            !is_foreign
         });
         segments
     }
