@@ -478,7 +478,7 @@ impl Cleaner {
             CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
             CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
-                warn!(partition = %name, "the log will not be cleaned until the next restart: {reason}");
+                warn!(partition = %name, "the log will not be cleaned until it is repaired or reopened: {reason}");
                 hosted.set_uncleanable(true);
             }
         }
