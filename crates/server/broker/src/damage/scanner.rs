@@ -34,7 +34,7 @@ use crate::events::shards::{DeliverFn, Sharded, broadcast};
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 
-const READ_BYTES: u32 = 1 << 20;
+const READ_BYTES: u32 = 256 << 10;
 /// The rate for suspect segments while the passes are turned off.
 const FALLBACK_BYTES_PER_SECOND: u64 = 10_000_000;
 /// Within these limits, `log.scan.interval.ms` is also the time between two polls.
