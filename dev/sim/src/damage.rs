@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use milena_base::{Prng, TopicIdPartition};
 use milena_disk::{Disk, OpenMode};
 
+use crate::lifecycle::SECOND_DIR;
 use crate::node::{Corruption, Node};
 use crate::partition_checks::{Check, violation};
 use crate::plan::{Harm, SECOND, Time, Trigger};
@@ -243,7 +244,10 @@ impl World {
                         && !file.is_set_aside
                         && (file.is_segment || !replica.needs_repair)
                 });
-                if !is_expected {
+                // Every read in a failed directory returns an error, so a finding there is true.
+                let is_unreadable = node.bad_dir_until > 0
+                    && node.config.log_dirs()[replica.hosted.dir()].starts_with(SECOND_DIR);
+                if !is_expected && !is_unreadable {
                     return violation(
                         "no-false-alarm",
                         format!("n{}: {:?}", node.id(), replica.findings),
