@@ -162,6 +162,9 @@ async fn groups_to_check(
     client: &mut Client,
     mut all: Vec<GroupListing>,
 ) -> Result<Option<Vec<GroupListing>>, Error> {
+    // A new client does not know the addresses of the coordinators yet.
+    client.metadata_once(Some(&[]), false).await?;
+
     all.retain(|group| group.group_type != "Share");
     if all.len() <= SAMPLE_GROUPS_MAX {
         return Ok(Some(all));

@@ -82,11 +82,11 @@ fn a_reset_can_be_limited_to_one_partition() {
 
 fn unread_report(node: &Node) -> Report {
     let mut report = Report::default();
-    let mut client = client(node);
     milena_client::run(async {
-        let groups = milena_client::groups::list_all(&mut client).await?;
+        let groups = milena_client::groups::list_all(&mut client(node)).await?;
+        // As in the doctor, the check gets a client that has sent no request yet.
         let found = UnreadDeletions::find(
-            &mut client,
+            &mut client(node),
             groups,
             Instant::now() + Duration::from_secs(60),
         )
