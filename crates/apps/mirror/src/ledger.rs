@@ -273,6 +273,60 @@ impl Ledger {
         }
     }
 
+    /// Records for each topic which of the source's groups have offsets that no mirror has copied.
+    ///
+    /// Unless `groups` is complete, the other groups keep their state. A listing fails when the source is lost, and that
+    /// is when a failover needs these names.
+    pub fn note_groups_without_cut<'a>(
+        &mut self,
+        topics: &[Str],
+        groups: impl IntoIterator<Item = (&'a Str, &'a Commits)>,
+        is_complete: bool,
+    ) {
+        let mut by_topic: BTreeMap<&Str, BTreeMap<&str, bool>> = BTreeMap::new();
+        for (group, commits) in groups {
+            for key in commits.keys() {
+                let entry = self.entries.get(key);
+                let lacks_cut = by_topic.entry(&key.0).or_default();
+                *lacks_cut.entry(group.as_str()).or_default() |=
+                    entry.is_none_or(|entry| !entry.has_group(group));
+            }
+        }
+
+        for topic in topics {
+            self.change_heartbeat(topic, |heartbeat| {
+                let mut lacks_cut = by_topic.remove(topic).unwrap_or_default();
+                if !is_complete {
+                    for name in &heartbeat.groups_without_cut {
+                        lacks_cut.entry(name.as_str()).or_insert(true);
+                    }
+                }
+                lacks_cut.retain(|_, is_lacking| *is_lacking);
+                heartbeat.groups_without_cut = shortened(lacks_cut.into_keys().map(str::to_owned));
+            });
+        }
+    }
+
+    /// Records the groups that this process leaves out. Unless `groups` is complete, the earlier ones are kept too.
+    pub fn note_omitted_groups(
+        &mut self,
+        topics: &[Str],
+        groups: &BTreeSet<&Str>,
+        is_complete: bool,
+    ) {
+        let listed = shortened(groups.iter().map(|name| name.to_string()));
+        for topic in topics {
+            self.change_heartbeat(topic, |heartbeat| {
+                heartbeat.omitted_groups = if is_complete {
+                    listed.clone()
+                } else {
+                    let all = listed.iter().chain(&heartbeat.omitted_groups);
+                    shortened(BTreeSet::from_iter(all.cloned()))
+                };
+            });
+        }
+    }
+
     /// The hashes of the groups that have a mirror's commit.
     pub fn groups(&self) -> BTreeSet<u32> {
         let entries = self.entries.values();
@@ -509,6 +563,34 @@ mod tests {
         ledger.refresh(&known, &["listed".into()], |_| true);
         let kept = ["listed", "deleted", "new"].map(|group| ledger.entries[&key].has_group(group));
         assert_eq!(kept, [true, false, true]);
+    }
+
+    #[test]
+    fn only_a_cut_or_a_complete_listing_ends_the_warning_about_a_group() {
+        let mut ledger = Ledger::default();
+        let topics = [Str::from("t")];
+        let commit = Commit {
+            offset: 1,
+            metadata: None,
+        };
+        let commits = Commits::from([((topics[0].clone(), 0), commit)]);
+        let [copied, waiting, omitted] = ["copied", "waiting", "omitted"].map(Str::from);
+        let warned = |ledger: &Ledger| {
+            let heartbeat = heartbeat(&ledger.entries, &topics[0]).unwrap().clone();
+            [heartbeat.groups_without_cut, heartbeat.omitted_groups].concat()
+        };
+        ledger.note_groups_without_cut(&topics, [(&copied, &commits), (&waiting, &commits)], true);
+        ledger.note_omitted_groups(&topics, &BTreeSet::from([&omitted]), true);
+        assert_eq!(warned(&ledger), ["copied", "waiting", "omitted"]);
+
+        ledger.add_commits(&copied, &commits);
+        ledger.note_groups_without_cut(&topics, [(&copied, &commits)], false);
+        ledger.note_omitted_groups(&topics, &BTreeSet::new(), false);
+        assert_eq!(warned(&ledger), ["waiting", "omitted"]);
+
+        ledger.note_groups_without_cut(&topics, [], true);
+        ledger.note_omitted_groups(&topics, &BTreeSet::new(), true);
+        assert!(warned(&ledger).is_empty());
     }
 
     #[test]

@@ -190,7 +190,7 @@ impl<'a> OffsetCopier<'a> {
 
         // The target must not delete input that an unread or omitted group may still need.
         let is_complete = errors.is_empty();
-        let omitted = self.note_omitted_groups(&names);
+        let omitted = self.note_omitted_groups(&names, is_complete);
         log_starts.retain(|key, _| is_complete && !self.has_cut_of_any(key, &omitted));
 
         for group in &mut groups {
@@ -199,7 +199,7 @@ impl<'a> OffsetCopier<'a> {
                 .retain(|(topic, _), _| !shared.is_promoted(topic));
         }
         errors.extend(gaps::unread(&shared.gaps(), &groups));
-        self.note_groups_without_cut(&groups);
+        self.note_groups_without_cut(&groups, is_complete);
         self.forget_outdated_copies();
 
         let size: usize = groups.iter().map(|group| 4 + group.commits.len()).sum();
@@ -313,17 +313,15 @@ impl<'a> OffsetCopier<'a> {
     }
 
     /// Records and returns the groups that the stored settings select, but this process does not.
-    fn note_omitted_groups(&self, names: &[Str]) -> Vec<Str> {
+    fn note_omitted_groups(&self, names: &[Str], is_complete: bool) -> Vec<Str> {
         let selection = self.shared.selection();
         let omitted: BTreeSet<&Str> = names
             .iter()
             .filter(|it| selection.omits_group(it))
             .collect();
-        let texts = ledger::shortened(omitted.iter().map(|name| name.to_string()));
-        for topic in self.shared.mirrored_topics() {
-            let ledger = &mut *self.shared.ledger.borrow_mut();
-            ledger.change_heartbeat(&topic, |it| it.omitted_groups.clone_from(&texts));
-        }
+        let topics = self.shared.mirrored_topics();
+        let ledger = &mut *self.shared.ledger.borrow_mut();
+        ledger.note_omitted_groups(&topics, &omitted, is_complete);
         omitted.into_iter().cloned().collect()
     }
 
@@ -338,27 +336,11 @@ impl<'a> OffsetCopier<'a> {
         pending.advanced_at.elapsed() > limit.max(STALL_TIME_MIN)
     }
 
-    fn note_groups_without_cut(&self, groups: &[Group]) {
+    fn note_groups_without_cut(&self, groups: &[Group], is_complete: bool) {
+        let topics = self.shared.mirrored_topics();
+        let groups = groups.iter().map(|group| (&group.id, &group.commits));
         let ledger = &mut *self.shared.ledger.borrow_mut();
-        let mut by_topic: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
-        for group in groups {
-            let has_cut = |key: &&TopicPartition| {
-                ledger
-                    .entries
-                    .get(*key)
-                    .is_some_and(|it| it.has_group(&group.id))
-            };
-            for (topic, _) in group.commits.keys().filter(|key| !has_cut(key)) {
-                by_topic
-                    .entry(topic)
-                    .or_default()
-                    .insert(group.id.to_string());
-            }
-        }
-        for topic in self.shared.mirrored_topics() {
-            let names = ledger::shortened(by_topic.remove(&topic).unwrap_or_default());
-            ledger.change_heartbeat(&topic, |heartbeat| heartbeat.groups_without_cut = names);
-        }
+        ledger.note_groups_without_cut(&topics, groups, is_complete);
     }
 
     /// Reads the end offsets that a cut has to wait for. It lists the topics again, because an application may have
@@ -483,6 +465,8 @@ impl<'a> OffsetCopier<'a> {
         let shared = self.shared;
         shared.set_errors("cut", None);
         self.commit_cut(&pending.cut, &pending.groups).await;
+        // The source may be lost before it is listed again. The cut has only the groups whose offsets have changed.
+        self.note_groups_without_cut(&pending.groups, false);
         self.release_log_starts(pending.log_starts, &pending.groups);
         shared.set_errors("offsets", std::mem::take(&mut self.refusals));
         for topic in shared.mirrored_topics() {

@@ -234,6 +234,23 @@ fn a_compacted_topic_stops_at_a_gap_but_not_at_deleted_markers() {
     );
 }
 
+#[test]
+fn a_group_is_not_reported_without_a_cut_once_its_offsets_are_copied() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    commit(&mut source, "g", 1);
+
+    // A heartbeat reports the first cut before the source's groups are listed again.
+    let _mirror = Process::start(&mut pair.command("--standby --sync-interval-ms 7000"));
+    wait_for_commit(&mut target, "g", 1);
+    pair.wait_for_status(0, "The last cut");
+
+    let status = pair.run("--status", 0);
+    assert!(!status.contains("no cut"), "{status}");
+}
+
 /// How often the node's offsets topic names the group.
 fn count_commits(dir: &NodeDir, group: &str) -> usize {
     let count = |index| {
