@@ -290,7 +290,7 @@ impl ZooKeeperStart {
         let advertised = format!("{},{controller}://{host}:{port}", advertised.join(","));
         let protocols = self.protocols();
         let (inter_broker, protocol) = inter_broker_listener(&keys, protocols);
-        let protocols = format!("{protocols},{controller}:{protocol}");
+        let protocols = with_protocol(protocols, controller, &protocol);
         copy_security(&mut keys, &inter_broker, controller);
         let servers = settings.controllers.iter();
         let servers = servers.map(|(host, port)| format!("{}:{port}", bracket_ipv6(host)));
@@ -324,6 +324,16 @@ impl ZooKeeperStart {
         }
         keys.into_iter().collect()
     }
+}
+
+/// Sets a listener's entry in a `listener.security.protocol.map`. A file that was prepared for KRaft has one already.
+fn with_protocol(protocols: &str, listener: &str, protocol: &str) -> String {
+    let is_other = |entry: &&str| {
+        let name = entry.split_once(':').map(|(name, _)| name.trim());
+        name.is_none_or(|name| !name.eq_ignore_ascii_case(listener))
+    };
+    let others: Vec<&str> = protocols.split(',').filter(is_other).collect();
+    format!("{},{listener}:{protocol}", others.join(","))
 }
 
 fn scram_users(properties: &Properties) -> Vec<Secret> {
@@ -546,6 +556,19 @@ mod tests {
         let (config, _) =
             NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         assert!(config.voters().is_empty());
+    }
+
+    #[test]
+    fn an_unused_protocol_of_the_controller_listener_is_replaced() {
+        let (start, _) = start(
+            "zookeeper.connect=z listener.security.protocol.map=controller:SSL,PLAINTEXT:PLAINTEXT",
+        );
+        let properties = start.node_properties(&node_settings());
+        assert_eq!(
+            properties.get("listener.security.protocol.map"),
+            Some("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT")
+        );
+        NodeConfig::from_properties(&properties).unwrap();
     }
 
     #[test]
