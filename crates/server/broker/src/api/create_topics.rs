@@ -18,6 +18,7 @@ use super::{
 };
 use super::{audit, controller_call, remove_unauthorized_for_controller, topic_policy};
 use crate::events::controller_call::ControllerCallback;
+use crate::security::Security;
 use crate::view::{View, topics};
 
 pub(super) fn handle(
@@ -107,16 +108,15 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
 /// Creates topics on behalf of a client (`auto.create.topics.enable`, Kafka Streams). The client discovers them with a
 /// later request.
 pub(super) fn auto_create(
-    broker: &Broker,
+    view: &Arc<View>,
+    security: &Security,
     caller: &Caller,
     mut request: CreateTopicsRequest,
     callback: Arc<dyn ControllerCallback>,
     out: &mut Outbox,
 ) {
-    let view = &broker.view;
     let caller = caller.for_api(ApiKey::CreateTopics);
-    let callback =
-        audit::with_creation_events(broker.security.audit_log(), &caller, &request, callback);
+    let callback = audit::with_creation_events(security.audit_log(), &caller, &request, callback);
     let requested = request.topics.len();
     let filters = topic_policy::check_creations(view, &caller, &mut request);
     if request.topics.len() < requested {

@@ -72,7 +72,14 @@ pub(super) fn handle(
         && let Some(request) = creation_request(&broker.view, &missing_topics, caller.now)
     {
         let callback = Arc::new(FinishCreation(broker.view.clone()));
-        auto_create(broker, caller, request, callback, out);
+        auto_create(
+            &broker.view,
+            &broker.security,
+            caller,
+            request,
+            callback,
+            out,
+        );
         mark_violations(&broker.view, &mut rows);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;

@@ -19,6 +19,7 @@ use super::{
     Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, to_coordinator,
 };
 use crate::events::controller_call::ControllerCallback;
+use crate::security::Security;
 use crate::view::auto_create::creation_request_for;
 use crate::view::{View, topics};
 
@@ -53,10 +54,11 @@ pub(super) fn handle(
         &request.group_id,
     );
     let mut filters = ResponseFilters::default();
-    let owned_broker = broker.clone();
+    let view = broker.view.clone();
+    let security = broker.security.clone();
     let client = caller.clone();
     filters.add_with_outbox(move |heartbeat: &mut StreamsHeartbeatResult, out| {
-        create_missing_topics(&owned_broker, &client, heartbeat, out);
+        create_missing_topics(&view, &security, &client, heartbeat, out);
     });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
@@ -89,7 +91,8 @@ fn check_topology(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode
 
 /// Requests the missing internal topics from the controller, and reports creation failures to the member.
 fn create_missing_topics(
-    broker: &Broker,
+    view: &Arc<View>,
+    security: &Security,
     caller: &Caller,
     heartbeat: &mut StreamsHeartbeatResult,
     out: &mut Outbox,
@@ -108,7 +111,6 @@ fn create_missing_topics(
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
-    let view = &broker.view;
     let creation_error = |topic: &CreatableTopic| {
         let reason = view.topic_creations.error(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
@@ -124,7 +126,8 @@ fn create_missing_topics(
     }
     if let Some(request) = creation_request_for(view, missing, caller.now) {
         auto_create(
-            broker,
+            view,
+            security,
             caller,
             request,
             Arc::new(CreationResultRecorder(view.clone())),

@@ -139,12 +139,8 @@ impl Scanner {
                 .is_ok()
         });
         for (_, hosted) in &suspected {
-            self.publish(hosted, out);
+            self.reports.update(&self.partitions, hosted, out);
         }
-    }
-
-    fn publish(&mut self, hosted: &Hosted, out: &mut Outbox) {
-        self.reports.update(&self.partitions, hosted, out);
     }
 
     fn poll_passes(&mut self, interval: Duration, now: Now) {
@@ -284,7 +280,7 @@ impl Scanner {
                     .add(rebuilt_indexes as u64);
                 hosted.set_uncleanable(false);
             }
-            Some(Ok(CheckOutcome::Damaged)) => self.publish(&hosted, out),
+            Some(Ok(CheckOutcome::Damaged)) => self.reports.update(&self.partitions, &hosted, out),
             Some(Err(fault)) => {
                 warn!("A segment could not be checked, and is checked again later: {fault}")
             }
