@@ -53,9 +53,8 @@ impl GroupRead for DescribeClassicGroup {
     }
 
     fn read(self, shard: &GroupShard, committed: &CommittedState) -> DescribedGroup {
-        let group = shard.groups.get(&self.id);
-        match group.filter(|_| committed.groups.contains(&self.id)) {
-            Some(Group::Classic(group)) => describe(group),
+        match shard.latest_if_committed(&self.id, committed) {
+            Some(Group::Classic(group)) => describe(self.id, group),
             Some(_) => self.dead_group("is not a classic group"),
             None => self.dead_group("not found"),
         }
@@ -92,11 +91,11 @@ impl DescribeClassicGroup {
 }
 
 /// Describes a classic group. Only a stable one shows its protocol and the members' metadata.
-fn describe(group: &ClassicGroup) -> DescribedGroup {
+fn describe(group_id: Str, group: &ClassicGroup) -> DescribedGroup {
     let protocol = group.protocol_name.as_ref();
     let protocol = protocol.filter(|_| group.state() == ClassicState::Stable);
     DescribedGroup {
-        group_id: group.id.clone(),
+        group_id,
         group_state: group.state().name().into(),
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
         protocol_data: protocol.cloned().unwrap_or_default(),

@@ -216,8 +216,19 @@ impl GroupShard {
         if let Some(group) = committed.streams_groups.get(id) {
             return Some(&**group);
         }
-        let group = self.groups.get(id).map(Group::kind);
-        group.filter(|_| committed.groups.contains(id))
+        self.latest_if_committed(id, committed).map(Group::kind)
+    }
+
+    /// The latest state of a group whose creation is committed.
+    pub(crate) fn latest_if_committed(
+        &self,
+        id: &Str,
+        committed: &CommittedState,
+    ) -> Option<&Group> {
+        // Unless a creation or deletion is pending, both are the same set, so a second search would add nothing.
+        let is_committed =
+            committed.groups.ptr_eq(&self.group_ids) || committed.groups.contains(id);
+        self.groups.get(id).filter(|_| is_committed)
     }
 
     /// Runs an operation on a classic group.

@@ -3,10 +3,13 @@
 //! need each only once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
 
 /// Keeps the first entry with each key, in the order of the request.
-pub(super) fn remove_repeats<T, K: Ord>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
-    let mut seen = BTreeSet::new();
+#[expect(clippy::disallowed_types, reason = "the set is never iterated")]
+pub(super) fn remove_repeats<T, K: Eq + Hash>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    // Names often have long common prefixes, which make the comparisons of a tree expensive.
+    let mut seen = std::collections::HashSet::new();
     entries.retain(|entry| seen.insert(key(entry)));
 }
 
