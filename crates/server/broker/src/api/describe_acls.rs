@@ -1,7 +1,5 @@
 //! DescribeAcls. v1: resource patterns (KIP-290). Served from this node's metadata image.
 
-use std::collections::BTreeMap;
-
 use milena_base::ErrorCode;
 use milena_metadata::{AclFilter, Image};
 use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -44,8 +42,10 @@ pub(super) fn handle(
 }
 
 /// The matching ACLs grouped by resource pattern, sorted by resource type and name.
+#[expect(clippy::disallowed_types, reason = "the entries are sorted afterwards")]
 fn matching_acls(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
-    let mut patterns: BTreeMap<(i8, &Str, i8), Vec<AclDescription>> = BTreeMap::new();
+    // The image orders ACLs by their random ids, so each would take another path through a tree of patterns.
+    let mut patterns = std::collections::HashMap::<_, Vec<AclDescription>>::new();
     let all = image.security.acls.values();
     for acl in all.filter(|acl| filter.matches(acl)) {
         let pattern = (acl.resource_type, &acl.resource_name, acl.pattern_type);
@@ -56,6 +56,9 @@ fn matching_acls(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResou
             permission_type: acl.permission_type,
         });
     }
+
+    let mut patterns = Vec::from_iter(patterns);
+    patterns.sort_unstable_by_key(|(pattern, _)| *pattern);
     let resource =
         |((resource_type, name, pattern_type), acls): ((i8, &Str, i8), _)| DescribeAclsResource {
             resource_type,
