@@ -56,6 +56,11 @@ pub(super) fn handle(
         let (total, free) = space
             .and_then(Result::ok)
             .map_or((-1, -1), |s| (s.total as i64, s.free as i64));
+        // A request for a few partitions must not cost a pass over all.
+        let damage = match filter {
+            None => broker.damage.describe_dir(index, &hosted, caller.now),
+            Some(_) => DescribeLogDirsResult::default(),
+        };
         DescribeLogDirsResult {
             log_dir: path,
             topics: topics_in_dir(broker, &hosted, index),
@@ -66,7 +71,7 @@ pub(super) fn handle(
                 None if is_responsive => count_stray_directories(broker, index),
                 _ => 0,
             },
-            ..broker.damage.describe_dir(index, caller.now)
+            ..damage
         }
     });
     let refusals = &broker.peers.links.refusals;

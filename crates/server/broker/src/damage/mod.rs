@@ -108,17 +108,19 @@ impl Findings {
         &self.stats[dir]
     }
 
-    /// A result with only the findings and the scan of a log directory.
-    pub(crate) fn describe_dir(&self, dir: DirIndex, now: Now) -> DescribeLogDirsResult {
+    /// A result with only the findings and the scan of a log directory. `all_hosted` has the replicas of all directories.
+    pub(crate) fn describe_dir(
+        &self,
+        dir: DirIndex,
+        all_hosted: &[(TopicIdPartition, Arc<Hosted>)],
+        now: Now,
+    ) -> DescribeLogDirsResult {
         let mut closed_bytes = 0u64;
         let mut damaged_files = Vec::new();
-        for (_, hosted) in self
-            .partitions
-            .open_partitions_where(|hosted| hosted.dir() == dir)
-        {
+        for (_, hosted) in all_hosted.iter().filter(|(_, hosted)| hosted.dir() == dir) {
             closed_bytes += hosted.partition.reader().closed_bytes();
-            if was_suspected(&hosted)
-                && let Some(replica) = DamagedReplica::of(hosted)
+            if was_suspected(hosted)
+                && let Some(replica) = DamagedReplica::of(hosted.clone())
             {
                 damaged_files.extend(replica.describe());
             }
