@@ -112,6 +112,19 @@ fn a_produce_request_with_two_million_entries_is_not_decoded() {
 }
 
 #[test]
+fn a_small_budget_lowers_the_limit_of_a_decoded_request() {
+    let node = NodeDir::new()
+        .with_variable("MILENA_MEMORY_BYTES", "268435456")
+        .start();
+    for (partitions, is_accepted) in [(100_000, true), (300_000, false)] {
+        let mut request = produce("t", Bytes::new(), 1);
+        request.topic_data[0].partition_data = vec![Default::default(); partitions];
+        let response = Wire::connect(&node.address).try_call(&request, 9);
+        assert_eq!(response.is_some(), is_accepted, "{partitions}");
+    }
+}
+
+#[test]
 fn described_configs_take_at_most_a_quarter_of_the_budget() {
     // A larger request would run at a low priority, and could time out on a busy machine.
     const RESOURCES: usize = 500;

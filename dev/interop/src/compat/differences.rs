@@ -19,7 +19,7 @@ operators see during a failure.
 |---|---|---|
 | The offset deltas of a batch's records are not consecutive, for example all 0 | stores an uncompressed batch, whose records then share an offset | returns INVALID_RECORD |
 | An LZ4 frame with a wrong content checksum or size | stores it, and librdkafka cannot read it | returns INVALID_RECORD |
-| A request decodes to more than 32 MiB | limits only each array | closes the connection |
+| A request decodes to more than 8 to 32 MiB, depending on the memory budget | limits only each array | closes the connection |
 | A client without a client id | has no client id quota | has the default client id quota |
 | `ip` quotas | accept host names | accept only addresses |
 | The `topic.policy.*` keys | are stored, and have no effect | are enforced by brokers and controllers |

@@ -113,8 +113,9 @@ mod write_txn_markers;
 
 pub use audit::is_change as is_audited_change;
 
+use bytes::Bytes;
 use milena_connection::IncomingRequest;
-use milena_protocol::{ApiKey, Message, Schema};
+use milena_protocol::{ApiKey, DecodeError, Message, Reader, Schema};
 
 use crate::broker::Broker;
 use crate::events::caller::{Caller, Operation, Resource, ResponseFilters};
@@ -266,6 +267,20 @@ pub fn summarize_request(incoming: &IncomingRequest) -> String {
     summary::summarize(schema, incoming.body.clone(), incoming.version)
 }
 
+/// Decodes a body within the node's memory budget. A controller accepts whatever a broker with a larger budget sends.
+fn decode_request<Q: Message>(
+    view: &View,
+    caller: &Caller,
+    body: Bytes,
+    version: i16,
+) -> Result<Q, DecodeError> {
+    if view.listener_kind(caller.listener) == ListenerKind::Controller {
+        return Q::from_bytes(body, version);
+    }
+    let bytes_max = view.memory_budget().decoded_request_bytes();
+    Q::decode(&mut Reader::with_limit(body, bytes_max), version)
+}
+
 /// Decodes the body and runs the handler. A malformed body closes the connection, as in Kafka.
 fn run<Q: Message>(
     handle: fn(&Broker, &Caller, Q, &mut Outbox) -> Reply,
@@ -274,7 +289,7 @@ fn run<Q: Message>(
     incoming: IncomingRequest,
     out: &mut Outbox,
 ) -> Reply {
-    match Q::from_bytes(incoming.body, incoming.version) {
+    match decode_request::<Q>(&broker.view, caller, incoming.body, incoming.version) {
         Ok(request) => handle(broker, caller, request, out),
         Err(error) => Reply::Close(format!("{} v{}: {error}", Q::NAME, incoming.version)),
     }

@@ -3,6 +3,7 @@
 //! The shares add up to three quarters. The rest is for connections, metadata and the allocator's free blocks.
 
 use milena_config::{BrokerKey, NodeConfig, keys};
+use milena_protocol::REQUEST_DECODED_BYTES_MAX;
 
 /// No share is smaller, so that a request or batch of the default size always fits with room to spare.
 const SHARE_BYTES_MIN: u64 = 8 << 20;
@@ -31,6 +32,12 @@ impl MemoryBudget {
             return Some(self.eighth());
         }
         u64::try_from(config.get(key)).ok().filter(|it| *it > 0)
+    }
+
+    /// The memory that one request may decode to. Executing a request and building its response can take about 20 times
+    /// as much. The minimum suffices for 140,000 partitions in Produce or Fetch.
+    pub fn decoded_request_bytes(self) -> usize {
+        (self.0 / 32).clamp(SHARE_BYTES_MIN, REQUEST_DECODED_BYTES_MAX as u64) as usize
     }
 
     /// The memory for responses that their clients have not read yet.

@@ -146,7 +146,9 @@ pub(super) fn begin(
 
 fn begin_as<Q: Audited>(arrival: &Arrival<'_>, incoming: &IncomingRequest) -> bool {
     let version = incoming.version;
-    let Ok(mut request) = Q::from_bytes(incoming.body.clone(), version) else {
+    let body = incoming.body.clone();
+    let decoded = super::decode_request::<Q>(arrival.view, arrival.caller, body, version);
+    let Ok(mut request) = decoded else {
         return false;
     };
     if !request.prepare(arrival) {
