@@ -10,7 +10,7 @@ use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChange
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::demotions::should_not_lead;
-use crate::error_text::{error_fields, with_default_text};
+use crate::error_text::{error_fields, shortened, with_default_text};
 use crate::partition_change::{ChangeEnv, ElectionKind, Handicap, PartitionChangeBuilder};
 
 /// The maximum number of leader changes per timer run.
@@ -173,7 +173,7 @@ impl Controller {
     ) -> Result<(PartitionChangeRecord, i16), ApiError> {
         let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let id = self.state.image.topics.id(topic);
-        let id = id.ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
+        let id = id.ok_or_else(|| unknown(format!("No such topic as {}", shortened(topic))))?;
         let key = TopicIdPartition::new(id, partition_id);
         let partition = self.state.partition(key);
         let partition = partition

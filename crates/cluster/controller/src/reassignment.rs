@@ -19,7 +19,7 @@ use milena_protocol::{
 
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::error_text::error_fields;
+use crate::error_text::{error_fields, shortened};
 use crate::partition_change::ElectionKind;
 
 /// The number of rollbacks that one step completes.
@@ -110,7 +110,12 @@ impl Controller {
     ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let id = self.state.image.topics.id(topic);
-        let id = id.ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
+        let id = id.ok_or_else(|| {
+            unknown(format!(
+                "Unable to find a topic named {}.",
+                shortened(topic)
+            ))
+        })?;
         let index = target.partition_index;
         let partition = self.state.image.topics.partition(id, index);
         let partition = partition

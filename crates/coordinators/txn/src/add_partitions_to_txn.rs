@@ -49,14 +49,10 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
             for topic in &mut transaction.topics {
                 topic.name = topic.name.detached();
             }
-            let partitions = partitions_of(&transaction.topics);
-            let error_result = validate(
-                &transaction,
-                &partitions,
-                &*dispatcher.shared().cluster,
-                version,
-            );
+            let error_result = validate(&transaction, &*dispatcher.shared().cluster, version);
             if error_result.is_none() {
+                // Each partition gets a copy of its topic's name, which is short only if the topic exists.
+                let partitions = partitions_of(&transaction.topics);
                 let operation = AddPartitions::new(&transaction, partitions, version);
                 operations.push((dispatcher.shard_of(&operation.id), operation));
                 dispatched.push((index, transaction));
@@ -103,7 +99,6 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
 /// If a partition of a transaction does not exist, none is added.
 fn validate(
     transaction: &AddPartitionsToTxnTransaction,
-    partitions: &[TopicPartition],
     cluster: &dyn Cluster,
     version: i16,
 ) -> Option<AddPartitionsToTxnResult> {
@@ -112,12 +107,17 @@ fn validate(
             ErrorCode::InvalidRequest
         }));
     }
-    let exists = |p: &TopicPartition| cluster.has_partition(p.topic.as_str(), p.partition);
-    if partitions.iter().all(exists) {
+    let all_exist = |topic: &AddPartitionsToTxnTopic| {
+        topic
+            .partitions
+            .iter()
+            .all(|&index| cluster.has_partition(topic.name.as_str(), index))
+    };
+    if transaction.topics.iter().all(all_exist) {
         return None;
     }
     let error = |p: &TopicPartition| {
-        if exists(p) {
+        if cluster.has_partition(p.topic.as_str(), p.partition) {
             ErrorCode::OperationNotAttempted
         } else {
             ErrorCode::UnknownTopicOrPartition
@@ -133,8 +133,10 @@ fn transaction_result(
     error_of: impl Fn(&TopicPartition) -> ErrorCode,
 ) -> AddPartitionsToTxnResult {
     let topics = transaction.topics.iter().map(|topic| {
+        let mut partition = TopicPartition::new(topic.name.as_str(), 0);
         let partition_result = |&index: &i32| {
-            let error = error_of(&TopicPartition::new(topic.name.as_str(), index));
+            partition.partition = index;
+            let error = error_of(&partition);
             AddPartitionsToTxnPartitionResult {
                 partition_index: index,
                 partition_error_code: error_for_version(

@@ -12,11 +12,21 @@ use super::group_acls::authorize_offset_change;
 use super::{Action, Broker, Caller, Operation, Outbox, Reply, to_coordinator};
 
 pub(super) fn handle(
-    _: &Broker,
+    broker: &Broker,
     caller: &Caller,
     mut request: AlterShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    // Each partition becomes a request to the share coordinator, with its own copy of the group's id.
+    let partitions: usize = request
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
+    if partitions * request.group_id.len() > broker.view.memory_budget().decoded_request_bytes() {
+        return caller.reject(&request, ErrorCode::InvalidRequest);
+    }
+
     let group = request.group_id.clone();
     let principal = caller.description();
     let authorized = authorize_offset_change(

@@ -17,11 +17,15 @@ use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, Response
 use super::{remove_unauthorized, to_coordinator};
 
 pub(super) fn handle(
-    _: &Broker,
+    broker: &Broker,
     caller: &Caller,
     mut request: DescribeShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    if copied_id_bytes(&request) > broker.view.memory_budget().decoded_request_bytes() {
+        return caller.reject(&request, ErrorCode::InvalidRequest);
+    }
+
     // All offsets of a group are returned only once, for the reason given in `repeats`.
     let mut whole_groups = BTreeSet::new();
     request
@@ -65,6 +69,17 @@ pub(super) fn handle(
         &mut filters,
     );
     to_coordinator(Action::Groups, caller, request, filters, out)
+}
+
+/// Each partition becomes a request to the share coordinator, with its own copy of the group's id.
+fn copied_id_bytes(request: &DescribeShareGroupOffsetsRequest) -> usize {
+    let mut bytes = 0;
+    for group in &request.groups {
+        for topic in group.topics.iter().flatten() {
+            bytes += group.group_id.len() * topic.partitions.len();
+        }
+    }
+    bytes
 }
 
 fn unauthorized_topic(topic: RequestTopic) -> ResponseTopic {

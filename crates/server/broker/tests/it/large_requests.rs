@@ -224,6 +224,82 @@ fn a_long_group_id_is_not_encoded_for_each_of_many_offsets() {
     assert!(peak.bytes < 160 << 20, "{peak:?}");
 }
 
+#[track_caller]
+fn assert_takes_little_memory<R: Request>(node: &mut TestNode, version: i16, request: &R) {
+    let peak = peak_memory(|| {
+        send(node, version, request);
+    });
+    assert!(peak.bytes < 64 << 20, "{peak:?}");
+}
+
+#[test]
+fn a_long_topic_name_is_not_copied_for_each_partition() {
+    let mut node = start(1);
+    let name = Str::from("t".repeat(32_000));
+
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "x".into(),
+        v3_and_below_topics: vec![add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+            name: name.clone(),
+            partitions: vec![0; 5000],
+        }],
+        ..Default::default()
+    };
+    assert_takes_little_memory(&mut node, 3, &add);
+
+    let elect = ElectLeadersRequest {
+        topic_partitions: Some(vec![elect_leaders_request::TopicPartitions {
+            topic: name.clone(),
+            partitions: vec![0; 5000],
+        }]),
+        ..Default::default()
+    };
+    assert_takes_little_memory(&mut node, 2, &elect);
+
+    let reassign = AlterPartitionReassignmentsRequest {
+        topics: vec![alter_partition_reassignments_request::ReassignableTopic {
+            name,
+            partitions: vec![Default::default(); 5000],
+        }],
+        ..Default::default()
+    };
+    assert_takes_little_memory(&mut node, 1, &reassign);
+}
+
+#[test]
+fn a_long_share_group_id_with_many_partitions_is_rejected() {
+    use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+    use describe_share_group_offsets_request::{
+        DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+    };
+
+    let mut node = start(1);
+    let group_id = Str::from("g".repeat(32_000));
+    let invalid = ErrorCode::InvalidRequest.code();
+
+    let topic = DescribeShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![0; ELEMENTS],
+    };
+    let describe = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: group_id.clone(),
+            topics: Some(vec![topic]),
+        }],
+    };
+    assert_eq!(send(&mut node, 1, &describe).groups[0].error_code, invalid);
+
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![Default::default(); ELEMENTS],
+    };
+    let alter = AlterShareGroupOffsetsRequest {
+        group_id,
+        topics: vec![topic],
+    };
+    assert_eq!(send(&mut node, 0, &alter).error_code, invalid);
+}
+
 #[test]
 fn describe_configs_builds_only_the_requested_key() {
     const TOPIC: i8 = 2;
