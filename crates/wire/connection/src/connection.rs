@@ -24,6 +24,9 @@ use crate::{Frame, InputBuffer, ProtocolError};
 /// again, so a backlog has to wait in the client. Apache Kafka ensures that by executing one request at a time. This
 /// limit, one default batch of Java's producer, does the same for large requests. Small ones still share a round trip
 /// or a sync, which matters because librdkafka sends a request for each record of a quiet topic.
+///
+/// A request counts until its response is sent. A client that has timed out leaves requests in the socket, which it sends
+/// again on a new connection. Only a failed write shows that it is gone, so that write must precede the next append.
 const PARKED_PRODUCE_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone, Copy, Debug)]
@@ -108,8 +111,13 @@ enum ResponseSlot {
     ExecutingProduce { bytes: usize },
     /// A Produce request that counts against [`PARKED_PRODUCE_BYTES_MAX`].
     ParkedProduce { bytes: usize },
-    /// The request is complete. It has no frame if nothing is sent, as with acks=0.
-    Done(Option<Frame>),
+    /// The request is complete.
+    Done {
+        /// `None` if nothing is sent, as with acks=0.
+        frame: Option<Frame>,
+        /// What the request still counts against [`PARKED_PRODUCE_BYTES_MAX`].
+        parked_bytes: usize,
+    },
 }
 
 impl ResponseSlot {
@@ -387,11 +395,14 @@ impl Connection {
     /// # Panics
     /// Panics if the request already has a response.
     pub fn complete(&mut self, sequence: u64, response: Option<Frame>) {
+        let mut parked_bytes = 0;
         match self.slot(sequence) {
             Some(ResponseSlot::Blocking) => self.blocking_requests -= 1,
             Some(ResponseSlot::Pipelined | ResponseSlot::ExecutingProduce { .. }) => {}
-            Some(&ResponseSlot::ParkedProduce { bytes }) => self.parked_produce_bytes -= bytes,
-            Some(ResponseSlot::Done(_)) | None => panic!("request {sequence} awaits no response"),
+            Some(&ResponseSlot::ParkedProduce { bytes }) => parked_bytes = bytes,
+            Some(ResponseSlot::Done { .. }) | None => {
+                panic!("request {sequence} awaits no response")
+            }
         }
 
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
@@ -406,15 +417,25 @@ impl Connection {
             self.close_reason = Some(ProtocolError::Request(reason.into()));
         }
 
-        self.set_slot(sequence, ResponseSlot::Done(response));
+        let done = ResponseSlot::Done {
+            frame: response,
+            parked_bytes,
+        };
+        self.set_slot(sequence, done);
         self.mute(throttle_time);
     }
 
     /// The next frame to send, or `None` if its response is not ready.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
-        while matches!(self.response_slots.front(), Some(ResponseSlot::Done(_))) {
+        let is_done = |slot: &mut ResponseSlot| matches!(slot, ResponseSlot::Done { .. });
+        while let Some(ResponseSlot::Done {
+            frame,
+            parked_bytes,
+        }) = self.response_slots.pop_front_if(is_done)
+        {
             self.first_sequence += 1;
-            if let Some(ResponseSlot::Done(Some(frame))) = self.response_slots.pop_front() {
+            self.parked_produce_bytes -= parked_bytes;
+            if let Some(frame) = frame {
                 self.output_bytes -= frame.wire_length();
                 return Some(frame);
             }
@@ -430,7 +451,9 @@ impl Connection {
     /// The memory of the responses that [`Connection::poll_transmit`] has not returned yet.
     pub fn response_memory_bytes(&self) -> usize {
         let bytes = |slot: &ResponseSlot| match slot {
-            ResponseSlot::Done(Some(frame)) => frame.memory_bytes(),
+            ResponseSlot::Done {
+                frame: Some(frame), ..
+            } => frame.memory_bytes(),
             _ => 0,
         };
         self.response_slots.iter().map(bytes).sum()
@@ -438,7 +461,7 @@ impl Connection {
 
     /// Whether the request with this sequence number has a response.
     pub fn has_response(&self, sequence: u64) -> bool {
-        matches!(self.slot(sequence), Some(ResponseSlot::Done(_)) | None)
+        matches!(self.slot(sequence), Some(ResponseSlot::Done { .. }) | None)
     }
 
     /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.

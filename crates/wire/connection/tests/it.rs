@@ -408,3 +408,15 @@ fn a_response_for_a_quiet_topic_admits_no_second_large_request() {
     connection.set_reply(large, Reply::Now(heartbeat_frame(0)));
     assert!(connection.accepts_requests());
 }
+
+#[test]
+fn the_response_to_a_large_produce_request_is_sent_before_the_next_request_is_executed() {
+    let mut connection = Connection::new(Limits::default());
+    let sequence = park_produce(&mut connection, 20_000);
+
+    connection.set_reply(sequence, Reply::Now(heartbeat_frame(0)));
+    assert!(!connection.accepts_requests());
+
+    connection.poll_transmit().unwrap();
+    assert!(connection.accepts_requests());
+}
