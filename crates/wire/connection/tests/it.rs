@@ -403,9 +403,11 @@ fn a_response_for_a_quiet_topic_admits_no_second_large_request() {
     let large = park_produce(&mut connection, 300_000);
 
     connection.set_reply(small, Reply::Now(heartbeat_frame(0)));
+    connection.poll_transmit().unwrap();
     assert!(!connection.accepts_requests());
 
     connection.set_reply(large, Reply::Now(heartbeat_frame(0)));
+    connection.poll_transmit().unwrap();
     assert!(connection.accepts_requests());
 }
 
