@@ -197,12 +197,17 @@ impl<'a> Diagnosis<'a> {
         let mut peers = self.peers_of(witness);
         peers.remove(&suspect);
         let good = peers.iter().filter(|id| self.is_link_good(witness, **id));
-        let good =
-            good.filter(|id| cause != Cause::PacketLoss || !self.was_congested(witness, **id));
+        let may_be_congestion = match cause {
+            Cause::PacketLoss => true,
+            // A full queue can hold probes for seconds, but the broker behind it keeps running and reporting.
+            Cause::Unresponsive => self.can_testify(suspect),
+            _ => false,
+        };
+        let good = good.filter(|id| !(may_be_congestion && self.was_congested(witness, **id)));
         self.can_testify(witness) && good.count() * 2 > peers.len()
     }
 
-    /// Whether a link was recently slow in both directions. Saturated links look like packet loss, and their queues fill
+    /// Whether a link was recently slow in both directions. Saturated links look like faulty ones, and their queues fill
     /// and drain at different times, so a moment in which only one broker's are slow proves nothing.
     fn was_congested(&self, a: BrokerId, b: BrokerId) -> bool {
         [(a, b), (b, a)].into_iter().all(|(reporter, peer)| {
