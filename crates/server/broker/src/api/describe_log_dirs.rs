@@ -41,39 +41,7 @@ pub(super) fn handle(
     });
     let hosted = requested_replicas(broker, &filter);
     let dirs = broker.partitions.dirs.indexed();
-    let results = dirs.map(|(index, dir)| {
-        let path: Str = dir.log_dir.path().display().to_string().into();
-        if dir.is_offline() {
-            return DescribeLogDirsResult {
-                error_code: ErrorCode::KafkaStorageError.code(),
-                log_dir: path,
-                ..DescribeLogDirsResult::default()
-            };
-        }
-        // A device that hangs must not hide the other directories.
-        let is_responsive = !dir.health.is_stalled();
-        let space = is_responsive.then(|| broker.partitions.dirs.disk.space(dir.log_dir.path()));
-        let (total, free) = space
-            .and_then(Result::ok)
-            .map_or((-1, -1), |s| (s.total as i64, s.free as i64));
-        // A request for a few partitions must not cost a pass over all.
-        let damage = match filter {
-            None => broker.damage.describe_dir(index, &hosted, caller.now),
-            Some(_) => DescribeLogDirsResult::default(),
-        };
-        DescribeLogDirsResult {
-            log_dir: path,
-            topics: topics_in_dir(broker, &hosted, index),
-            total_bytes: total,
-            usable_bytes: free,
-            is_cordoned: dir.is_cordoned(),
-            stray_directories: match filter {
-                None if is_responsive => count_stray_directories(broker, index),
-                _ => 0,
-            },
-            ..damage
-        }
-    });
+    let results = dirs.map(|(index, _)| describe_dir(broker, index, &filter, &hosted, caller.now));
     let refusals = &broker.peers.links.refusals;
     let backup = broker.view.counts.backup.get();
     let remote_segments = broker.view.counts.tiering.lock().remote_segments;
@@ -95,6 +63,50 @@ pub(super) fn handle(
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })
+}
+
+/// `hosted` has the requested replicas of all directories.
+fn describe_dir(
+    broker: &Broker,
+    index: DirIndex,
+    filter: &PartitionFilter,
+    hosted: &[(TopicIdPartition, Arc<Hosted>)],
+    now: Now,
+) -> DescribeLogDirsResult {
+    let dir = broker.partitions.dirs.get(index);
+    let path: Str = dir.log_dir.path().display().to_string().into();
+    if dir.is_offline() {
+        return DescribeLogDirsResult {
+            error_code: ErrorCode::KafkaStorageError.code(),
+            log_dir: path,
+            ..DescribeLogDirsResult::default()
+        };
+    }
+
+    // A device that hangs must not hide the other directories.
+    let is_responsive = !dir.health.is_stalled();
+    let space = is_responsive.then(|| broker.partitions.dirs.disk.space(dir.log_dir.path()));
+    let (total, free) = space
+        .and_then(Result::ok)
+        .map_or((-1, -1), |s| (s.total as i64, s.free as i64));
+
+    // A request for a few partitions must not cost a pass over all.
+    let damage = match filter {
+        None => broker.damage.describe_dir(index, hosted, now),
+        Some(_) => DescribeLogDirsResult::default(),
+    };
+    DescribeLogDirsResult {
+        log_dir: path,
+        topics: topics_in_dir(broker, hosted, index),
+        total_bytes: total,
+        usable_bytes: free,
+        is_cordoned: dir.is_cordoned(),
+        stray_directories: match filter {
+            None if is_responsive => count_stray_directories(broker, index),
+            _ => 0,
+        },
+        ..damage
+    }
 }
 
 /// The loss of a deleted topic is listed only while it explains an outage.

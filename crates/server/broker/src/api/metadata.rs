@@ -67,20 +67,8 @@ pub(super) fn handle(
                 .collect()
         }
     };
-    let missing_topics: Vec<Str> = rows.iter().filter_map(TopicRow::missing_name).collect();
-    if request.allow_auto_topic_creation
-        && let Some(request) = creation_request(&broker.view, &missing_topics, caller.now)
-    {
-        let callback = Arc::new(FinishCreation(broker.view.clone()));
-        auto_create(
-            &broker.view,
-            &broker.security,
-            caller,
-            request,
-            callback,
-            out,
-        );
-        mark_violations(&broker.view, &mut rows);
+    if request.allow_auto_topic_creation {
+        create_missing_topics(broker, caller, &mut rows, out);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;
     let response = MetadataResponse {
@@ -98,6 +86,27 @@ pub(super) fn handle(
         ..MetadataResponse::default()
     };
     view.respond(response, rows)
+}
+
+fn create_missing_topics(
+    broker: &Broker,
+    caller: &Caller,
+    rows: &mut [TopicRow<'_>],
+    out: &mut Outbox,
+) {
+    let missing_topics: Vec<Str> = rows.iter().filter_map(TopicRow::missing_name).collect();
+    if let Some(request) = creation_request(&broker.view, &missing_topics, caller.now) {
+        let callback = Arc::new(FinishCreation(broker.view.clone()));
+        auto_create(
+            &broker.view,
+            &broker.security,
+            caller,
+            request,
+            callback,
+            out,
+        );
+        mark_violations(&broker.view, rows);
+    }
 }
 
 /// The key for deduplicating requested topics. The name is ignored if the id belongs to an existing topic.
