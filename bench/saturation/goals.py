@@ -14,7 +14,7 @@ EXPECTED_RATIOS = {
     ("rebuild-busy", "rate"): 0.85,
     # Replicas that leave the ISR move to the second fetcher, which transfers some bytes again.
     ("flood-acks-1", "recovery"): 0.9,
-    # The producers reconnect whenever a request has waited for 5 s, and send their backlog again.
+    # The cause is unknown, and these limits rest on one run.
     ("flood-short-timeouts", "rate"): 0.85,
     ("flood-short-timeouts", "recovery"): 0.85,
 }
