@@ -31,6 +31,9 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
     /// Adds another partition of the same group.
     fn add_partition(&mut self, key: &SharePartition, data: Self::PartitionData);
 
+    /// The size of the copies of the group's id that the coordinator makes: one for each partition's key.
+    fn copied_id_bytes(&self) -> usize;
+
     /// Does nothing for a read, whose late execution is harmless.
     fn set_attempt(_data: &mut Self::PartitionData, _attempt: StateAttempt) {}
 
@@ -220,6 +223,11 @@ macro_rules! state_api {
                         partitions: vec![data],
                     }),
                 }
+            }
+
+            fn copied_id_bytes(&self) -> usize {
+                let partitions: usize = self.topics.iter().map(|topic| topic.partitions.len()).sum();
+                partitions * self.group_id.len()
             }
 
             $(fn set_attempt(data: &mut Self::PartitionData, attempt: crate::StateAttempt) {

@@ -301,6 +301,24 @@ fn a_long_share_group_id_with_many_partitions_is_rejected() {
 }
 
 #[test]
+fn a_share_state_request_with_a_long_id_and_many_partitions_is_rejected() {
+    let mut node = start(1);
+    let topic = read_share_group_state_request::ReadStateData {
+        partitions: vec![Default::default(); ELEMENTS],
+        ..Default::default()
+    };
+    let read = ReadShareGroupStateRequest {
+        group_id: "g".repeat(32_000).into(),
+        topics: vec![topic],
+    };
+    let response = send(&mut node, 0, &read);
+    assert_eq!(
+        response.results[0].partitions[0].error_code,
+        ErrorCode::InvalidRequest.code()
+    );
+}
+
+#[test]
 fn describe_configs_builds_only_the_requested_key() {
     const TOPIC: i8 = 2;
     const BROKER: i8 = 4;
