@@ -1,13 +1,11 @@
 //! Kafka's default error messages, and the error fields of responses.
 
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, ErrorCode, TOPIC_NAME_LENGTH_MAX};
 use milena_protocol::{Str, authorization_message};
-
-const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// Cuts the name of an unknown topic to the longest valid length, for a message that each partition repeats.
 pub(crate) fn shortened(topic: &str) -> &str {
-    &topic[..topic.floor_char_boundary(TOPIC_NAME_BYTES_MAX)]
+    &topic[..topic.floor_char_boundary(TOPIC_NAME_LENGTH_MAX)]
 }
 
 pub(crate) fn with_default_text(code: ErrorCode) -> ApiError {

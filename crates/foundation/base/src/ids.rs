@@ -112,6 +112,9 @@ impl fmt::Display for BrokerId {
     }
 }
 
+/// The length of the longest legal topic name. Legal names are ASCII, so it counts both bytes and characters.
+pub const TOPIC_NAME_LENGTH_MAX: usize = 249;
+
 /// A partition by topic name. Its text form, `topic-partition`, is also its directory's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {

@@ -31,7 +31,7 @@ pub mod varint;
 pub use api_error::ApiError;
 pub use digest::Digest;
 pub use error::ErrorCode;
-pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};
+pub use ids::{BrokerId, Epoch, Offset, TOPIC_NAME_LENGTH_MAX, TopicIdPartition, TopicPartition};
 pub use invariant::{invariant_violations, report_violation};
 pub use log_limit::{LogCause, LogLimit, WhenFull};
 pub use mirror::MirrorState;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_base::demotion_keys::{DEMOTED_BROKERS, DEMOTION_STATE};
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, ErrorCode, TOPIC_NAME_LENGTH_MAX};
 
 use crate::client_metrics;
 use crate::group;
@@ -417,7 +417,6 @@ fn check_broker_record(
 /// # Errors
 /// `INVALID_TOPIC_EXCEPTION`, or `INVALID_REQUEST` for an empty name, which would stand for all topics.
 pub fn check_topic_name(name: &str) -> Result<(), AlterError> {
-    const LENGTH_MAX: usize = 249;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match name {
         "" => {
@@ -426,8 +425,10 @@ pub fn check_topic_name(name: &str) -> Result<(), AlterError> {
             ));
         }
         "." | ".." => format!("'{name}' is not allowed"),
-        _ if name.encode_utf16().count() > LENGTH_MAX => {
-            format!("the length of '{name}' is longer than the max allowed length {LENGTH_MAX}")
+        _ if name.encode_utf16().count() > TOPIC_NAME_LENGTH_MAX => {
+            format!(
+                "the length of '{name}' is longer than the max allowed length {TOPIC_NAME_LENGTH_MAX}"
+            )
         }
         _ if !name.bytes().all(legal) => format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and \

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use milena_base::Timestamp;
+use milena_base::{TOPIC_NAME_LENGTH_MAX, Timestamp};
 use milena_client::{Client, ClientConfig, Error as KafkaError, Target, metadata_request};
 use milena_protocol::{DescribeClusterRequest, Str};
 use sha2::{Digest, Sha256};
@@ -24,7 +24,6 @@ const ACL_LIFETIME: Duration = Duration::from_secs(2);
 const LOGINS_MAX: usize = 500;
 /// The ACLs of this many topics are requested at once.
 const TOPICS_PER_REQUEST: usize = 1000;
-const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The name under which the cluster's permissions are kept. No topic has it.
 pub const CLUSTER: &str = "";
 
@@ -132,7 +131,7 @@ impl Permissions {
     ) -> std::result::Result<bool, &'a str> {
         let name = match resource {
             _ if self.is_unrestricted => return Ok(true),
-            Resource::Topic(name) if name.len() > TOPIC_NAME_BYTES_MAX => CLUSTER,
+            Resource::Topic(name) if name.len() > TOPIC_NAME_LENGTH_MAX => CLUSTER,
             Resource::Topic(name) => name,
             Resource::Cluster => CLUSTER,
         };

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::{Instant, Uuid};
+use milena_base::{Instant, TOPIC_NAME_LENGTH_MAX, Uuid};
 use milena_protocol::Str;
 use milena_records::{BatchHeader, sequence_distance};
 
@@ -25,8 +25,6 @@ const EXPIRY: Duration = Duration::from_secs(30);
 const SHARDS: usize = 32;
 /// The number of pairs of a producer and a partition that each shard tracks.
 const ENTRIES_MAX: usize = 1000;
-/// No topic has a longer name.
-const NAME_BYTES_MAX: usize = 249;
 
 /// A partition as a request names it: by the topic's id or by its name, since this broker may know neither.
 #[derive(Clone, Copy)]
@@ -111,7 +109,7 @@ impl Shard {
     }
 
     fn insert(&self, to: Destination<'_>, header: &BatchHeader, now: Instant) {
-        if !header.has_producer_id() || to.topic.len() > NAME_BYTES_MAX {
+        if !header.has_producer_id() || to.topic.len() > TOPIC_NAME_LENGTH_MAX {
             return;
         }
         let until = now + EXPIRY;

@@ -1,5 +1,7 @@
 //! Topic name validation and internal topics.
 
+use milena_base::TOPIC_NAME_LENGTH_MAX;
+
 use crate::events::coordinators::{CoordinatorEvent, LogEvent};
 use crate::events::mailbox::Action;
 
@@ -13,9 +15,6 @@ pub const INTERNAL_TOPICS: [&str; 3] = [
 pub const CONSUMER_OFFSETS: &str = INTERNAL_TOPICS[0];
 pub const TRANSACTION_STATE: &str = INTERNAL_TOPICS[1];
 pub const SHARE_GROUP_STATE: &str = INTERNAL_TOPICS[2];
-
-/// Longest legal name.
-const NAME_CHARS_MAX: usize = 249;
 
 /// Routes a partition event to the coordinator that owns the topic. Returns `None` for other topics.
 pub(crate) fn coordinator_action(topic: &str, event: LogEvent) -> Option<Action> {
@@ -47,6 +46,6 @@ pub fn is_legal(name: &str) -> bool {
     !name.is_empty()
         && name != "."
         && name != ".."
-        && name.len() <= NAME_CHARS_MAX
+        && name.len() <= TOPIC_NAME_LENGTH_MAX
         && name.chars().all(is_legal_char)
 }
