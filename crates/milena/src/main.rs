@@ -176,7 +176,7 @@ fn help() -> String {
          milena jmx-rules --file FILE                 which rules of the JMX exporter match nothing in Milena\n  \
          milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
          milena restore -c server.properties          prepare a new cluster from the backup in a bucket\n  \
-         milena undo --topic NAME …                   return a deleted topic from the backup in a bucket\n  \
+         milena undo --topic NAME …                   restore a deleted topic from the backup in a bucket\n  \
          milena adopt-store -c server.properties      use another remote store, or give up lost segments\n  \
          milena completion SHELL                      the completion script for bash, zsh or fish\n  \
          milena cub kafka-ready                       wait for brokers, as in Confluent's images\n  \

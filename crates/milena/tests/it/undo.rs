@@ -1,4 +1,4 @@
-//! Delayed deletions, `milena restore --as-of`, `milena undo`, and the manual's procedure that returns a topic by hand.
+//! Delayed deletions, `milena restore --as-of`, `milena undo`, and the manual's steps that restore a topic by hand.
 
 use std::fs;
 use std::path::Path;
@@ -227,7 +227,7 @@ fn one_command_returns_a_topic_with_the_records_that_were_not_uploaded() {
         (!configs.contains("mirror.source")).then_some(())
     });
     assert_eq!(wire.alter_config(4, "", protected, None).0, 0);
-    for result in ["is returned", "is already returned"] {
+    for result in ["is restored", "is already restored"] {
         let (succeeded, printed) = undo(&node_dir, &node, "--topic tiered --yes");
         assert!(succeeded && printed.contains(result), "{printed}");
     }

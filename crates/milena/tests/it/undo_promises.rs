@@ -149,7 +149,7 @@ fn everything_since_the_last_backup_returns() {
     // This closes the segment with the tombstone.
     commit(&mut site.wire, "readers", "other", 0);
 
-    site.assert_returns("--topic table", "is returned.");
+    site.assert_returns("--topic table", "is restored.");
     site.assert_has("table", 15);
     assert_eq!(committed_offset(&mut site.wire, "readers", "table"), 14);
     assert_eq!(
@@ -158,9 +158,9 @@ fn everything_since_the_last_backup_returns() {
     );
     let described = run(&site.node, "kafka-topics", "--describe --topic table");
     assert!(described.contains("PartitionCount: 3"), "{described}");
-    site.assert_returns("--topic young --groups nobody", "is returned.");
+    site.assert_returns("--topic young --groups nobody", "is restored.");
     site.assert_has("young", 5);
-    site.assert_returns("--topic young --groups nobody", "already returned");
+    site.assert_returns("--topic young --groups nobody", "already restored");
     site.assert_refuses(
         "--topic young",
         "with --groups nobody, and not with the defaults",
@@ -247,7 +247,7 @@ fn open_transactions_are_named_and_their_offsets_wait_for_the_outcome() {
             .0
             .then_some(())
     });
-    site.assert_returns("--topic jobs", "(writer) returns aborted");
+    site.assert_returns("--topic jobs", "(writer) is restored as aborted");
     site.assert_has("jobs", 4);
     assert_eq!(committed_offset(&mut site.wire, "copiers", "jobs"), 3);
 }
@@ -260,7 +260,7 @@ fn no_schema_id_is_assigned_again() {
     site.end_regular_backups();
     assert_eq!(register(port, "second", "", "b")["id"], 2);
     site.delete("_schemas");
-    site.assert_returns("--topic _schemas", "is returned.");
+    site.assert_returns("--topic _schemas", "is restored.");
     site.node.stop();
     let _node = site.node_dir.start();
     assert_eq!(register(port, "third", "", "c")["id"], 100_003);
@@ -373,7 +373,7 @@ fn a_large_topic_respects_the_deadline_and_the_disk_and_is_compared_with_its_pre
     site.delete("other");
     running.wait_for("flush.ms is 9 instead of not set", TIMEOUT);
     assert!(!running.wait(TIMEOUT).success());
-    site.assert_returns("--topic large --config flush.ms=9", "is returned.");
+    site.assert_returns("--topic large --config flush.ms=9", "is restored.");
     assert_eq!(site.wire.log_end("large"), 7 * 16);
 }
 
@@ -399,7 +399,7 @@ fn a_continued_copy_reports_what_the_interrupted_one_may_have_left_out() {
     site.assert_refuses("--topic large", "The interrupted command left out records");
     site.assert_refuses(&format!("--topic large {as_of}"), "had another --as-of");
     run(&site.node, "kafka-topics", "--delete --topic large");
-    site.assert_returns(&format!("--topic large --topic-id {id}"), "is returned.");
+    site.assert_returns(&format!("--topic large --topic-id {id}"), "is restored.");
     assert_eq!(site.wire.log_end("large"), 48);
     let (findings, _) = doctor(&["--bootstrap-server", &site.node.address]);
     assert!(

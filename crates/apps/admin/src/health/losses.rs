@@ -63,11 +63,11 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
 fn consequence(topic: &str) -> &'static str {
     match topic {
         "__consumer_offsets" | "__share_group_state" => {
-            "Groups have lost their offsets. Stop their consumers: `milena restore` returns the offsets from the previous \
+            "Groups have lost their offsets. Stop their consumers: `milena restore` recovers the offsets from the previous \
              generation of backups."
         }
         "_schemas" => {
-            "The schema registry assigns no id while it has no schemas. `milena restore` returns them from the previous \
+            "The schema registry assigns no id while it has no schemas. `milena restore` recovers them from the previous \
              generation of backups."
         }
         _ => "Records that were written after the last upload or backup are lost too.",

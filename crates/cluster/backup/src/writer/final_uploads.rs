@@ -314,12 +314,12 @@ impl Upload {
                 .err()
                 .map_or("the log has lost them".into(), |it| it.to_string());
             warn!(
-                "The offsets {} to {last} of the deleted {name} are not uploaded, and only those in a backup can be returned: {reason}.",
+                "The offsets {} to {last} of the deleted {name} are not uploaded, and only those in a backup can be restored: {reason}.",
                 self.next
             );
         } else if first_offset(&self.log) <= last {
             info!(
-                "Uploaded the deleted {name} up to offset {last}, so that milena undo can return it."
+                "Uploaded the deleted {name} up to offset {last}, so that milena undo can restore it."
             );
         }
         if self.is_complete() {

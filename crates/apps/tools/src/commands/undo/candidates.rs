@@ -53,14 +53,14 @@ fn find_one(
     if found.iter().any(DeletedTopic::may_have_records) {
         for empty in found.extract_if(.., |it| !it.may_have_records()) {
             out(format_args!(
-                "Another deleted topic with this name never had a record. --topic-id {} returns that one.\n",
+                "Another deleted topic with this name never had a record. --topic-id {} restores that one.\n",
                 empty.id
             ));
         }
     }
     if found.len() > 1 {
         print(remote, &found).map_err(|error| unreadable(remote, command, error))?;
-        let id = prompt(command, "Enter the id of the topic to return:")?;
+        let id = prompt(command, "Enter the id of the topic to restore:")?;
         let chosen = found.into_iter().find(|it| it.id.to_string() == id);
         return chosen.ok_or_else(|| {
             "Nothing was changed, because several deleted topics had this name. Choose one with --topic-id.".into()

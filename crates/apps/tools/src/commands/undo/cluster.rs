@@ -27,8 +27,8 @@ pub(super) enum Existing {
     Empty,
     /// An earlier command has begun to copy the topic with this id.
     Unfinished(Uuid),
-    /// An earlier command has returned the topic with this id.
-    Returned(Uuid),
+    /// An earlier command has restored the topic with this id.
+    Restored(Uuid),
 }
 
 pub(super) struct Cluster {
@@ -58,7 +58,7 @@ impl Cluster {
         let is_same = |source_id: &Uuid| command.topic_id.is_none_or(|id| id == *source_id);
         cluster.existing = match (source.map(|it| it.topic_id).filter(is_same), mark.state) {
             _ if cluster.topic_id.is_none() => Existing::None,
-            (Some(source_id), MirrorState::Promoted) => Existing::Returned(source_id),
+            (Some(source_id), MirrorState::Promoted) => Existing::Restored(source_id),
             (Some(source_id), MirrorState::Started) => Existing::Unfinished(source_id),
             _ if cluster.end_offsets.values().any(|end| *end > 0) => {
                 return Err(format!(

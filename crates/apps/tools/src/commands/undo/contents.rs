@@ -18,7 +18,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A leader writes its note within this time after the deletion or the previous note, unless it has failed.
 const NOTE_DELAY_MS_MAX: i64 = 15_000;
 
-/// What the command returns.
+/// What the command restores.
 pub(super) struct Contents {
     pub deleted: DeletedTopic,
     pub plan: Plan,
@@ -26,7 +26,7 @@ pub(super) struct Contents {
     pub replicas: i16,
     /// The size of one replica.
     pub bytes: u64,
-    /// What does not return or is not known, as sentences. The operator has to accept these.
+    /// What is not restored or is not known, as sentences. The operator has to accept these.
     pub losses: Vec<String>,
     /// Whether one of them concerns the records, and not only the groups.
     pub lacks_records: bool,
@@ -52,7 +52,7 @@ impl Contents {
             .plan(storage, &command.overrides, &command.node, &progress)
             .await?;
         let mut offsets = GroupOffsets::default();
-        if command.returns_groups() {
+        if command.restores_groups() {
             offsets = deleted.group_offsets(storage, &plan).await?;
         }
         groups::select(&mut offsets, command.groups.as_ref());
@@ -127,7 +127,7 @@ async fn await_cluster(
                 .count()
                 .saturating_sub(deleted.deletions.len()),
             offsets: deleted.pending_uploads(storage).await?,
-            lacks_groups: command.returns_groups() && !deleted.has_last_offsets(storage).await?,
+            lacks_groups: command.restores_groups() && !deleted.has_last_offsets(storage).await?,
         };
         if previous.is_some_and(|it| it.notes != outstanding.notes) {
             notes_due_ms = now_millis() + NOTE_DELAY_MS_MAX;

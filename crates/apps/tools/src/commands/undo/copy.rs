@@ -77,7 +77,7 @@ fn workspace_name(topic_id: Uuid) -> String {
     format!("milena-undo-{topic_id}")
 }
 
-/// Removes the directory of a command that was killed after it had returned the topic.
+/// Removes the directory of a command that was killed after it had restored the topic.
 pub(super) fn remove_leftovers(parent: &Path, topic_id: Uuid) {
     let dir = parent.join(workspace_name(topic_id));
     if dir.exists()
@@ -109,7 +109,7 @@ impl Workspace {
         }
         let lock = File::open(&dir)?;
         lock.try_lock()
-            .map_err(|_| io::Error::other("another command is returning this topic"))?;
+            .map_err(|_| io::Error::other("another command is restoring this topic"))?;
         for entry in fs::read_dir(&dir)? {
             // The node of a killed command may still be writing. The end of this command removes the rest.
             let _ = fs::remove_dir_all(entry?.path());

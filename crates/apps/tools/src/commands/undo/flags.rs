@@ -15,8 +15,8 @@ use milena_protocol::Str;
 use crate::shared::restoring::parse_time;
 
 pub const SPEC: Spec = Spec {
-    about: "Returns a deleted topic from the backup, with its partitions, configs, records and the offsets of its groups. \
-            It shows what it can return, and asks before it writes. It needs backups and \
+    about: "Restores a deleted topic from the backup, with its partitions, configs, records and the offsets of its groups. \
+            It shows what it can restore, and asks before it writes. It needs backups and \
             remote.storage.deletion.delay.ms. If it is interrupted, run it again.",
     flags: &[
         HELP,
@@ -35,7 +35,7 @@ pub const SPEC: Spec = Spec {
         value("c", "file", "Short for --server-config."),
         switch(
             "dry-run",
-            "Only show what would be returned, and run the checks.",
+            "Only show what would be restored, and run the checks.",
         ),
         switch("yes", "Do not ask before writing."),
         value(
@@ -47,12 +47,12 @@ pub const SPEC: Spec = Spec {
         value(
             "groups",
             "regex",
-            "The groups whose offsets are returned; '' for none. The default is all.",
+            "The groups whose offsets are restored; '' for none. The default is all.",
         ),
         value(
             "as-of",
             "time",
-            "Return the topic as of the last backup before this time, such as 2026-01-31T12:00:00Z. By default, as of its deletion.",
+            "Restore the topic as of the last backup before this time, such as 2026-01-31T12:00:00Z. By default, as of its deletion.",
         ),
         value(
             "topic-id",
@@ -61,7 +61,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "accept-loss",
-            "Return the rest if records or the last offsets of groups are lost, or if the end is not known.",
+            "Restore the rest if records or the last offsets of groups are lost, or if the end is not known.",
         ),
         value(
             "throttle",
@@ -154,11 +154,11 @@ impl Command {
         })
     }
 
-    pub fn returns_groups(&self) -> bool {
+    pub fn restores_groups(&self) -> bool {
         self.groups_text.as_deref() != Some("")
     }
 
-    /// The flags that change what is returned, in a fixed form.
+    /// The flags that change what is restored, in a fixed form.
     pub fn result_flags(&self) -> String {
         let mut flags = Vec::new();
         flags.extend(self.as_of.map(|it| flag("as-of", &output::timestamp(it.0))));
@@ -197,7 +197,7 @@ fn overrides(options: &Options) -> Result<BTreeMap<String, String>, String> {
         key.parse(text).map_err(|invalid| invalid.to_string())?;
         // The copy reads the records with the former values.
         if ["cleanup.policy", "remote.storage.enable"].contains(&name) {
-            return Err(format!("Change {name} after the topic is returned."));
+            return Err(format!("Change {name} after the topic is restored."));
         }
         Ok((name.to_owned(), text.to_owned()))
     };

@@ -1,4 +1,4 @@
-//! Returns the offsets that groups had in the topic. Their offsets in other topics are not touched.
+//! Restores the offsets that groups had in the topic. Their offsets in other topics are not touched.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,9 @@ pub(super) async fn commit(
     offsets: &GroupOffsets,
 ) -> Result<(), String> {
     let failed = |group: &str, error: Error| {
-        format!("cannot return the offsets of group {group}, which --groups can leave out: {error}")
+        format!(
+            "cannot restore the offsets of group {group}, which --groups can leave out: {error}"
+        )
     };
     for (group, partitions) in &offsets.consumers {
         commit_consumer_group(client, topic, group, partitions)
@@ -80,7 +82,7 @@ async fn commit_consumer_group(
             .iter()
             .map(|(index, commit)| ((topic.clone(), *index), commit)),
     );
-    // The leader epochs of the deleted topic mean nothing in the returned one.
+    // The leader epochs of the deleted topic mean nothing in the restored one.
     let commits = commits
         .iter()
         .map(|(key, (offset, metadata))| (key, *offset, -1, Some(Str::copy(metadata))));

@@ -1,5 +1,5 @@
-//! `milena undo`: returns a deleted topic. It restores a read-only copy that has only this topic, mirrors it into the
-//! cluster, returns the offsets of its groups, and promotes it.
+//! `milena undo`: restores a deleted topic. It starts a read-only copy that has only this topic, mirrors it into the
+//! cluster, restores the offsets of its groups, and promotes it.
 //!
 //! All state is the mirror's mark on the topic, so the command can be repeated after an interruption at any point.
 //!
@@ -48,11 +48,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let command = Command::parse(args)?;
     let name = &command.topic;
     let cluster = milena_client::run(Cluster::read(&command))?;
-    if let Existing::Returned(source_id) = cluster.existing {
+    if let Existing::Restored(source_id) = cluster.existing {
         copy::remove_leftovers(&command.work_dir, source_id);
         repetition::require_same(&command, &cluster)?;
         out(format_args!(
-            "Topic {name} is already returned. Nothing was changed.\n"
+            "Topic {name} is already restored. Nothing was changed.\n"
         ));
         return Ok(0);
     }
@@ -66,7 +66,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     });
     preview::print(&contents, &cluster, deadline);
     if !contents.losses.is_empty() && !command.accepts_loss {
-        let reason = "Nothing was changed, because not everything can be returned. To return the rest, pass --accept-loss.";
+        let reason = "Nothing was changed, because not everything can be restored. To restore the rest, pass --accept-loss.";
         return Err(reason.to_owned().into());
     }
     check_deadline(&command, &cluster, &contents, deadline)?;
@@ -95,13 +95,13 @@ fn write(transfer: &Transfer<'_>, deadline: Deadline) -> Result<(), String> {
     let promoted = milena_client::run(transfer.run(deadline)).map_err(|error| {
         let reason = error.to_string();
         format!(
-            "{name} is not returned yet: {}. Run the same command again to continue.",
+            "{name} is not restored yet: {}. Run the same command again to continue.",
             reason.trim_end_matches('.')
         )
     })?;
     if promoted.iter().any(|it| it.copied.is_none()) {
         return Err(format!(
-            "{name} is returned, but not all of its leaders have confirmed that. Check it with milena doctor."
+            "{name} is restored, but not all of its leaders have confirmed that. Check it with milena doctor."
         ));
     }
     let exception = if transfer.contents.losses.is_empty() {
@@ -110,14 +110,14 @@ fn write(transfer: &Transfer<'_>, deadline: Deadline) -> Result<(), String> {
         ", except for the accepted losses"
     };
     out(format_args!(
-        "Topic {name} is returned{exception}. Start its producers and consumers.\n"
+        "Topic {name} is restored{exception}. Start its producers and consumers.\n"
     ));
     Ok(())
 }
 
 fn unreadable(remote: &Opened, command: &Command, reason: impl Display) -> String {
     format!(
-        "Cannot return {} from {}: {reason}.",
+        "Cannot restore {} from {}: {reason}.",
         command.topic, remote.location
     )
 }
@@ -198,10 +198,12 @@ fn confirm(command: &Command) -> Result<(), String> {
     if command.is_confirmed {
         return Ok(());
     }
-    let input = prompt(command, &format!("Return {}? [y/N]", command.topic))?;
+    let input = prompt(command, &format!("Restore {}? [y/N]", command.topic))?;
     match input.to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err("Nothing was changed. To return the topic without a question, pass --yes.".into()),
+        _ => {
+            Err("Nothing was changed. To restore the topic without a question, pass --yes.".into())
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Shows what can and cannot be returned.
+//! Shows what can and cannot be restored.
 
 use std::ops::Range;
 
@@ -83,7 +83,7 @@ pub(super) fn print(contents: &Contents, cluster: &Cluster, deadline: Deadline) 
         Existing::Unfinished(_) => {
             out("An earlier command was interrupted, and this one continues it.\n")
         }
-        Existing::None | Existing::Returned(_) => {}
+        Existing::None | Existing::Restored(_) => {}
     }
     for warning in &contents.plan.findings.warnings {
         out(format_args!("Warning: {warning}\n"));
@@ -94,16 +94,16 @@ pub(super) fn print(contents: &Contents, cluster: &Cluster, deadline: Deadline) 
 }
 
 fn print_partitions(Contents { deleted, plan, .. }: &Contents) {
-    let row = |[partition, returned, lost]: [String; 3]| {
-        out(format_args!("{partition:9}  {returned:28}  {lost}\n"))
+    let row = |[partition, restored, lost]: [String; 3]| {
+        out(format_args!("{partition:9}  {restored:28}  {lost}\n"))
     };
-    row(["PARTITION", "RETURNED OFFSETS", "LOST OFFSETS"].map(String::from));
+    row(["PARTITION", "RESTORED OFFSETS", "LOST OFFSETS"].map(String::from));
     for id in deleted.partition_ids() {
         let log = &plan.partitions[&id];
-        let returned = describe_offsets(&(log.start..log.end));
+        let restored = describe_offsets(&(log.start..log.end));
         let known = deleted.lost_offsets(plan, id);
         let unknown = (!deleted.is_end_known(id)).then(|| "unknown".into());
         let lost = list(known.iter().map(describe_offsets).chain(unknown));
-        row([id.partition.to_string(), returned, lost]);
+        row([id.partition.to_string(), restored, lost]);
     }
 }

@@ -1,4 +1,4 @@
-//! Compares a command with the earlier one that has returned the topic, or has begun to. The topic does not show what
+//! Compares a command with the earlier one that has restored the topic, or has begun to. The topic does not show what
 //! that one left out, so its options and losses are the member `undo` of the topic's `mirror.configs`.
 
 use milena_config::MIRROR_CONFIGS;
@@ -36,7 +36,7 @@ pub(super) fn add_earlier_loss(command: &Command, cluster: &Cluster, contents: &
     };
     contents.lacks_records = true;
     contents.losses.push(format!(
-        "The interrupted command {difference}, and its part is not copied again. To return all offsets above, delete the \
+        "The interrupted command {difference}, and its part is not copied again. To restore all offsets above, delete the \
          unfinished topic, and repeat this command with --topic-id {}.",
         contents.deleted.id
     ));
@@ -56,7 +56,7 @@ pub(super) fn require_same(command: &Command, cluster: &Cluster) -> Result<(), S
         return Ok(());
     };
     Err(format!(
-        "Nothing was changed, because an earlier command has returned {} {difference}. To return it again, save its new \
+        "Nothing was changed, because an earlier command has restored {} {difference}. To restore it again, save its new \
          records, delete it, and repeat this command.",
         command.topic
     ))

@@ -35,7 +35,7 @@ pub(super) async fn skip_finished(
     Ok(())
 }
 
-/// Whether a committed record has one of these offsets. The returned topic has no other records.
+/// Whether a committed record has one of these offsets. The restored topic has no other records.
 async fn has_record(
     copy: &mut Client,
     key: &TopicPartition,

@@ -1,4 +1,4 @@
-//! Names the transactions that were open where the returned logs end. The temporary copy has aborted them there.
+//! Names the transactions that were open where the restored logs end. The temporary copy has aborted them there.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub(super) async fn describe_aborted(
     let sentences = by_producer.iter().map(|(producer_id, partitions)| {
         let id = ids.get(producer_id).map_or(String::new(), |id| format!(" ({id})"));
         format!(
-            "The open transaction of producer {producer_id}{id} returns aborted, even if it was committed in other \
+            "The open transaction of producer {producer_id}{id} is restored as aborted, even if it was committed in other \
              topics. Its records are left out of {}.",
             partitions.join(", ")
         )

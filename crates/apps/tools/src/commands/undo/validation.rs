@@ -1,4 +1,4 @@
-//! Checks that the cluster would accept the returned topic. It uses only the topic's own name, so literal ACLs suffice.
+//! Checks that the cluster would accept the restored topic. It uses only the topic's own name, so literal ACLs suffice.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const TIMEOUT_MS: i32 = 10_000;
 
 type Configs = BTreeMap<String, String>;
 
-/// All configs that the returned topic would have.
+/// All configs that the restored topic would have.
 pub(super) async fn future_configs(
     client: &mut Client,
     command: &Command,
@@ -28,7 +28,7 @@ pub(super) async fn future_configs(
     let is_unfinished = matches!(cluster.existing, Existing::Unfinished(_));
     if is_unfinished && cluster.replicas != contents.replicas {
         return Err(format!(
-            "Nothing was changed, because an earlier command has begun to return {name} with {0} replicas. Continue with \
+            "Nothing was changed, because an earlier command has begun to restore {name} with {0} replicas. Continue with \
              --replication-factor {0}, or delete that unfinished topic.",
             cluster.replicas
         ));
@@ -67,7 +67,7 @@ async fn validate_new(
         contents.replicas,
         &pairs,
     );
-    // It returns as a mirror, to which the name pattern and the bounds of the topic policy do not apply.
+    // It is restored as a mirror, to which the name pattern and the bounds of the topic policy do not apply.
     topic.is_mirror = true;
     let results = topics::create_once(client, &[topic], TIMEOUT_MS, true).await?;
     let result = results.into_iter().next().unwrap_or_default();
