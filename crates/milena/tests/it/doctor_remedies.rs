@@ -300,6 +300,10 @@ fn a_partition_that_lost_all_replicas_gets_a_leader_by_the_remedy() {
 
     let reassign = reassignment_to(1, &node_dirs[0]);
     run(first, &format!("{reassign} --execute --throttle 1000"));
+    expect_among(
+        &first.address,
+        "advice 1 partition (t-0) has a reassignment that waits for a leader",
+    );
     finding.apply(&node_dirs[0]);
 
     until("the reassignment is complete", || {

@@ -140,6 +140,8 @@ fn the_manuals_procedure_returns_a_deleted_topic() {
     until("the records are copied", || {
         (wire.list_offset("tiered", 0, -1).2 == 30).then_some(())
     });
+    let (_, report) = milena(&["doctor", "--bootstrap-server", &node.address]);
+    assert!(report.contains("milena mirror --promote"), "{report}");
     succeed(manual_command("--promote", &replacements));
     drop((mirror, copy));
 

@@ -94,13 +94,17 @@ fn in_progress(
     let offline = brokers::offline(snapshot);
     let mut moving = Vec::new();
     let mut blocked = Vec::new();
+    let mut leaderless = Vec::new();
     let mut missing = BTreeSet::new();
     for (partition, adding) in moves {
         let mut stopped = adding.iter().filter(|id| offline.contains(id)).peekable();
-        let state = if stopped.peek().is_none() {
-            &mut moving
-        } else {
+        let current = snapshot.partition(partition);
+        let state = if stopped.peek().is_some() {
             &mut blocked
+        } else if current.is_some_and(|it| it.leader.is_none()) {
+            &mut leaderless
+        } else {
+            &mut moving
         };
         state.push(name(partition));
         missing.extend(stopped.copied());
@@ -114,6 +118,14 @@ fn in_progress(
                 partitions_have(&blocked)
             ),
             format!("Start broker {missing}, or {cancel}."),
+        );
+    }
+    if !leaderless.is_empty() {
+        let subject = partitions_have(&leaderless);
+        report.advice(
+            CHECK,
+            format!("{subject} {description} that waits for a leader."),
+            "Follow the remedy for the missing leader. The move then continues.",
         );
     }
     if !moving.is_empty() {

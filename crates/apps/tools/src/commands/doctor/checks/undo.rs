@@ -27,8 +27,9 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             report.problem(
                 SUBJECT,
                 format!("The undo of topic {name} is not finished: the topic rejects producers, and may lack records."),
-                "If milena undo is no longer running, run the same command again. Do that soon: the bucket keeps the \
-                 records only for remote.storage.deletion.delay.ms after their deletion.",
+                "If milena undo is no longer running, run the same command again. If you mirror the topic from a copy \
+                 by hand, finish with milena mirror --promote. Do that soon: the bucket keeps the records only for \
+                 remote.storage.deletion.delay.ms after their deletion.",
             );
         }
     }
