@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use bytes::Bytes;
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
+use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_broker::requests::{Authorizer, ConnectionId, Operation, Resource};
 use milena_disk::{Op, SimDisk};
 use milena_protocol::fetch_response::PartitionData;
@@ -15,9 +16,10 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
-    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, set_config,
-    timed_request,
+    LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, decode_call, fetch_response_bytes,
+    register_other_broker, set_config, timed_request,
 };
+use crate::repair::cluster::{Cluster, ONE_DIR, RECORDS};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -253,6 +255,96 @@ fn assert_ends_with(error: ErrorCode, change: impl Fn(&mut WaitingFetch)) {
 fn deleted_records_end_the_wait() {
     assert_ends_with(ErrorCode::OffsetOutOfRange, |fetch| {
         delete_records(&mut fetch.node, 1)
+    });
+}
+
+#[test]
+fn retention_ends_the_wait() {
+    // The records are from 1970, and the first check follows `log.initial.task.delay.ms`.
+    assert_ends_with(ErrorCode::OffsetOutOfRange, |fetch| {
+        fetch.node.advance_ms(30_000)
+    });
+}
+
+/// A leader that responds with `data` until the follower's log has changed.
+fn respond_once(call: &PeerCall, data: PartitionData) -> Result<RawResponse, CallError> {
+    if call.request.api() != ApiKey::Fetch {
+        return Err(CallError::Unknown);
+    }
+    let topics = decode_call::<FetchRequest>(call).topics;
+    let topic = topics.first().ok_or(CallError::Unknown)?;
+    let position = &topic.partitions[0];
+    if (position.log_start_offset, position.fetch_offset) != (0, RECORDS) {
+        return Err(CallError::Unknown);
+    }
+
+    Ok(fetch_response_bytes(&FetchResponse {
+        responses: vec![fetch_response::FetchableTopicResponse {
+            topic_id: topic.topic_id,
+            partitions: vec![data],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }))
+}
+
+/// Parks a consumer's fetch of the last record on a follower, and lets `leader` remove that record.
+fn assert_ends_on_follower(leader: fn(&PeerCall) -> Result<RawResponse, CallError>) {
+    let mut cluster = Cluster::start(ONE_DIR, None);
+    cluster.create(TOPIC, &[2, 1, 3]);
+    let node = &mut cluster.node;
+
+    let partition = fetch_request::FetchPartition {
+        fetch_offset: RECORDS - 1,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let request = FetchRequest {
+        replica_id: CONSUMER,
+        min_bytes: 1 << 20,
+        max_wait_ms: 60_000,
+        topics: vec![fetch_request::FetchTopic {
+            topic: TOPIC.into(),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let connection = node.connect();
+    let sequence = node.send(connection, BY_NAME, &request);
+    assert!(node.response_bytes(connection, sequence).is_none());
+
+    node.peer_responder = leader;
+    node.advance_ms(5_000);
+    let response = node.response::<FetchRequest>(connection, sequence, BY_NAME);
+    let topics = response.expect("the fetch has ended").responses;
+    let error_code = topics[0].partitions[0].error_code;
+    assert_eq!(error_code, ErrorCode::OffsetOutOfRange.code());
+}
+
+#[test]
+fn a_new_log_start_ends_the_wait_on_a_follower() {
+    assert_ends_on_follower(|call| {
+        let data = PartitionData {
+            high_watermark: RECORDS,
+            log_start_offset: RECORDS,
+            ..Default::default()
+        };
+        respond_once(call, data)
+    });
+}
+
+#[test]
+fn a_truncation_ends_the_wait_on_a_follower() {
+    assert_ends_on_follower(|call| {
+        let data = PartitionData {
+            diverging_epoch: fetch_response::EpochEndOffset {
+                epoch: 0,
+                end_offset: 1,
+            },
+            ..Default::default()
+        };
+        respond_once(call, data)
     });
 }
 

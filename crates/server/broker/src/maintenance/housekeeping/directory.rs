@@ -295,6 +295,9 @@ impl DirHousekeeper {
             let flush = match job {
                 _ if hosted.dir() != self.index => continue, // only its future replica is here
                 DirJob::Retention => self.apply_retention(&hosted, now).map(|retention| {
+                    if retention.segments > 0 {
+                        self.broker.waiting.wake(id, out);
+                    }
                     if retention.is_unfinished {
                         unvisited.insert(0, (id, hosted));
                     }

@@ -156,7 +156,7 @@ fn begin_io_for<'a>(
     }
 }
 
-/// Logs what a truncation removed.
+/// Logs what a truncation removed, and wakes the fetches whose offsets may now be out of range.
 fn on_truncated(
     broker: &Broker,
     hosted: &Hosted,
@@ -173,6 +173,7 @@ fn on_truncated(
         let name = &hosted.partition.name;
         let removed = position.offset.0 - end.0;
         info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
+        broker.waiting.wake(hosted.partition.id, out);
     }
     let outcome = to_action_outcome(&broker.partitions, hosted, result.map(|_| 1), out);
     (leader_epoch, outcome)
@@ -234,6 +235,8 @@ impl FetchedPartition<'_> {
                 self.broker
                     .waiting
                     .on_high_watermark_moved(self.id, self.hosted, out);
+            } else if has_new_start {
+                self.broker.waiting.wake(self.id, out);
             }
             let lag = high_watermark.0 - result.log_end.0;
             self.hosted.set_lag(lag);
@@ -312,6 +315,7 @@ pub(super) fn on_list_offsets(
         });
         if let Some(outcome) = result {
             fetcher.on_action_done(*id, *epoch, outcome, now.mono);
+            broker.waiting.wake(*id, out);
             let has_restarted = matches!(
                 (action, outcome),
                 (

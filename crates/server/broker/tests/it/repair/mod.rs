@@ -1,6 +1,6 @@
 //! Tests the repair of damaged replicas. The simulator's scene `damage` adds real peers, clients and other kinds of topics.
 
-mod cluster;
+pub mod cluster;
 
 use std::io::ErrorKind;
 use std::path::Path;
