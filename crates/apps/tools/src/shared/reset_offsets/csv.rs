@@ -62,7 +62,17 @@ fn quoted(value: &str) -> String {
 pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>, String> {
     let mut invalid_rows = Vec::new();
     for separator in SEPARATORS {
-        match parse_rows(csv_rows::split(text, separator), single) {
+        let mut rows = csv_rows::split(text, separator);
+        // A first line such as `sep=;` selects the separator in Excel.
+        let hint = format!("sep={separator}");
+        if rows
+            .first()
+            .is_some_and(|row| row.text.trim_matches('"').eq_ignore_ascii_case(&hint))
+        {
+            rows.remove(0);
+        }
+
+        match parse_rows(rows, single) {
             Ok(plans) => return Ok(plans),
             Err(row) => invalid_rows.push(row),
         }
@@ -196,6 +206,9 @@ mod tests {
             ";;\n a ; 0 ; 5\n \"b\" ;\"12\";7",
             "topic,partition,offset\na,0,5\nb,12,7",
             "GROUP;TOPIC;PARTITION;NEW-OFFSET;\ng;a;0;5;\ng;b;12;7;",
+            "sep=;\r\na;0;5\r\nb;12;7\r\n",
+            "\"SEP=,\"\ntopic,partition,offset\na,0,5\nb,12,7",
+            "sep=\t\na\t0\t5\nb\t12\t7",
             "Topic,Offset,Partition\na,5,0\nb,7,12",
             "\nWarn: Partition 0 from topic a is empty. Falling back to latest known offset.\na,0,5\nb,12,7\n\n",
         ] {
@@ -213,6 +226,8 @@ mod tests {
             ("a;0;5\n", "b;1;1,23E+11"),
             ("a;0;5\n", ";1;5"),
             ("a;0;5\n", "b,1,5"),
+            ("sep=;\n", "a,0,5"),
+            ("a;0;5\n", "sep=;"),
             ("g,7,0,5\n", "g,7,1,"),
             ("group,topic,partition,offset\n", "a,0,5"),
         ] {
@@ -236,6 +251,7 @@ mod tests {
             "ä",
             "\0",
             "group",
+            "sep=",
             EXPORT_NOTICES[0],
         ];
         for first in parts {
