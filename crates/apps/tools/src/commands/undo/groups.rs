@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_backup::restore::GroupOffsets;
+use milena_base::ErrorCode;
 use milena_client::groups::{at_coordinator, list_all};
 use milena_client::offsets::{NAMED_VERSION_MAX, commit_request};
 use milena_client::{Client, Error, Node, Target};
@@ -50,15 +51,10 @@ pub(super) async fn commit(
     topic: &Str,
     offsets: &GroupOffsets,
 ) -> Result<(), String> {
-    let failed = |group: &str, error: Error| {
-        format!(
-            "cannot restore the offsets of group {group}, which --groups can leave out: {error}"
-        )
-    };
     for (group, partitions) in &offsets.consumers {
         commit_consumer_group(client, topic, group, partitions)
             .await
-            .map_err(|error| failed(group, error))?;
+            .map_err(|error| commit_failure(group, &error))?;
     }
     for (group, partitions) in &offsets.shares {
         let starts = partitions
@@ -66,9 +62,22 @@ pub(super) async fn commit(
             .map(|(index, progress)| ((topic.clone(), *index), progress.start));
         share_offsets::alter(client, group, &starts.collect())
             .await
-            .map_err(|error| failed(group, error))?;
+            .map_err(|error| commit_failure(group, &error))?;
     }
     Ok(())
+}
+
+/// A group can have members despite [`require_stopped`]: librdkafka joins only once a subscribed topic exists.
+fn commit_failure(group: &str, error: &Error) -> String {
+    match error.code() {
+        Some(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => format!(
+            "consumers joined group {group} before its offsets were restored, so they may have repeated or skipped \
+             records. Stop them, or select other groups with --groups"
+        ),
+        _ => format!(
+            "cannot restore the offsets of group {group}, which --groups can leave out: {error}"
+        ),
+    }
 }
 
 async fn commit_consumer_group(
@@ -97,4 +106,22 @@ async fn commit_consumer_group(
         results.try_for_each(|it| Error::check(it.error_code, None))
     };
     at_coordinator(client, group, "alterConsumerGroupOffsets", call).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_that_fails_because_of_members_says_to_stop_them() {
+        for (code, has_members) in [
+            (ErrorCode::UnknownMemberId, true),
+            (ErrorCode::NonEmptyGroup, true),
+            (ErrorCode::GroupAuthorizationFailed, false),
+        ] {
+            let error = Error::check(code.code(), None).unwrap_err();
+            let message = commit_failure("billing", &error);
+            assert_eq!(message.contains("Stop them"), has_members, "{message}");
+        }
+    }
 }
