@@ -34,10 +34,13 @@ pub(super) fn handle(
         });
     }
     let filter: PartitionFilter = request.topics.map(|topics| {
-        let topics = topics.into_iter();
-        topics
-            .map(|t| (t.topic.to_string(), t.partitions.into_iter().collect()))
-            .collect()
+        // A topic can have several entries.
+        let mut requested: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+        for topic in topics {
+            let indexes = requested.entry(topic.topic.to_string()).or_default();
+            indexes.extend(topic.partitions);
+        }
+        requested
     });
     let hosted = requested_replicas(broker, &filter);
     let dirs = broker.partitions.dirs.indexed();

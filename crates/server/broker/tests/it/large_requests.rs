@@ -463,3 +463,21 @@ fn offset_fetch_finds_any_selection_of_partitions() {
         assert!(offsets.eq(expected), "{selection:b}");
     }
 }
+
+#[test]
+fn describe_log_dirs_joins_the_partitions_of_a_repeated_topic() {
+    let mut node = start(4);
+    let entry = |partitions| describe_log_dirs_request::DescribableLogDirTopic {
+        topic: "t".into(),
+        partitions,
+    };
+    let request = DescribeLogDirsRequest {
+        topics: Some(vec![entry(vec![0, 1]), entry(vec![1, 3])]),
+    };
+
+    let response = send(&mut node, 4, &request);
+
+    let partitions = response.results[0].topics[0].partitions.iter();
+    let indexes = Vec::from_iter(partitions.map(|partition| partition.partition_index));
+    assert_eq!(indexes, [0, 1, 3]);
+}
