@@ -23,7 +23,8 @@ use crate::thresholds::{
 
 /// Only reports up to this age can accuse a broker. A broker that notices trouble reports four times a second.
 const EVIDENCE_AGE_MAX: Duration = Duration::from_millis(1500);
-const CONGESTION_MEMORY: Duration = Duration::from_secs(60);
+/// An overload returns when the clients time out and send their backlog again, which librdkafka does after a minute.
+const CONGESTION_MEMORY: Duration = Duration::from_secs(120);
 
 /// A sick broker and the evidence. The fields are those of a `Demotion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,8 +200,8 @@ impl<'a> Diagnosis<'a> {
         let good = peers.iter().filter(|id| self.is_link_good(witness, **id));
         let may_be_congestion = match cause {
             Cause::PacketLoss => true,
-            // A full queue can hold probes for seconds, but the broker behind it keeps running and reporting.
-            Cause::Unresponsive => self.can_testify(suspect),
+            // A full queue can hold probes and fetches for seconds, but the broker behind it keeps reporting.
+            Cause::Unresponsive | Cause::CutOff | Cause::SlowFollower => self.can_testify(suspect),
             _ => false,
         };
         let good = good.filter(|id| !(may_be_congestion && self.was_congested(witness, **id)));
