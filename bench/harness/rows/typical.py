@@ -26,9 +26,11 @@ SETUP = Setup(nodes=3, inter_broker_tls=True, java_options=exporter.java_option)
 GROUPS = 10
 TOPICS_PER_GROUP = 10
 PARTITIONS_PER_TOPIC = 10
-RATE = 50
+# At 50 records per second, Apache Kafka saturates two slow cores, so the row would have no ratio.
+RATE = 30
 INTERVAL_S = 15
-INTENSE_RATE = 1000
+# Each record is a request, so a much higher rate only makes the producers time out.
+INTENSE_RATE = 200
 INTENSE_S = 20
 TOTAL = Metric("core_percent", "use of one core", "%")
 UNMONITORED = Metric("unmonitored_core_percent", "the same between scrapes", "%")
