@@ -207,6 +207,11 @@ impl NodeStorage {
         let join_result = enter(tree, &mut new_node, now.wall.0);
         self.generated_id = new_node.node;
         let join_result = join_result?;
+        if join_result.is_founder {
+            // The node serves without waiting for its registration thread, and may be killed before that has run.
+            let advertised = self.advertised.as_deref();
+            join_result.member.set_only_node(tree, advertised)?;
+        }
         self.format(&join_result, None, prng, now)?;
         self.complete_entry(tree, join_result.member, now)
     }

@@ -258,6 +258,13 @@ fn another_node_may_start_between_any_two_requests() {
         if let Ok(booted) = booted {
             assert_eq!(booted.cluster_id, members[0].cluster_id, "{nth}");
         }
+        zookeeper.borrow_mut().end_all_sessions();
+        let third = Machine {
+            reaches_controllers: false,
+            ..Machine::new(3)
+        };
+        let replaced = third.boot_after(&mut SimClient::new(&zookeeper), true);
+        assert!(replaced.is_err(), "{nth}: {replaced:?}");
     }
 }
 
@@ -359,7 +366,11 @@ fn node_ids_are_unique() {
 fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let zookeeper = zookeeper();
     let mut client = SimClient::new(&zookeeper);
-    let lost = Machine::new(1).boot(&mut client).expect("it founds");
+    let elsewhere = Machine {
+        extra_properties: "listeners=PLAINTEXT://other:9092",
+        ..Machine::new(1)
+    };
+    let lost = elsewhere.boot(&mut client).expect("it founds");
     zookeeper.borrow_mut().end_session(client.session());
     let new_node = Machine::new(2);
     let result = new_node.boot(&mut SimClient::new(&zookeeper));
@@ -420,8 +431,6 @@ fn a_killed_only_node_is_replaced_by_one_with_its_address() {
     let zookeeper = zookeeper();
     let mut client = SimClient::new(&zookeeper);
     let killed = Machine::new(1).boot(&mut client).expect("it founds");
-    let recorded = killed.set_only_node(&mut client, Some("box:9092"));
-    recorded.expect("it is written");
     let new_node = |seed, extra_properties, reaches_controllers| Machine {
         extra_properties,
         reaches_controllers,
@@ -448,6 +457,9 @@ fn a_cluster_that_a_second_node_has_joined_is_not_replaced() {
     for nth in 0..4 {
         let zookeeper = zookeeper();
         let first = Machine::new(1).run(&zookeeper);
+        // Without the founder's record, the call below must write one, which races with the second node.
+        let removed = first.set_only_node(&mut SimClient::new(&zookeeper), None);
+        removed.expect("it is written");
         let has_joined = Rc::new(std::cell::Cell::new(false));
         let flag = has_joined.clone();
         let hook = move |sent: u32, zookeeper: &Shared| {

@@ -152,9 +152,9 @@ fn a_killed_only_node_is_replaced_and_old_tools_find_its_successor() {
             .with("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))
     });
     let killed = old.start();
-    until("the node is registered as the only one", || {
-        let is_recorded = znode(&tree, "/kafka/milena")?.contains("onlynode");
-        znode(&tree, "/kafka/brokers/ids/1001").filter(|_| is_recorded)
+    assert!(znode(&tree, "/kafka/milena").is_some_and(|cluster| cluster.contains("onlynode")));
+    until("the node is registered", || {
+        znode(&tree, "/kafka/brokers/ids/1001")
     });
     killed.kill();
     let refused = topics(&zookeeper, "--create --topic lost");
