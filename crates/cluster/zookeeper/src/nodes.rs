@@ -83,12 +83,22 @@ pub struct OnlyNode {
 pub enum State {
     /// No node is serving yet, and none may join: the founder's disk may still be empty.
     Founding,
+    /// As `Founding`, but the tree has the only copy of an old cluster's metadata. Before 0.6.0, a migration also had the
+    /// state `Founding`.
+    Migrating,
     Running,
     /// Its only node has shut down cleanly.
     Left,
     /// `kafka-storage format` has migrated the cluster. Its nodes start from their own properties files, without
     /// ZooKeeper.
     Formatted,
+}
+
+impl State {
+    /// Whether the founder has not finished formatting its disk.
+    pub fn awaits_founder(self) -> bool {
+        matches!(self, State::Founding | State::Migrating)
+    }
 }
 
 /// The content of a node below [`RUNNING`].

@@ -217,7 +217,7 @@ pub(super) fn may_replace(
         |node: &OnlyNode| (new_node.probe)(&cluster.id, node.id, &node.host, node.port).is_err();
     let has_ended = match cluster.state {
         State::Founding => true,
-        State::Formatted => false,
+        State::Migrating | State::Formatted => false,
         State::Running => {
             new_node.replaces_stopped
                 && only_node::predecessor(cluster, new_node).is_some_and(is_unresponsive)
@@ -233,8 +233,14 @@ pub(super) fn join(
     cluster: &Cluster,
 ) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
+    let founder = cluster.founder_id;
+    if cluster.state == State::Migrating {
+        return Err(MembershipError::Retriable(format!(
+            "broker {founder} has not finished migrating cluster {id}. If it has stopped, start Milena on the \
+             directories of one of the old brokers"
+        )));
+    }
     if cluster.state == State::Founding {
-        let founder = cluster.founder_id;
         return Err(MembershipError::Retriable(format!(
             "broker {founder} is creating cluster {id} there and is not ready"
         )));
@@ -395,7 +401,7 @@ impl Member {
                 Some((cluster, _)) if cluster.state == State::Running => true,
                 // A migrated cluster keeps its id regardless of which node migrates it.
                 Some((cluster, _))
-                    if cluster.state == State::Founding
+                    if cluster.state.awaits_founder()
                         && cluster.founder != self.running.identity =>
                 {
                     let founder = cluster.founder_id;

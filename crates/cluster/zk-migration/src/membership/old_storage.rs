@@ -111,26 +111,47 @@ impl NodeStorage {
         Ok(Options::new(&config, secrets, now.wall))
     }
 
+    /// The old directories that were converted for a cluster in which this node has not served yet.
+    pub(super) fn dirs_in_migration(&self) -> Vec<PathBuf> {
+        if self.local_state.founding.is_none() {
+            return Vec::new();
+        }
+        let is_converted = |dir: &&PathBuf| self.exists(&dir.join(OLD_META));
+        self.dirs.iter().filter(is_converted).cloned().collect()
+    }
+
+    /// Whether the migration has formatted a metadata directory that the old broker did not have.
+    fn has_new_metadata_dir(&self) -> Result<bool, StorageError> {
+        let formatted = self.load_ensemble()?.formatted;
+        let is_formatted = formatted
+            .iter()
+            .any(|(dir, meta)| *dir == self.metadata_dir && meta.version != 0);
+        Ok(is_formatted && !self.exists(&self.metadata_dir.join(OLD_META)))
+    }
+
     /// Handles a previous process that formatted old directories but crashed before the cluster ran. If another node
     /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
     /// first.
     pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let migrated_dirs = self
-            .dirs
-            .iter()
-            .filter(|dir| self.exists(&dir.join(OLD_META)));
-        let migrated_dirs: Vec<PathBuf> = migrated_dirs.cloned().collect();
-        if self.local_state.founding.is_none() || migrated_dirs.is_empty() {
+        let migrated_dirs = self.dirs_in_migration();
+        if migrated_dirs.is_empty() {
             return Ok(());
         }
         let known = read_cluster(tree)?;
         if known.is_some_and(|(cluster, _)| cluster.founder == self.local_state.identity) {
             return Ok(());
         }
+        let has_new_metadata_dir = self.has_new_metadata_dir()?;
         let undo = || -> std::io::Result<()> {
             let metadata_log = metadata_partition_dir(&self.metadata_dir);
             if self.exists(&metadata_log) {
                 self.disk.remove_dir_all(&metadata_log)?;
+            }
+            if has_new_metadata_dir {
+                // Otherwise the next attempt would skip the directory, and write no bootstrap metadata.
+                let meta = self.metadata_dir.join(meta_properties::FILE);
+                self.disk.remove_file(&meta)?;
+                self.disk.sync_dir(&self.metadata_dir)?;
             }
             for dir in &migrated_dirs {
                 let old = dir.join(OLD_META);

@@ -1,6 +1,6 @@
 //! Lets a new node replace a cluster's only node that was killed, as after `docker rm -f`.
 //!
-//! A killed node cannot record that it was the only one, so it does that while it runs. Every other node removes the
+//! A killed node cannot record that it was the only one, so it does that in advance. Every other node removes the
 //! record when it registers, and always raises the znode's version. The only node writes the record with the version
 //! that it read before it looked for others, so a record never outlives the arrival of a second node.
 

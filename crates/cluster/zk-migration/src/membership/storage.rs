@@ -88,7 +88,7 @@ impl NodeStorage {
         Ok(storage)
     }
 
-    fn load_ensemble(&self) -> Result<Ensemble, StorageError> {
+    pub(super) fn load_ensemble(&self) -> Result<Ensemble, StorageError> {
         let mut all = self.dirs.clone();
         all.push(self.metadata_dir.clone());
         all.sort();
@@ -116,6 +116,18 @@ impl NodeStorage {
             file: dir.join(meta_properties::FILE),
         })?;
         Ok(Some(node))
+    }
+
+    /// The id of the old broker, also if an interrupted migration has converted all of its directories but has not
+    /// formatted a new one. That can be the metadata directory, which must receive the old cluster's metadata.
+    fn broker_to_migrate(&self) -> Result<Option<BrokerId>, StorageError> {
+        if let Some(node) = self.old_broker()? {
+            return Ok(Some(node));
+        }
+        if self.dirs_in_migration().is_empty() || self.load_ensemble()?.empty.is_empty() {
+            return Ok(None);
+        }
+        Ok(self.stored_ids()?.map(|(_, node)| node))
     }
 
     /// Whether the directories belong to a ZooKeeper-mode broker.
@@ -167,7 +179,7 @@ impl NodeStorage {
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
         self.undo_if_replaced(tree)?;
-        if let Some(node) = self.old_broker()? {
+        if let Some(node) = self.broker_to_migrate()? {
             let ensemble = self.load_ensemble()?;
             let cluster_id = cluster_id_of(tree, &*self.disk, &ensemble)?;
             return self.take_over(tree, cluster_id, node, prng, now);

@@ -167,11 +167,16 @@ pub(super) fn enter(
         let known = read_cluster(tree)?;
         if let Some((cluster, _)) = &known {
             let is_founder = cluster.founder == new_node.running.identity;
-            if is_founder && cluster.state == State::Founding {
+            if is_founder && cluster.state.awaits_founder() {
                 return resume_founding(tree, new_node, cluster);
             }
-            // A stopped single node holds the only copy of the migrated metadata.
-            if cluster.state == State::Left || !may_replace(tree, new_node, cluster)? {
+            let may_migrate = match cluster.state {
+                State::Migrating => tree.children(nodes::RUNNING, false)?.is_empty(),
+                // A stopped single node holds the only copy of the migrated metadata.
+                State::Left => false,
+                _ => may_replace(tree, new_node, cluster)?,
+            };
+            if !may_migrate {
                 return join(tree, new_node, cluster);
             }
         }
@@ -179,7 +184,7 @@ pub(super) fn enter(
         let node = new_node.node.expect("the old directories name it");
         let member = new_node.member(node, &new_node.cluster_id);
         let version = known.map(|(_, version)| version);
-        if member.establish(tree, State::Founding, version, now_ms)? {
+        if member.establish(tree, State::Migrating, version, now_ms)? {
             return Ok(JoinResult {
                 member,
                 is_founder: true,

@@ -6,6 +6,8 @@ use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_protocol::MetadataRecord;
 
 use super::*;
+use crate::membership::entry::set;
+use crate::membership::takeover::remove_fence;
 
 pub(super) const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
 /// A partition with the epochs from its old leader, and a producer id block.
@@ -62,6 +64,15 @@ pub(super) fn old_machine(seed: u64) -> Machine {
         }
         milena_disk::replace(disk, path, text.as_bytes()).expect("it is written");
     }
+    machine
+}
+
+/// An old broker's machine on which the metadata directory `/a` is new.
+fn old_machine_with_new_dir(seed: u64) -> Machine {
+    let machine = old_machine(seed);
+    let removed = machine.disk.remove_file("/a/meta.properties".as_ref());
+    removed.expect("it exists");
+    machine.disk.sync_dir("/a".as_ref()).expect("it is durable");
     machine
 }
 
@@ -192,7 +203,16 @@ fn a_takeover_survives_a_crash_at_each_request() {
 
 #[test]
 fn a_takeover_survives_a_power_cut_at_each_write() {
-    let machine = old_machine(1);
+    check_power_cuts(old_machine);
+}
+
+#[test]
+fn a_takeover_with_a_new_metadata_directory_survives_a_power_cut_at_each_write() {
+    check_power_cuts(old_machine_with_new_dir);
+}
+
+fn check_power_cuts(new_machine: fn(u64) -> Machine) {
+    let machine = new_machine(1);
     let mutations_before = machine.disk.mutations();
     machine.run(&old_zookeeper());
     let writes = machine.disk.mutations() - mutations_before;
@@ -201,7 +221,7 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
         for restarts_first in [false, true] {
             let context = format!("change {nth} of {writes}, back first: {restarts_first}");
             let zookeeper = old_zookeeper();
-            let first = old_machine(1);
+            let first = new_machine(1);
             let before = files(&first);
             first.disk.crash_at(nth);
             let mut client = SimClient::new(&zookeeper);
@@ -213,6 +233,69 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
             check_after_crash(&zookeeper, &first, restarts_first, &context);
             check_preserved(&first, &before, &context);
         }
+    }
+}
+
+/// Calls `check` with each state that a founder can leave between its fence and the end of its migration.
+fn for_each_interruption(check: impl Fn(&Shared, &Machine, &str)) {
+    let mut client = SimClient::new(&old_zookeeper());
+    let booted = old_machine_with_new_dir(1).boot(&mut client);
+    booted.expect("nothing is in its way");
+    let mut count = 0;
+    for nth in 0..client.request_count() {
+        let zookeeper = old_zookeeper();
+        let first = old_machine_with_new_dir(1);
+        let mut crashing = CrashingClient {
+            client: SimClient::new(&zookeeper),
+            nth,
+            is_applied: false,
+        };
+        assert!(first.boot(&mut crashing).is_err());
+        first.disk.kill();
+        zookeeper.borrow_mut().end_session(crashing.session());
+        let cluster = zookeeper.borrow().dump().remove(nodes::CLUSTER);
+        if cluster.is_some_and(|cluster| !cluster.contains("running")) {
+            check(&zookeeper, &first, &format!("request {nth}"));
+            count += 1;
+        }
+    }
+    assert!(count > 5);
+}
+
+#[test]
+fn a_node_without_old_data_does_not_replace_an_interrupted_takeover() {
+    for_each_interruption(|zookeeper, first, context| {
+        // The founder itself has no old data if that disk is not mounted.
+        first.disk.remove_dir_all("/b".as_ref()).expect("it exists");
+        let before = zookeeper.borrow().dump();
+        for machine in [&Machine::new(3), first] {
+            let result = machine.boot_after(&mut SimClient::new(zookeeper), true);
+            let reason = result.expect_err(context).to_string();
+            assert!(reason.contains("not finished migrating"), "{reason}");
+            assert_eq!(zookeeper.borrow().dump(), before, "{context}");
+        }
+    });
+}
+
+#[test]
+fn a_takeover_begins_again_after_its_fence_was_removed() {
+    for_each_interruption(|zookeeper, first, context| {
+        remove_fence(&mut SimClient::new(zookeeper)).expect("it exists");
+        check_after_crash(zookeeper, first, true, context);
+    });
+}
+
+#[test]
+fn a_takeover_that_an_earlier_release_began_is_completed() {
+    for restarts_first in [false, true] {
+        for_each_interruption(|zookeeper, first, context| {
+            let stored = zookeeper.borrow().dump()[nodes::CLUSTER].clone();
+            assert!(stored.contains(r#""state":"migrating""#), "{stored}");
+            let earlier = stored.replace("migrating", "founding").into_bytes();
+            let request = set(nodes::CLUSTER, earlier, milena_zookeeper::ANY_VERSION);
+            SimClient::new(zookeeper).call(request).expect("it exists");
+            check_after_crash(zookeeper, first, restarts_first, context);
+        });
     }
 }
 
