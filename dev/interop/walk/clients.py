@@ -88,6 +88,9 @@ def share_offsets(cluster: Cluster) -> dict[Position, int]:
 
 def accept_records(cluster: Cluster, name: str, ends: Mapping[int, int]) -> dict[int, int]:
     """Runs a share consumer until it has passed these offsets. Returns the offset after each partition's last record."""
+    if not any(ends.values()):
+        # librdkafka does not leave a group if it is closed while it joins, so the member would stay until its session expires.
+        return {}
     deadline, accepted = time.monotonic() + TIMEOUT_S, {}
     with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": SHARE_GROUP, "log_level": 0}) as consumer:
         consumer.subscribe([name])
