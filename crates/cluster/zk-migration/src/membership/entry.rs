@@ -227,20 +227,26 @@ pub(super) fn may_replace(
     Ok(has_ended || new_node.lost_cluster_id.as_ref() == Some(&cluster.id))
 }
 
+/// The reason and the remedy for a cluster in the state [`State::Migrating`].
+pub(super) fn unfinished_migration(cluster: &Cluster) -> String {
+    format!(
+        "broker {} has not finished migrating cluster {}. If it has stopped, start Milena on the directories of one \
+         of the old brokers",
+        cluster.founder_id, cluster.id
+    )
+}
+
 pub(super) fn join(
     tree: &mut dyn Tree,
     new_node: &mut NewNode,
     cluster: &Cluster,
 ) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
-    let founder = cluster.founder_id;
     if cluster.state == State::Migrating {
-        return Err(MembershipError::Retriable(format!(
-            "broker {founder} has not finished migrating cluster {id}. If it has stopped, start Milena on the \
-             directories of one of the old brokers"
-        )));
+        return Err(MembershipError::Retriable(unfinished_migration(cluster)));
     }
     if cluster.state == State::Founding {
+        let founder = cluster.founder_id;
         return Err(MembershipError::Retriable(format!(
             "broker {founder} is creating cluster {id} there and is not ready"
         )));

@@ -9,7 +9,9 @@ use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, fo
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
-use super::entry::{Member, MembershipError, TRIES_MAX, contention_error, read_cluster};
+use super::entry::{
+    Member, MembershipError, TRIES_MAX, contention_error, read_cluster, unfinished_migration,
+};
 use super::takeover::{check_stopped, cluster_id_of, preview};
 use crate::convert::{self, MigratedMetadata, Options};
 use crate::error::StorageError;
@@ -71,6 +73,9 @@ fn fence(
         match read_cluster(tree)? {
             None => check_stopped(tree)?,
             Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
+            Some((cluster, _)) if cluster.state == State::Migrating => {
+                return Err(MembershipError::Rejected(unfinished_migration(&cluster)));
+            }
             Some((cluster, _)) => {
                 return Err(MembershipError::Rejected(format!(
                     "a Milena node has already migrated cluster {} automatically. Start this node with its old \

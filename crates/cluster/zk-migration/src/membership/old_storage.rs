@@ -129,6 +129,26 @@ impl NodeStorage {
         Ok(is_formatted && !self.exists(&self.metadata_dir.join(OLD_META)))
     }
 
+    /// Refuses a node without old directories if another node has repeated the migration that it began. Its metadata
+    /// directory may still name it as the only voter, so it would lead a second cluster with the same id.
+    pub(super) fn check_no_replaced_migration(
+        &self,
+        tree: &mut dyn Tree,
+    ) -> Result<(), MembershipError> {
+        if let Some(id) = &self.local_state.founding
+            && let Some((cluster, _)) = read_cluster(tree)?
+            && cluster.id == *id
+            && cluster.founder != self.local_state.identity
+        {
+            return Err(MembershipError::Rejected(format!(
+                "this node began to migrate cluster {id}, but its old directories are missing. Mount them, and check \
+                 log.dirs. If they are lost, empty {}",
+                self.metadata_dir.display()
+            )));
+        }
+        Ok(())
+    }
+
     /// Handles a previous process that formatted old directories but crashed before the cluster ran. If another node
     /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
     /// first.

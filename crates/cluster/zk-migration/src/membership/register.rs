@@ -118,7 +118,7 @@ impl Registration {
         }
     }
 
-    /// The published metadata, once it has this process's registration. Before that it may lack brokers.
+    /// The published metadata, once it has this process's registration. Before that it may be empty or outdated.
     fn current_image(&self) -> Option<Arc<Image>> {
         let image = self.node.image();
         let broker = image.cluster.broker(self.member.node);
@@ -242,7 +242,10 @@ impl Registration {
             self.mirror = None;
             return Ok(NextSync::Later);
         }
-        let image = node.image();
+        // A node can lead the quorum before it has published any metadata, and the mirror removes unknown topics.
+        let Some(image) = self.current_image() else {
+            return Ok(NextSync::Soon);
+        };
         if self.mirror.is_none() {
             // A migrated cluster may have a higher epoch in ZooKeeper, and the epoch must never decrease.
             raise_epoch(tree, image.provenance.epoch.0)?;
@@ -260,7 +263,8 @@ impl Registration {
     /// Handles a clean shutdown. If this was the only node, the cluster is marked as left, and a new one may claim the
     /// tree.
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let marks_left = self.is_replaceable(&self.node.image());
+        let image = self.current_image();
+        let marks_left = image.is_some_and(|image| self.is_replaceable(&image));
         if marks_left && self.session != 0 && self.session == tree.session() {
             self.member.leave(tree)
         } else {

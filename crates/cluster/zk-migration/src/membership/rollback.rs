@@ -7,7 +7,7 @@ use milena_base::BrokerId;
 use milena_metadata::Image;
 use milena_zookeeper::{Code, Tree, nodes};
 
-use super::entry::{MembershipError, read_cluster};
+use super::entry::{MembershipError, read_cluster, unfinished_migration};
 use super::mirror::{Mirror, put, remove};
 use super::takeover::{check_cluster, remove_fence};
 use crate::convert::rollback::{FOLDERS, nodes_of};
@@ -71,11 +71,11 @@ pub fn write_final_metadata(
     image: Option<&Image>,
 ) -> Result<(), MembershipError> {
     check_cluster(tree, cluster_id)?;
-    if read_cluster(tree)?.is_none() {
+    let Some((cluster, _)) = read_cluster(tree)? else {
         return Err(MembershipError::Rejected(
             "it has no record of this cluster's migration to Milena".into(),
         ));
-    }
+    };
     let running = tree.children(nodes::RUNNING, false)?;
     if !running.is_empty() {
         return Err(MembershipError::Retriable(format!(
@@ -86,6 +86,9 @@ pub fn write_final_metadata(
     }
     let stored = TreeMetadata::read(tree)?;
     let Some(image) = image else {
+        if stored.is_none() && cluster.state == nodes::State::Migrating {
+            return Err(MembershipError::Rejected(unfinished_migration(&cluster)));
+        }
         return stored.map(drop).ok_or_else(no_metadata_error);
     };
     let local = TreeMetadata::from_image(image);

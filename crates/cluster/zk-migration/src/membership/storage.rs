@@ -184,6 +184,7 @@ impl NodeStorage {
             let cluster_id = cluster_id_of(tree, &*self.disk, &ensemble)?;
             return self.take_over(tree, cluster_id, node, prng, now);
         }
+        self.check_no_replaced_migration(tree)?;
         let cluster_id = match &self.local_state.founding {
             Some(id) => id.clone(),
             None => Uuid::random(prng).to_string(),

@@ -8,6 +8,7 @@ use milena_protocol::MetadataRecord;
 use super::*;
 use crate::membership::entry::set;
 use crate::membership::takeover::remove_fence;
+use crate::membership::write_final_metadata;
 
 pub(super) const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
 /// A partition with the epochs from its old leader, and a producer id block.
@@ -274,6 +275,26 @@ fn a_node_without_old_data_does_not_replace_an_interrupted_takeover() {
             assert!(reason.contains("not finished migrating"), "{reason}");
             assert_eq!(zookeeper.borrow().dump(), before, "{context}");
         }
+    });
+}
+
+#[test]
+fn a_replaced_founder_does_not_start_without_its_old_directories() {
+    for_each_interruption(|zookeeper, first, context| {
+        old_machine(2).run(zookeeper);
+        first.disk.remove_dir_all("/b".as_ref()).expect("it exists");
+        check_rejected(zookeeper, first, Box::new(|_, _| Ok(())), "empty /a");
+        first.disk.remove_dir_all("/a".as_ref()).expect("it exists");
+        assert_eq!(first.run(zookeeper).cluster_id, CLUSTER, "{context}");
+    });
+}
+
+#[test]
+fn a_rollback_without_metadata_names_the_interrupted_takeover() {
+    for_each_interruption(|zookeeper, _, context| {
+        let result = write_final_metadata(&mut SimClient::new(zookeeper), CLUSTER, None);
+        let reason = result.expect_err(context).to_string();
+        assert!(reason.contains("not finished migrating"), "{reason}");
     });
 }
 
