@@ -42,8 +42,10 @@ fn exit_on_signals() -> std::io::Result<SignalGuard> {
             return;
         };
         tokio::select! {
-            _ = dropped => return,
+            // If both are ready, the signal may have arrived before the node listened, and only this task has it.
+            biased;
             _ = signals.next() => {}
+            _ = dropped => return,
         }
         info!("stopped before joining a cluster");
         std::process::exit(0);
