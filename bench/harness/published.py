@@ -25,11 +25,12 @@ CPU_PER_RECORD, CPU_PER_GB = "cpu_per_million", "cpu_per_gb"
 # The rows are measured in this order. Those with the same setup are adjacent, so that they share warm brokers.
 ENTRIES = (
     Entry(
-        "small-200",
-        "Three nodes, Java clients, 200 records per second",
+        "small-100",
+        "Three nodes, Java clients, 100 records per second",
         (CPU_PER_RECORD, "e2e_p50", "e2e_p99"),
         (CPU_PER_RECORD, "e2e_p99"),
     ),
+    Entry("small-200", "Three nodes, Java clients, 200 records per second"),
     Entry("small-1000", "Three nodes, Java clients, 1,000 records per second"),
     Entry("replicated", "Three nodes, 16 KiB batches"),
     # They restart a node, so they are the last rows of their cluster.
@@ -52,7 +53,7 @@ ENTRIES = (
     Entry("produce-smallbatch", "One node, producing 16 KiB batches", (CPU_PER_GB,)),
     Entry("consume-1k", "One node, one consumer", (CPU_PER_GB, "MBps")),
     Entry("consume-tls", "One node, one consumer with TLS", (CPU_PER_GB,)),
-    Entry("probe-2k", "One node, 2,000 single records per second", ("e2e_p99",)),
+    Entry("probe-2k", "One node, 2,000 single records per second", ("e2e_p50", "e2e_p99")),
     # It is last, because the brokers' tables of connections stay large afterwards.
     Entry("idle-connections", "10,000 idle connections", ("kib",), ("kib",)),
 )

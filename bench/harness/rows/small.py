@@ -35,7 +35,7 @@ from .replication import ALL_IN_SYNC, THREE
 
 SECTION = "Many small requests"
 PARTITIONS = 48
-LOW_RATE, HIGH_RATE, INTENSE_RATE = 200, 1000, 2000
+LOWEST_RATE, LOW_RATE, HIGH_RATE, INTENSE_RATE = 100, 200, 1000, 2000
 ROUND_S, COUNTING_S, FLOOR_S, INTENSE_S = 4, 1, 2, 10
 USER, PASSWORD = "application", "benchmark"
 # The nodes and the harness's own tools do not log in.
@@ -149,6 +149,8 @@ ROWS = [
     # It is the first row of its cluster, so it also warms up the code that all rows share.
     plain_row(HIGH_RATE, seconds=540),
     plain_row(LOW_RATE, seconds=160),
+    # At the higher rates, Apache Kafka and the clients saturate two slow cores.
+    plain_row(LOWEST_RATE, seconds=160),
     dataclasses.replace(
         small_row("small-counts", "The same loads, counted per record", HIGH_RATE, seconds=70),
         metrics=COUNTS,

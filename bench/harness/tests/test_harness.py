@@ -231,7 +231,7 @@ class FairnessTest(unittest.TestCase):
             (unrecorded, paced(300), "900 µs | 300 µs | –"),
         ):
             brokers = {"kafka": kafka, "milena": milena}
-            rows, results = recorded(small_200=brokers)
+            rows, results = recorded(small_100=brokers)
             details = report.details(rows, results).replace(" (900–900)", "").replace(" (300–300)", "")
             self.assertIn(f"CPU per record | {cells} |", details)
             self.assertEqual(published.objection(rows[0], brokers) is None, cells.endswith("×"))
