@@ -184,6 +184,7 @@ impl Log {
         batches: &[ValidBatch],
         now: Now,
     ) -> Result<Option<Flush>, AppendError> {
+        let epochs_before = self.shared.epochs.load_full();
         let mut parts = Vec::with_capacity(batches.len() * 2);
         let mut appended = Vec::with_capacity(batches.len());
         let mut producers = Vec::new();
@@ -227,6 +228,10 @@ impl Log {
             self.write(&parts, &appended, &producers)?;
             Ok(rolled)
         });
+        if written.is_err() {
+            // If a later epoch stayed, the retry would move the start of its first batch's epoch up to that batch.
+            self.set_epochs(&epochs_before);
+        }
         if written.is_err() && self.log_end() > end {
             // The roll has moved the log end offset over a gap, to the base offset of the batch that was not written.
             // No other replica could fetch up to there, so the roll is undone.

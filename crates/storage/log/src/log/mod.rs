@@ -348,6 +348,14 @@ impl Log {
         changed
     }
 
+    fn set_epochs(&mut self, epochs: &LeaderEpochs) {
+        self.update_epochs(|current| {
+            let differs = current != epochs;
+            current.clone_from(epochs);
+            differs
+        });
+    }
+
     fn update_epochs(&mut self, change: impl FnOnce(&mut LeaderEpochs) -> bool) {
         if self.change_epochs(change) {
             self.epochs_version.change();

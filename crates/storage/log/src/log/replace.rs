@@ -38,11 +38,7 @@ impl Log {
         let are_lost = other.reader().is_missing_remote_epochs();
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();
-        self.update_epochs(|current| {
-            let differs = *current != *epochs;
-            current.clone_from(&epochs);
-            differs
-        });
+        self.set_epochs(&epochs);
         self.truncated_to = other
             .truncated_to
             .into_iter()

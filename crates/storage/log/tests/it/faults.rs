@@ -76,6 +76,35 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
 }
 
 #[test]
+fn a_followers_append_that_does_not_fit_leaves_the_leader_epochs_unchanged() {
+    let disk = SimDisk::new(1);
+    let fixture = LogFixture::simulated(&disk, small_options());
+    let mut log = fixture.open_new();
+    let batches = [(0, 1), (1, 3), (2, 3), (3, 4)].map(|(offset, epoch)| {
+        let mut batch = batch(1, 1, 0);
+        batch.stamp(Offset(offset), Epoch(epoch), None);
+        batch
+    });
+    let starts = |log: &Log| -> Vec<_> {
+        let epochs = log.reader().epochs();
+        let entries = epochs.entries().iter();
+        entries.map(|it| (it.start_offset.0, it.epoch.0)).collect()
+    };
+    log.append_as_follower(&batches[..2], at(0))
+        .expect("it fits");
+
+    disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 1);
+    let refused = log.append_as_follower(&batches[2..], at(0));
+    assert!(is_full(&refused.expect_err("it did not fit")));
+    let after_failure = starts(&log);
+    log.append_as_follower(&batches[2..], at(0))
+        .expect("it fits");
+
+    assert_eq!(starts(&log), [(0, 1), (1, 3), (3, 4)]);
+    assert_eq!(after_failure, [(0, 1), (1, 3)]);
+}
+
+#[test]
 fn an_abort_marker_that_does_not_fit_leaves_no_index_entry() {
     for op in [Op::Write, Op::Open] {
         let disk = SimDisk::new(1);
