@@ -254,8 +254,12 @@ pub fn run_long() -> Result<(), String> {
     println!("  ZooKeeper was away: a topic was made, a killed node came back");
     let ended = producer.wait().map_err(|e| e.to_string())?;
     let acknowledged = acknowledged(&written)?;
-    // The kill of a node can fail some records.
-    if !ended.success() || acknowledged.len() < RECORDS / 2 {
+    // The producer does not retry, so the kill of a node can fail some records. It then exits with 1.
+    let output = fs::read_to_string(&written).map_err(|e| e.to_string())?;
+    let failed = output.matches("producer_send_error").count();
+    let is_complete = acknowledged.len() + failed == RECORDS;
+    let has_right_status = ended.code() == Some(i32::from(failed > 0));
+    if !is_complete || !has_right_status || acknowledged.len() < RECORDS / 2 {
         return Err(format!(
             "{} of {RECORDS} records were acknowledged ({ended})",
             acknowledged.len()
@@ -295,7 +299,8 @@ fn write(address: &str, written: &Path) -> Result<Child, String> {
 
 /// Fails if an acknowledged record is missing.
 fn check_read(acknowledged: &[String], address: &str) -> Result<(), String> {
-    let count = acknowledged.len().to_string();
+    // A record whose request failed can be stored too, so the log can have more than the acknowledged ones.
+    let count = RECORDS.to_string();
     let read = ["kafka-console-consumer", "--topic", "t", "--from-beginning"];
     let extra = ["--timeout-ms", "10000", "--max-messages", &count];
     let from = ["--bootstrap-server", address];
