@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::BrokerId;
 use milena_config::ConfigError;
-use milena_node_dirs::format::FormatError;
+use milena_node_dirs::format::{FormatError, OLD_META};
 use milena_raft::Fault;
 use milena_zookeeper::Address;
 
@@ -41,6 +41,11 @@ pub enum StorageError {
         node: BrokerId,
         cluster_id: String,
     },
+    #[error(
+        "the metadata directory was changed or emptied during an unfinished migration. To begin it again, rename \
+         {OLD_META} to meta.properties in each log directory that has it"
+    )]
+    MetadataDirChanged,
     #[error("{}: {source}", dir.display())]
     Lock { dir: PathBuf, source: io::Error },
     #[error("{0}")]

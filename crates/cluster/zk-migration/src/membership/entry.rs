@@ -149,10 +149,18 @@ pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>
     let Some((data, stat)) = tree.get(nodes::CLUSTER)? else {
         return Ok(None);
     };
-    let cluster = Cluster::read(&data);
     let unreadable =
         || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
-    Ok(Some((cluster.ok_or_else(unreadable)?, stat.version)))
+    let mut cluster = Cluster::read(&data).ok_or_else(unreadable)?;
+    // Release 0.5.0 stores this state during a migration too. If it was replacing a cluster instead, the tree looks the
+    // same, so the operator has to decide.
+    if cluster.state == State::Founding
+        && let Some((epoch, _)) = tree.get(nodes::CONTROLLER_EPOCH)?
+        && nodes::controller_epoch(&epoch) > 0
+    {
+        cluster.state = State::Migrating;
+    }
+    Ok(Some((cluster, stat.version)))
 }
 
 /// Whether the tree belongs to this cluster.
@@ -243,7 +251,10 @@ pub(super) fn join(
 ) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
     if cluster.state == State::Migrating {
-        return Err(MembershipError::Retriable(unfinished_migration(cluster)));
+        return Err(MembershipError::Retriable(format!(
+            "{}. If there are none, set zookeeper.forget.cluster={id} to create a new cluster",
+            unfinished_migration(cluster)
+        )));
     }
     if cluster.state == State::Founding {
         let founder = cluster.founder_id;
@@ -410,10 +421,7 @@ impl Member {
                     if cluster.state.awaits_founder()
                         && cluster.founder != self.running.identity =>
                 {
-                    let founder = cluster.founder_id;
-                    return Err(MembershipError::Retriable(format!(
-                        "broker {founder} is migrating the cluster"
-                    )));
+                    return Err(self.other_founder_error(&cluster));
                 }
                 Some((cluster, version)) => set_state(tree, cluster, version, State::Running)?,
             };
@@ -424,6 +432,15 @@ impl Member {
             }
         }
         Err(contention_error())
+    }
+
+    /// A founder's identity is stored in its metadata directory, so it changes with that directory.
+    fn other_founder_error(&self, cluster: &Cluster) -> MembershipError {
+        let founder = cluster.founder_id;
+        if cluster.state == State::Migrating && founder == self.node {
+            return StorageError::MetadataDirChanged.into();
+        }
+        MembershipError::Retriable(format!("broker {founder} is migrating the cluster"))
     }
 
     fn foreign_tree_error(&self, other: &str) -> MembershipError {
@@ -473,12 +490,7 @@ impl Member {
                 None => create(path, Some(data), Mode::Persistent),
             });
         }
-        // Bumping the epoch fences any pending writes of an old controller.
-        if let Some((data, stat)) = tree.get(nodes::CONTROLLER_EPOCH)? {
-            let next = nodes::controller_epoch(&data).saturating_add(1);
-            let next = next.to_string().into_bytes();
-            requests.push(set(nodes::CONTROLLER_EPOCH, next, stat.version));
-        }
+        requests.extend(controller_epoch_request(tree, state)?);
         if tree.get(nodes::RUNNING)?.is_none() {
             requests.push(create(nodes::RUNNING, None, Mode::Persistent));
         }
@@ -533,6 +545,20 @@ impl Member {
         }
         Ok(())
     }
+}
+
+/// The request that fences any pending writes of an old controller, if there was one. A new cluster resets the epoch,
+/// by which [`read_cluster`] recognizes a migration.
+fn controller_epoch_request(tree: &mut dyn Tree, state: State) -> Result<Option<Request>, Code> {
+    let Some((data, stat)) = tree.get(nodes::CONTROLLER_EPOCH)? else {
+        return Ok(None);
+    };
+    let next = match state {
+        State::Founding => 0,
+        _ => nodes::controller_epoch(&data).saturating_add(1),
+    };
+    let next = next.to_string().into_bytes();
+    Ok(Some(set(nodes::CONTROLLER_EPOCH, next, stat.version)))
 }
 
 fn set_state(

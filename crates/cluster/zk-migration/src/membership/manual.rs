@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use milena_base::{Now, Prng, Uuid};
 use milena_disk::Disk;
-use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted, OldBroker, format, verify};
+use milena_node_dirs::format::{
+    Ensemble, FormatRequest, Formatted, OLD_META, OldBroker, format, verify,
+};
+use milena_node_dirs::metadata_log::metadata_partition_dir;
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
@@ -40,6 +43,7 @@ pub fn format_manually(
     request.cluster_id = cluster_id(tree, &**disk, &request)?;
     preview(tree, &request.cluster_id, options)?;
     fence(tree, &request, prng, now)?;
+    check_metadata_dir(&**disk, &request)?;
     check_stopped(tree)?;
     let migrated = Arc::new(preview(tree, &request.cluster_id, options)?);
     let chosen = std::mem::take(&mut request.features);
@@ -52,6 +56,19 @@ pub fn format_manually(
     });
     let formatted = format(disk, &request, prng, now.wall).map_err(StorageError::Format)?;
     Ok((migrated, formatted))
+}
+
+/// Refuses a controller's metadata directory that an earlier attempt converted as a plain log directory. With
+/// `--ignore-formatted`, it would be skipped, and the controller would start without the old cluster's metadata.
+fn check_metadata_dir(disk: &dyn Disk, request: &FormatRequest) -> Result<(), StorageError> {
+    let dir = &request.metadata_dir;
+    let formatted = Ensemble::load(disk, std::slice::from_ref(dir))?.formatted;
+    let is_converted = formatted.iter().any(|(_, meta)| meta.version != 0)
+        && disk.stat(&dir.join(OLD_META))?.is_some();
+    if request.is_controller && is_converted && disk.stat(&metadata_partition_dir(dir))?.is_none() {
+        return Err(StorageError::MetadataDirChanged);
+    }
+    Ok(())
 }
 
 fn fence(

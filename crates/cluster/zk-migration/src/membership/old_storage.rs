@@ -10,6 +10,7 @@ use milena_disk::DirLock;
 use milena_log::meta_properties;
 use milena_node_dirs::format::{OLD_META, OldBroker};
 use milena_node_dirs::metadata_log::metadata_partition_dir;
+use milena_raft::QUORUM_STATE_FILE;
 use milena_zookeeper::Tree;
 use tracing::info;
 
@@ -41,7 +42,10 @@ impl NodeStorage {
             preview(tree, &cluster_id, &options)?;
             check_stopped(tree)?;
         }
-        self.local_state.founding = Some(cluster_id.clone());
+        // The mark lets the next attempt delete the metadata log. A member that only adds an old directory must keep it.
+        if !self.has_joined_quorum()? {
+            self.local_state.founding = Some(cluster_id.clone());
+        }
         self.persist()?;
         let mut new_node = NewNode {
             running: self.running(),
@@ -57,6 +61,8 @@ impl NodeStorage {
         let mut old = OldBroker::default();
         let mut migrated = None;
         if join_result.is_founder {
+            // After a change of the metadata directory, an earlier attempt's directories are recognized only now.
+            self.undo_unless_resumable(tree)?;
             // An old broker may have started before the fence was in place.
             check_stopped(tree)?;
             let metadata = preview(tree, &cluster_id, &options);
@@ -97,6 +103,11 @@ impl NodeStorage {
                 })
         });
         locked.collect()
+    }
+
+    fn has_joined_quorum(&self) -> Result<bool, StorageError> {
+        let state = metadata_partition_dir(&self.metadata_dir).join(QUORUM_STATE_FILE);
+        Ok(self.disk.stat(&state)?.is_some())
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -149,21 +160,22 @@ impl NodeStorage {
         Ok(())
     }
 
-    /// Handles a previous process that formatted old directories but crashed before the cluster ran. If another node
-    /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
-    /// first.
-    pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
+    /// Handles a previous process that formatted old directories but crashed before the cluster ran. They are rolled
+    /// back if this node's bootstrap metadata is missing, or invalid because another node has migrated the cluster since.
+    pub(super) fn undo_unless_resumable(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let migrated_dirs = self.dirs_in_migration();
         if migrated_dirs.is_empty() {
             return Ok(());
         }
-        let known = read_cluster(tree)?;
-        if known.is_some_and(|(cluster, _)| cluster.founder == self.local_state.identity) {
+        let metadata_log = metadata_partition_dir(&self.metadata_dir);
+        if let Some((cluster, _)) = read_cluster(tree)?
+            && cluster.founder == self.local_state.identity
+            && (self.exists(&metadata_log) || !cluster.state.awaits_founder())
+        {
             return Ok(());
         }
         let has_new_metadata_dir = self.has_new_metadata_dir()?;
         let undo = || -> std::io::Result<()> {
-            let metadata_log = metadata_partition_dir(&self.metadata_dir);
             if self.exists(&metadata_log) {
                 self.disk.remove_dir_all(&metadata_log)?;
             }

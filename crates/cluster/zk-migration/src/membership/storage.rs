@@ -178,7 +178,7 @@ impl NodeStorage {
         prng: &mut Prng,
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
-        self.undo_if_replaced(tree)?;
+        self.undo_unless_resumable(tree)?;
         if let Some(node) = self.broker_to_migrate()? {
             let ensemble = self.load_ensemble()?;
             let cluster_id = cluster_id_of(tree, &*self.disk, &ensemble)?;
@@ -186,11 +186,14 @@ impl NodeStorage {
         }
         self.check_no_replaced_migration(tree)?;
         let cluster_id = match &self.local_state.founding {
-            Some(id) => id.clone(),
-            None => Uuid::random(prng).to_string(),
+            // With the id of a lost cluster, the new one would accept that cluster's disks if they reappeared.
+            Some(id) if self.start.lost_cluster_id.as_ref() != Some(id) => id.clone(),
+            _ => Uuid::random(prng).to_string(),
         };
         // Persist the intent first, so that the founder can resume after a crash.
-        self.local_state.founding = Some(cluster_id.clone());
+        self.local_state
+            .founding
+            .get_or_insert_with(|| cluster_id.clone());
         self.persist()?;
         let known = self.stored_ids()?;
         let id = self.start.node.or(self.generated_id);

@@ -17,6 +17,7 @@ use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::error::StorageError;
 use crate::properties::ZooKeeperStart;
 
+mod interrupted_takeover;
 mod registration;
 mod rollback;
 mod takeover;
@@ -84,6 +85,22 @@ impl Machine {
             (&member.cluster_id, member.node)
         );
         Ok(member)
+    }
+
+    /// A start attempt whose process is killed at its `nth` request to ZooKeeper.
+    fn crash_at_request(&self, zookeeper: &Shared, nth: u32, is_applied: bool) {
+        let mut crashing = CrashingClient {
+            client: SimClient::new(zookeeper),
+            nth,
+            is_applied,
+        };
+        let result = self.boot(&mut crashing);
+        assert!(
+            matches!(result, Err(MembershipError::ZooKeeper(_))),
+            "{nth}: {result:?}"
+        );
+        self.disk.kill();
+        zookeeper.borrow_mut().end_session(crashing.session());
     }
 
     /// Retries until the node is a member.
@@ -192,18 +209,7 @@ fn founding_survives_a_crash_at_each_request() {
         {
             let zookeeper = zookeeper();
             let first = Machine::new(1);
-            let mut crashing = CrashingClient {
-                client: SimClient::new(&zookeeper),
-                nth,
-                is_applied,
-            };
-            let result = first.boot(&mut crashing);
-            assert!(
-                matches!(result, Err(MembershipError::ZooKeeper(_))),
-                "{nth}: {result:?}"
-            );
-            first.disk.kill();
-            zookeeper.borrow_mut().end_session(crashing.session());
+            first.crash_at_request(&zookeeper, nth, is_applied);
             let context =
                 format!("question {nth}, carried out: {is_applied}, back first: {restarts_first}");
             check_one_cluster(&zookeeper, &first, restarts_first, &context);

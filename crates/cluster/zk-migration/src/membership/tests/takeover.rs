@@ -6,9 +6,6 @@ use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_protocol::MetadataRecord;
 
 use super::*;
-use crate::membership::entry::set;
-use crate::membership::takeover::remove_fence;
-use crate::membership::write_final_metadata;
 
 pub(super) const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
 /// A partition with the epochs from its old leader, and a producer id block.
@@ -69,7 +66,7 @@ pub(super) fn old_machine(seed: u64) -> Machine {
 }
 
 /// An old broker's machine on which the metadata directory `/a` is new.
-fn old_machine_with_new_dir(seed: u64) -> Machine {
+pub(super) fn old_machine_with_new_dir(seed: u64) -> Machine {
     let machine = old_machine(seed);
     let removed = machine.disk.remove_file("/a/meta.properties".as_ref());
     removed.expect("it exists");
@@ -145,7 +142,12 @@ fn one_node_migrates_the_cluster_and_the_others_join() {
 }
 
 /// The first node restarts before or after another node, which may have replaced it.
-fn check_after_crash(zookeeper: &Shared, first: &Machine, restarts_first: bool, context: &str) {
+pub(super) fn check_after_crash(
+    zookeeper: &Shared,
+    first: &Machine,
+    restarts_first: bool,
+    context: &str,
+) {
     let second = old_machine(2);
     let before = files(&second);
     let order = if restarts_first {
@@ -183,18 +185,7 @@ fn a_takeover_survives_a_crash_at_each_request() {
             let zookeeper = old_zookeeper();
             let first = old_machine(1);
             let before = files(&first);
-            let mut crashing = CrashingClient {
-                client: SimClient::new(&zookeeper),
-                nth,
-                is_applied,
-            };
-            let result = first.boot(&mut crashing);
-            assert!(
-                matches!(result, Err(MembershipError::ZooKeeper(_))),
-                "{context}: {result:?}"
-            );
-            first.disk.kill();
-            zookeeper.borrow_mut().end_session(crashing.session());
+            first.crash_at_request(&zookeeper, nth, is_applied);
             check_preserved(&first, &before, &context);
             check_after_crash(&zookeeper, &first, restarts_first, &context);
             check_preserved(&first, &before, &context);
@@ -234,89 +225,6 @@ fn check_power_cuts(new_machine: fn(u64) -> Machine) {
             check_after_crash(&zookeeper, &first, restarts_first, &context);
             check_preserved(&first, &before, &context);
         }
-    }
-}
-
-/// Calls `check` with each state that a founder can leave between its fence and the end of its migration.
-fn for_each_interruption(check: impl Fn(&Shared, &Machine, &str)) {
-    let mut client = SimClient::new(&old_zookeeper());
-    let booted = old_machine_with_new_dir(1).boot(&mut client);
-    booted.expect("nothing is in its way");
-    let mut count = 0;
-    for nth in 0..client.request_count() {
-        let zookeeper = old_zookeeper();
-        let first = old_machine_with_new_dir(1);
-        let mut crashing = CrashingClient {
-            client: SimClient::new(&zookeeper),
-            nth,
-            is_applied: false,
-        };
-        assert!(first.boot(&mut crashing).is_err());
-        first.disk.kill();
-        zookeeper.borrow_mut().end_session(crashing.session());
-        let cluster = zookeeper.borrow().dump().remove(nodes::CLUSTER);
-        if cluster.is_some_and(|cluster| !cluster.contains("running")) {
-            check(&zookeeper, &first, &format!("request {nth}"));
-            count += 1;
-        }
-    }
-    assert!(count > 5);
-}
-
-#[test]
-fn a_node_without_old_data_does_not_replace_an_interrupted_takeover() {
-    for_each_interruption(|zookeeper, first, context| {
-        // The founder itself has no old data if that disk is not mounted.
-        first.disk.remove_dir_all("/b".as_ref()).expect("it exists");
-        let before = zookeeper.borrow().dump();
-        for machine in [&Machine::new(3), first] {
-            let result = machine.boot_after(&mut SimClient::new(zookeeper), true);
-            let reason = result.expect_err(context).to_string();
-            assert!(reason.contains("not finished migrating"), "{reason}");
-            assert_eq!(zookeeper.borrow().dump(), before, "{context}");
-        }
-    });
-}
-
-#[test]
-fn a_replaced_founder_does_not_start_without_its_old_directories() {
-    for_each_interruption(|zookeeper, first, context| {
-        old_machine(2).run(zookeeper);
-        first.disk.remove_dir_all("/b".as_ref()).expect("it exists");
-        check_rejected(zookeeper, first, Box::new(|_, _| Ok(())), "empty /a");
-        first.disk.remove_dir_all("/a".as_ref()).expect("it exists");
-        assert_eq!(first.run(zookeeper).cluster_id, CLUSTER, "{context}");
-    });
-}
-
-#[test]
-fn a_rollback_without_metadata_names_the_interrupted_takeover() {
-    for_each_interruption(|zookeeper, _, context| {
-        let result = write_final_metadata(&mut SimClient::new(zookeeper), CLUSTER, None);
-        let reason = result.expect_err(context).to_string();
-        assert!(reason.contains("not finished migrating"), "{reason}");
-    });
-}
-
-#[test]
-fn a_takeover_begins_again_after_its_fence_was_removed() {
-    for_each_interruption(|zookeeper, first, context| {
-        remove_fence(&mut SimClient::new(zookeeper)).expect("it exists");
-        check_after_crash(zookeeper, first, true, context);
-    });
-}
-
-#[test]
-fn a_takeover_that_an_earlier_release_began_is_completed() {
-    for restarts_first in [false, true] {
-        for_each_interruption(|zookeeper, first, context| {
-            let stored = zookeeper.borrow().dump()[nodes::CLUSTER].clone();
-            assert!(stored.contains(r#""state":"migrating""#), "{stored}");
-            let earlier = stored.replace("migrating", "founding").into_bytes();
-            let request = set(nodes::CLUSTER, earlier, milena_zookeeper::ANY_VERSION);
-            SimClient::new(zookeeper).call(request).expect("it exists");
-            check_after_crash(zookeeper, first, restarts_first, context);
-        });
     }
 }
 
@@ -450,7 +358,7 @@ fn old_directories_cannot_join_another_cluster() {
     assert_eq!(machine.run(&old_zookeeper()).cluster_id, CLUSTER);
 }
 
-fn check_rejected(
+pub(super) fn check_rejected(
     zookeeper: &Shared,
     machine: &Machine,
     hook: milena_zookeeper::simulated::BeforeRequest,
