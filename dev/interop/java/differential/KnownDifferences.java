@@ -106,6 +106,10 @@ final class KnownDifferences {
                     "Share records are delivered in smaller groups after half of their delivery limit",
                     "ShareFetch /responses/acquiredRecords: Milena has more",
                     ShareConditions::deliversUpToIsolatedRecord),
+            diverging(
+                    "Share records are delivered in smaller groups after a restart",
+                    "ShareFetch /responses/acquiredRecords: Milena has more",
+                    ShareConditions::deliversHalfOfBatch),
             harmless(
                     "A share group's start offset is set below -1",
                     "DescribeShareGroupOffsets /groups/topics/partitions/lag",
@@ -150,6 +154,10 @@ final class KnownDifferences {
                     "Fetch /responses/abortedTransactions: (Milena has fewer|null only in Kafka)",
                     finding -> finding.ourEntry().path("records").isEmpty()
                             && finding.ourEntry().get("abortedTransactions").isEmpty()),
+            harmless(
+                    "Compaction after DeleteRecords has removed an aborted transaction's records",
+                    "Fetch /responses/abortedTransactions: Milena has more",
+                    ReadConditions::addsOnlyDeletedTransactions),
             harmless(
                     "ListOffsets by time after DeleteRecords or compaction",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",

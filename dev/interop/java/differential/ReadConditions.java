@@ -89,6 +89,27 @@ final class ReadConditions {
                         .allMatch(batch -> batch.get("last").asLong() < aborted.get("firstOffset").asLong()));
     }
 
+    /** Each additional transaction began before the log start, and the response has nothing of it but its marker. */
+    static boolean addsOnlyDeletedTransactions(Finding finding) {
+        long logStart = finding.logStart(finding.partition());
+        return finding.mismatch().kafka().isEmpty()
+                && mayBeCompacted(finding)
+                && stream(finding.mismatch().milena())
+                        .allMatch(aborted -> aborted.get("firstOffset").asLong() < logStart
+                                && hidesNoRecord(aborted, finding.ourEntry().get("records")));
+    }
+
+    private static boolean hidesNoRecord(JsonNode aborted, JsonNode batches) {
+        return stream(batches)
+                .filter(batch -> batch.get("producerId").equals(aborted.get("producerId")))
+                .limit(1)
+                .allMatch(batch -> batch.get("control").asBoolean());
+    }
+
+    private static boolean mayBeCompacted(Finding finding) {
+        return finding.configs(finding.topic(), "min.cleanable.dirty.ratio").findAny().isPresent();
+    }
+
     /** Milena returns all that Apache Kafka does, and further batches of a topic that the broker compresses. */
     static boolean fitsMoreWithZstd(Finding finding) {
         return finding.mismatch().kafka().isEmpty()
@@ -103,7 +124,7 @@ final class ReadConditions {
         return finding.theirEntry().get("offset").asLong() == -1
                 && finding.ourEntry().get("offset").asLong() >= logStart
                 && requestedTimes(finding).stream().anyMatch(time -> !time.startsWith("-") || time.equals("-3"))
-                && (logStart > 0 || finding.configs(finding.topic(), "min.cleanable.dirty.ratio").findAny().isPresent());
+                && (logStart > 0 || mayBeCompacted(finding));
     }
 
     /** Milena has found a record, and one of the two offsets precedes the log start offset. */

@@ -57,6 +57,18 @@ final class ShareConditions {
                 && deliveries(finding, last + 1) >= isolatedFrom(finding);
     }
 
+    /** After a restart, Apache Kafka halves only what is left of the batch. Milena delivers at most half of all of it. */
+    static boolean deliversHalfOfBatch(Finding finding) {
+        JsonNode batches = finding.ourEntry().get("acquiredBatches");
+        JsonNode acquired = finding.ourEntry().get("acquiredRecords");
+        if (!finding.exchange().followsRestart || batches.size() != 1) return false;
+        long size = batches.get(0).get("last").asLong() - batches.get(0).get("base").asLong() + 1;
+        return finding.mismatch().kafka().isEmpty()
+                && !finding.theirEntry().get("acquiredRecords").isEmpty()
+                && acquired.size() <= size / 2
+                && stream(acquired).allMatch(delivery -> Integer.parseInt(delivery.asText().split("x")[1]) > isolatedFrom(finding));
+    }
+
     /** The deliveries after which a record is isolated: half of the group's limit, rounded up, and at least two. */
     private static int isolatedFrom(Finding finding) {
         int limit = finding.configs(finding.group().asText(), DELIVERY_LIMIT)

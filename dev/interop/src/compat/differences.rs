@@ -129,6 +129,7 @@ operators see during a failure.
 | The response that opens a fetch session has records | reads the same partitions first again, so the others wait for one more fetch | reads the other partitions first, as both do after later responses |
 | A fetch without partitions requests a session | opens one | opens none |
 | A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
+| Compaction after DeleteRecords has removed an aborted transaction's records | can stop listing the transaction in fetch responses | can list it for longer, which hides no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
 
@@ -163,6 +164,7 @@ operators see during a failure.
 | A released record of a share group | is redelivered immediately | can be delayed by Milena's own keys |
 | A transaction marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
 | Share records are delivered in smaller groups after half of their delivery limit | halves the range that was first acquired together, and holds back all of it | halves the producer's batch, which isolates a bad record sooner, and still delivers the records before it |
+| Share records are delivered in smaller groups after a restart | halves what is left of the batch | halves the whole batch, as before the restart. Both deliver a record alone for the last time |
 | A share group's first records are deleted or reach the delivery limit | reports the old start offset and lag, and checks acknowledgements against it, until a later acknowledgement, and its first fetch after a deletion, or after the release of a deleted record, can be empty | advances the start offset at once |
 | The offsets of a share group are reset | keeps the group epoch | raises it, which fences writes of the previous state |
 | A share group's start offset is set below -1 | counts the negative offsets as lag | reports the lag as unknown |
