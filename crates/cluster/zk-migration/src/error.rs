@@ -46,6 +46,18 @@ pub enum StorageError {
          {OLD_META} to meta.properties in each log directory that has it"
     )]
     MetadataDirChanged,
+    #[error(
+        "{} is left from an interrupted migration, which this broker has since completed with another metadata \
+         directory: set metadata.log.dir to that one",
+        dir.display()
+    )]
+    AbandonedMetadataDir { dir: PathBuf },
+    #[error(
+        "{} is not formatted, and {missing}: is its disk mounted? If the disk is new, leave it out of log.dirs until \
+         this node has migrated, and then add it at the end",
+        dir.display()
+    )]
+    Unmounted { dir: PathBuf, missing: String },
     #[error("{}: {source}", dir.display())]
     Lock { dir: PathBuf, source: io::Error },
     #[error("{0}")]

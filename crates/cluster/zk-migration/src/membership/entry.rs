@@ -239,7 +239,7 @@ pub(super) fn may_replace(
 pub(super) fn unfinished_migration(cluster: &Cluster) -> String {
     format!(
         "broker {} has not finished migrating cluster {}. If it has stopped, start Milena on the directories of one \
-         of the old brokers",
+         of the old brokers, with all of its disks mounted",
         cluster.founder_id, cluster.id
     )
 }
@@ -251,10 +251,7 @@ pub(super) fn join(
 ) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
     if cluster.state == State::Migrating {
-        return Err(MembershipError::Retriable(format!(
-            "{}. If there are none, set zookeeper.forget.cluster={id} to create a new cluster",
-            unfinished_migration(cluster)
-        )));
+        return Err(MembershipError::Retriable(unfinished_migration(cluster)));
     }
     if cluster.state == State::Founding {
         let founder = cluster.founder_id;
@@ -312,7 +309,7 @@ fn await_controller(
     }
     Err(MembershipError::Retriable(format!(
         "{reason}. Start its nodes, and check that this node reaches their controller ports. If their disks are lost, \
-         set zookeeper.forget.cluster={id} to create a new cluster"
+         set zookeeper.forget.cluster={id} to create a new cluster, which removes the old topics from ZooKeeper"
     )))
 }
 

@@ -2,6 +2,7 @@
 //! No authoritative state is kept there, so a node that has metadata can start without ZooKeeper.
 
 mod configs;
+mod disk_contents;
 mod entry;
 mod local_state;
 mod manual;

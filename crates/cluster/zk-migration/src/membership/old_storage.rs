@@ -12,12 +12,12 @@ use milena_node_dirs::format::{OLD_META, OldBroker};
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 use milena_raft::QUORUM_STATE_FILE;
 use milena_zookeeper::Tree;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
 use super::storage::NodeStorage;
 use super::takeover::{check_cluster, check_stopped, enter, preview, remove_fence};
-use crate::convert::Options;
+use crate::convert::{MigratedMetadata, Options};
 use crate::error::StorageError;
 use crate::properties::NodeSettings;
 
@@ -41,7 +41,10 @@ impl NodeStorage {
         if read_cluster(tree)?.is_none() {
             preview(tree, &cluster_id, &options)?;
             check_stopped(tree)?;
+        } else if self.start.lost_cluster_id.as_ref() == Some(&cluster_id) {
+            self.check_repeatable(tree)?;
         }
+        self.check_mounted(tree, &cluster_id, node, &options)?;
         // The mark lets the next attempt delete the metadata log. A member that only adds an old directory must keep it.
         if !self.has_joined_quorum()? {
             self.local_state.founding = Some(cluster_id.clone());
@@ -63,19 +66,7 @@ impl NodeStorage {
         if join_result.is_founder {
             // After a change of the metadata directory, an earlier attempt's directories are recognized only now.
             self.undo_unless_resumable(tree)?;
-            // An old broker may have started before the fence was in place.
-            check_stopped(tree)?;
-            let metadata = preview(tree, &cluster_id, &options);
-            if matches!(metadata, Err(MembershipError::Rejected(_))) {
-                remove_fence(tree)?;
-            }
-            let metadata = metadata?;
-            info!(
-                "found an Apache Kafka cluster (id {cluster_id}, {}) in {}; taking it over",
-                metadata.size(),
-                self.start.connect
-            );
-            let metadata = Arc::new(metadata);
+            let metadata = Arc::new(self.read_fenced_tree(tree, &join_result.member, &options)?);
             old.metadata = Some(metadata.clone());
             migrated = Some(metadata);
         }
@@ -83,6 +74,32 @@ impl NodeStorage {
         self.format(&join_result, Some(old), prng, now)?;
         drop(locked);
         self.complete_entry(tree, join_result.member, now)
+    }
+
+    /// Reads the metadata to migrate. If it cannot be migrated, the old brokers may run again.
+    fn read_fenced_tree(
+        &self,
+        tree: &mut dyn Tree,
+        founder: &Member,
+        options: &Options,
+    ) -> Result<MigratedMetadata, MembershipError> {
+        let cluster_id = &founder.cluster_id;
+        // An old broker may have started before the fence was in place.
+        check_stopped(tree)?;
+        let metadata = preview(tree, cluster_id, options);
+        if matches!(metadata, Err(MembershipError::Rejected(_))) {
+            remove_fence(tree)?;
+        }
+        let metadata = metadata?;
+        info!(
+            "found an Apache Kafka cluster (id {cluster_id}, {}) in {}; taking it over",
+            metadata.size(),
+            self.start.connect
+        );
+        if let Some(missing) = self.missing_replicas(&metadata, founder.node) {
+            warn!("{missing}, so they begin without records. Check log.dirs");
+        }
+        Ok(metadata)
     }
 
     /// Locks the directories, because an old broker that lost its ZooKeeper session may still be using them.
@@ -110,7 +127,7 @@ impl NodeStorage {
         Ok(self.disk.stat(&state)?.is_some())
     }
 
-    fn exists(&self, path: &Path) -> bool {
+    pub(super) fn exists(&self, path: &Path) -> bool {
         self.disk.stat(path).is_ok_and(|stat| stat.is_some())
     }
 
@@ -168,11 +185,16 @@ impl NodeStorage {
             return Ok(());
         }
         let metadata_log = metadata_partition_dir(&self.metadata_dir);
-        if let Some((cluster, _)) = read_cluster(tree)?
-            && cluster.founder == self.local_state.identity
-            && (self.exists(&metadata_log) || !cluster.state.awaits_founder())
-        {
-            return Ok(());
+        if let Some((cluster, _)) = read_cluster(tree)? {
+            let is_founder = cluster.founder == self.local_state.identity;
+            let is_complete = !cluster.state.awaits_founder();
+            if is_founder && (is_complete || self.exists(&metadata_log)) {
+                return Ok(());
+            }
+            if is_complete && self.stored_ids()? == Some((cluster.id, cluster.founder_id)) {
+                let dir = self.metadata_dir.clone();
+                return Err(StorageError::AbandonedMetadataDir { dir }.into());
+            }
         }
         let has_new_metadata_dir = self.has_new_metadata_dir()?;
         let undo = || -> std::io::Result<()> {

@@ -99,7 +99,7 @@ impl NodeStorage {
     }
 
     /// The cluster id and node id stored in the directories.
-    fn stored_ids(&self) -> Result<Option<(String, BrokerId)>, StorageError> {
+    pub(super) fn stored_ids(&self) -> Result<Option<(String, BrokerId)>, StorageError> {
         let ensemble = self.load_ensemble()?;
         let ids_of =
             |(_, meta): &(PathBuf, MetaProperties)| Some((meta.cluster_id.clone()?, meta.node_id?));
@@ -314,6 +314,14 @@ impl NodeStorage {
             controller_port: self.local_state.controller_port,
             controllers: controllers.values().cloned().collect(),
         };
-        NodeConfig::from_properties(&self.start.node_properties(&settings))
+        let (config, mut warnings) =
+            NodeConfig::from_properties(&self.start.node_properties(&settings))?;
+        if self.start.lost_cluster_id.as_ref() == Some(&member.cluster_id) {
+            warnings.push(Warning(
+                "zookeeper.forget.cluster names this node's own cluster. Remove it, or a start with an unmounted disk \
+                 will replace the cluster".into(),
+            ));
+        }
+        Ok((config, warnings))
     }
 }

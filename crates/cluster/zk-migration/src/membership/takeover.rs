@@ -7,21 +7,18 @@
 //! 4. The cluster is marked as running, and the other nodes join. Until then no node serves, and the old data is
 //!    unchanged.
 
-use std::collections::BTreeSet;
-
 use milena_config::KAFKA_MIGRATION_ERROR;
 use milena_disk::Disk;
-use milena_log::names::DirectoryKind;
 use milena_node_dirs::format::Ensemble;
 use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
+use super::disk_contents::unknown_topics;
 use super::entry::{
     JoinResult, MembershipError, NewNode, TRIES_MAX, contention_error, join, may_replace,
     read_cluster, read_cluster_id, resume_founding,
 };
 use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
-use crate::error::StorageError;
 
 impl From<TreeReadError> for MembershipError {
     fn from(error: TreeReadError) -> MembershipError {
@@ -58,23 +55,12 @@ pub(super) fn cluster_id_of(
     }
     let id = read_cluster_id(tree)?;
     let id = id.ok_or_else(|| MembershipError::Rejected("it knows of no cluster".into()))?;
-    let on_disk = ensemble.partitions(disk, DirectoryKind::Current);
-    let on_disk = on_disk.map_err(StorageError::Unreadable)?;
-    let on_disk = on_disk.into_iter().map(|dir| dir.partition.topic);
-    // Internal topics exist in every cluster, so they prove nothing.
-    let on_disk: BTreeSet<String> = on_disk.filter(|topic| !topic.starts_with("__")).collect();
-    let known = BTreeSet::from_iter(tree.children(nodes::BROKER_TOPICS, false)?);
-    let unknown: Vec<&String> = on_disk.difference(&known).collect();
-    if unknown.len() * 2 <= on_disk.len() {
+    let Some(unknown) = unknown_topics(tree, disk, ensemble, 50)? else {
         return Ok(id);
-    }
+    };
     Err(MembershipError::Rejected(format!(
-        "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Set \
-         zookeeper.connect to the old broker's ZooKeeper and path; if these topics were deleted, add the line \
-         cluster.id={id} to meta.properties",
-        unknown.len(),
-        on_disk.len(),
-        unknown[0]
+        "its cluster {id} lacks {unknown}. Nothing was changed. Set zookeeper.connect to the old broker's ZooKeeper \
+         and path; if these topics were deleted, add the line cluster.id={id} to meta.properties"
     )))
 }
 

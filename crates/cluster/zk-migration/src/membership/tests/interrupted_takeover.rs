@@ -217,6 +217,82 @@ fn a_partly_converted_node_migrates_into_another_metadata_directory() {
 }
 
 #[test]
+fn an_abandoned_metadata_directory_does_not_undo_a_completed_migration() {
+    for_each_interruption(|zookeeper, first, _| {
+        write_old_meta(first, "/b".as_ref());
+        let moved = Machine {
+            disk: first.disk.clone(),
+            extra_properties: "log.dirs=/b",
+            ..Machine::new(5)
+        };
+        moved.run(zookeeper);
+        zookeeper.borrow_mut().end_all_sessions();
+        check_rejected(
+            zookeeper,
+            first,
+            Box::new(|_, _| Ok(())),
+            "another metadata directory",
+        );
+    });
+}
+
+#[test]
+fn a_broker_with_an_unmounted_disk_neither_migrates_nor_joins() {
+    let zookeeper = old_zookeeper();
+    let mut machine = old_machine(1);
+    machine
+        .disk
+        .remove_dir_all("/b".as_ref())
+        .expect("it exists");
+    check_rejected(&zookeeper, &machine, Box::new(|_, _| Ok(())), "orders-0");
+    old_machine(2).run(&zookeeper);
+    check_rejected(
+        &zookeeper,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "/b is not formatted",
+    );
+    machine.extra_properties = "log.dirs=/a";
+    assert_eq!(machine.run(&zookeeper).cluster_id, CLUSTER);
+}
+
+#[test]
+fn a_migration_is_repeated_only_if_zookeeper_has_the_topics() {
+    let zookeeper = old_zookeeper();
+    old_machine(2).run(&zookeeper);
+    zookeeper.borrow_mut().end_all_sessions();
+    let machine = Machine {
+        extra_properties: format!("zookeeper.forget.cluster={CLUSTER}").leak(),
+        ..old_machine(1)
+    };
+    machine
+        .disk
+        .create_dir_all("/b/payments-0".as_ref())
+        .expect("it is created");
+    check_rejected(
+        &zookeeper,
+        &machine,
+        Box::new(|_, _| Ok(())),
+        "lacks 1 of the 2 topics",
+    );
+    machine
+        .disk
+        .remove_dir_all("/b/payments-0".as_ref())
+        .expect("it exists");
+    let member = machine.run(&zookeeper);
+    assert!(has_migrated_topic(&machine, "/a"));
+    let storage = machine.storage().expect("it is readable");
+    let (_, warnings) = storage
+        .config(&member, &Default::default())
+        .expect("it is valid");
+    assert!(
+        warnings
+            .iter()
+            .any(|warning| warning.0.contains("own cluster"))
+    );
+}
+
+#[test]
 fn a_member_that_adds_an_old_directory_keeps_its_metadata_log() {
     let zookeeper = old_zookeeper();
     old_machine(1).run(&zookeeper);
