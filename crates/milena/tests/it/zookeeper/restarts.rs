@@ -109,8 +109,12 @@ fn a_migrated_cluster_whose_brokers_rely_on_a_cluster_action_acl_restarts() {
     });
     nodes.into_iter().for_each(|node| node.kill());
 
+    // A slow first start has logged the same text.
+    let earlier = node_dirs[0].log().len();
     let first = node_dirs[0].spawn();
-    node_dirs[0].wait_for_log("a majority of the voters");
+    until("the node waits for the others", || {
+        node_dirs[0].log()[earlier..].find("a majority of the voters")
+    });
     assert_eq!(authorizes(ports[0]), [true, false]);
     let nodes = [first, node_dirs[1].spawn(), node_dirs[2].spawn()].map(|node| node.wait_ready());
     assert_eq!(describe(&nodes[0].address).current_voters.len(), 3);
