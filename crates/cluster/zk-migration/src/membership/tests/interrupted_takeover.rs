@@ -4,12 +4,11 @@ use std::path::Path;
 
 use milena_config::NodeConfig;
 use milena_node_dirs::format::{FormatRequest, InitialControllers};
-use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_protocol::MetadataRecord;
 
 use super::takeover::{
-    CLUSTER, check_after_crash, check_rejected, old_machine, old_machine_with_new_dir,
-    old_zookeeper,
+    CLUSTER, bootstrap_of, check_after_crash, check_rejected, old_machine,
+    old_machine_with_new_dir, old_zookeeper,
 };
 use super::*;
 use crate::convert::Options;
@@ -84,7 +83,7 @@ fn a_replaced_founder_does_not_start_without_its_old_directories() {
     for_each_interruption(|zookeeper, first, context| {
         old_machine(2).run(zookeeper);
         first.disk.remove_dir_all("/b".as_ref()).expect("it exists");
-        check_rejected(zookeeper, first, Box::new(|_, _| Ok(())), "empty /a");
+        check_rejected(zookeeper, first, "empty /a");
         first.disk.remove_dir_all("/a".as_ref()).expect("it exists");
         assert_eq!(first.run(zookeeper).cluster_id, CLUSTER, "{context}");
     });
@@ -101,7 +100,7 @@ fn a_replaced_founder_does_not_start_after_a_failed_attempt_to_forget_the_cluste
         };
         forgetting.crash_at_request(zookeeper, 2, false);
         old_machine(2).run(zookeeper);
-        check_rejected(zookeeper, first, Box::new(|_, _| Ok(())), "empty /a");
+        check_rejected(zookeeper, first, "empty /a");
     });
 }
 
@@ -133,9 +132,8 @@ fn a_takeover_that_an_earlier_release_began_is_completed() {
 }
 
 fn has_migrated_topic(machine: &Machine, dir: &str) -> bool {
-    let records = bootstrap_records(&machine.disk, dir.as_ref()).expect("they are readable");
-    let mut records = records.iter().map(MetadataRecord::decode);
-    records.any(|record| matches!(record, Ok(MetadataRecord::Topic(_))))
+    let mut records = bootstrap_of(machine, dir).into_iter();
+    records.any(|record| matches!(record, MetadataRecord::Topic(_)))
 }
 
 /// Follows the advice of [`StorageError::MetadataDirChanged`].
@@ -161,12 +159,7 @@ fn a_founder_whose_metadata_directory_was_emptied_says_how_to_begin_again() {
             .expect("it is readable")
             .is_some()
         {
-            check_rejected(
-                zookeeper,
-                first,
-                Box::new(|_, _| Ok(())),
-                "changed or emptied",
-            );
+            check_rejected(zookeeper, first, "changed or emptied");
             restore_saved_meta(first);
         }
         check_after_crash(zookeeper, first, true, context);
@@ -227,12 +220,7 @@ fn an_abandoned_metadata_directory_does_not_undo_a_completed_migration() {
         };
         moved.run(zookeeper);
         zookeeper.borrow_mut().end_all_sessions();
-        check_rejected(
-            zookeeper,
-            first,
-            Box::new(|_, _| Ok(())),
-            "another metadata directory",
-        );
+        check_rejected(zookeeper, first, "another metadata directory");
     });
 }
 
@@ -244,14 +232,9 @@ fn a_broker_with_an_unmounted_disk_neither_migrates_nor_joins() {
         .disk
         .remove_dir_all("/b".as_ref())
         .expect("it exists");
-    check_rejected(&zookeeper, &machine, Box::new(|_, _| Ok(())), "orders-0");
+    check_rejected(&zookeeper, &machine, "orders-0");
     old_machine(2).run(&zookeeper);
-    check_rejected(
-        &zookeeper,
-        &machine,
-        Box::new(|_, _| Ok(())),
-        "/b is not formatted",
-    );
+    check_rejected(&zookeeper, &machine, "/b is not formatted");
     machine.extra_properties = "log.dirs=/a";
     assert_eq!(machine.run(&zookeeper).cluster_id, CLUSTER);
 }
@@ -269,12 +252,7 @@ fn a_migration_is_repeated_only_if_zookeeper_has_the_topics() {
         .disk
         .create_dir_all("/b/payments-0".as_ref())
         .expect("it is created");
-    check_rejected(
-        &zookeeper,
-        &machine,
-        Box::new(|_, _| Ok(())),
-        "lacks 1 of the 2 topics",
-    );
+    check_rejected(&zookeeper, &machine, "lacks 1 of the 2 topics");
     machine
         .disk
         .remove_dir_all("/b/payments-0".as_ref())

@@ -91,8 +91,8 @@ fn check_preserved(machine: &Machine, before: &Files, context: &str) {
 }
 
 /// The bootstrap records on this machine, if any.
-fn bootstrap_of(machine: &Machine) -> Vec<MetadataRecord> {
-    let records = bootstrap_records(&machine.disk, std::path::Path::new("/a"));
+pub(super) fn bootstrap_of(machine: &Machine, dir: &str) -> Vec<MetadataRecord> {
+    let records = bootstrap_records(&machine.disk, dir.as_ref());
     let records = records.expect("it can be read");
     let records = records.iter().map(MetadataRecord::decode);
     records
@@ -102,7 +102,7 @@ fn bootstrap_of(machine: &Machine) -> Vec<MetadataRecord> {
 
 /// Checks that all nodes share one bootstrap, with higher epochs and unused producer ids.
 fn check_migrated(machines: [&Machine; 2], context: &str) {
-    let bootstraps = machines.map(bootstrap_of);
+    let bootstraps = machines.map(|machine| bootstrap_of(machine, "/a"));
     let topics = bootstraps.iter().map(|records| {
         let topics = records.iter();
         topics
@@ -319,7 +319,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
                 }
             }
         }
-        check_rejected(&zookeeper, &machine, Box::new(|_, _| Ok(())), word);
+        check_rejected(&zookeeper, &machine, word);
     }
     // An unreadable znode is not treated as empty.
     let mut client = SimClient::new(&old_zookeeper());
@@ -330,7 +330,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
         if sent >= 7 { Err(Code::NoAuth) } else { Ok(()) }
     };
     let word = "not authorized to read";
-    check_rejected(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);
+    check_rejected_with_hook(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);
 }
 
 #[test]
@@ -338,27 +338,21 @@ fn old_directories_cannot_join_another_cluster() {
     let other = zookeeper();
     Machine::new(9).run(&other);
     let machine = old_machine(1);
-    check_rejected(
-        &other,
-        &machine,
-        Box::new(|_, _| Ok(())),
-        "it belongs to cluster",
-    );
+    check_rejected(&other, &machine, "it belongs to cluster");
     // Before Kafka 2.4, only the topics identify the cluster of a directory.
     for path in ["/a/meta.properties", "/b/meta.properties"] {
         let meta = b"version=0\nbroker.id=1\n";
         milena_disk::replace(&machine.disk, path.as_ref(), meta).expect("it is written");
     }
-    check_rejected(
-        &other,
-        &machine,
-        Box::new(|_, _| Ok(())),
-        "for example orders",
-    );
+    check_rejected(&other, &machine, "for example orders");
     assert_eq!(machine.run(&old_zookeeper()).cluster_id, CLUSTER);
 }
 
-pub(super) fn check_rejected(
+pub(super) fn check_rejected(zookeeper: &Shared, machine: &Machine, word: &str) {
+    check_rejected_with_hook(zookeeper, machine, Box::new(|_, _| Ok(())), word);
+}
+
+fn check_rejected_with_hook(
     zookeeper: &Shared,
     machine: &Machine,
     hook: milena_zookeeper::simulated::BeforeRequest,
