@@ -145,7 +145,7 @@ fn report(
     let mut found = GoldenResults::default();
     slowest(cases, reference, others);
     for (at, case) in cases.iter().enumerate() {
-        let expected = case.comparable(&reference[at], &masks)?;
+        let expected = case.expected(case.comparable(&reference[at], &masks)?)?;
         for (tools, broker, outputs) in others {
             let actual = case.comparable(&outputs[at], &masks)?;
             found.compare(case, (*tools, *broker), &expected, &actual);

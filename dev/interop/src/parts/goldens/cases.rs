@@ -12,6 +12,8 @@
 //! mask REGEX
 //! differs WHO: reason
 //! status N
+//! race: an error
+//! > a line of standard output, after masking
 //! ```
 //!
 //! `BROKER`, `CONTROLLER`, `DATA` and `WORK` are replaced with the world's values. `any order` sorts the lines of
@@ -19,6 +21,9 @@
 //! comparison. `differs` declares a difference that must occur. WHO is one or more of `tool` (Milena's tools), `broker`
 //! (Milena) and `both` (only Milena's tools against Milena). It does not cover the exit status, unless
 //! `status` gives the one that comes with the difference.
+//!
+//! `race` declares an error with which Kafka's tool sometimes fails against Apache Kafka. Such a run is no reference, so
+//! the `>` lines give the output of a successful one. The other worlds must always succeed with that output.
 
 use std::fmt::Write;
 
@@ -48,6 +53,10 @@ pub struct Case {
     differs: Vec<(String, String)>,
     /// The exit status that comes with the declared difference, if it is not Apache Kafka's.
     status: Option<i32>,
+    /// The error of a reference run that loses a race.
+    race: Option<String>,
+    /// The masked output of a reference run that wins the race.
+    successful_output: Vec<String>,
 }
 
 /// The parts of an output that are compared.
@@ -155,6 +164,12 @@ impl Case {
             self.differs.push(named(rest)?);
         } else if let Some(rest) = line.strip_prefix("status ") {
             self.status = Some(rest.parse().ok()?);
+        } else if let Some(error) = line.strip_prefix("race: ") {
+            self.race = Some(error.to_owned());
+        } else if let Some(output) = line.strip_prefix("> ")
+            && self.race.is_some()
+        {
+            self.successful_output.push(output.replace("\\t", "\t"));
         } else if let Some(regex) = line.strip_prefix("mask ") {
             self.masks.push(regex.to_owned());
         } else if line == "any order" {
@@ -180,6 +195,26 @@ impl Case {
     pub fn may_differ_so(&self, expected: &Comparable, actual: &Comparable) -> bool {
         let is_silent = actual.out.is_empty() && actual.error.is_empty();
         actual.status == self.status.unwrap_or(expected.status) && !is_silent
+    }
+
+    /// What the other worlds must print, given the output of Kafka's tools against Apache Kafka.
+    pub fn expected(&self, reference: Comparable) -> Result<Comparable, String> {
+        let Some(race) = &self.race else {
+            return Ok(reference);
+        };
+        let success = Comparable {
+            status: 0,
+            out: self.successful_output.clone(),
+            error: String::new(),
+        };
+        if reference == success || reference.error == *race {
+            return Ok(success);
+        }
+        Err(format!(
+            "{}: Apache Kafka's output is not the declared one:\n{}",
+            self.name(),
+            difference(&success, &reference)
+        ))
     }
 
     /// The parts of an output that are compared.
@@ -302,6 +337,23 @@ differs tool: it says more
         let with_status = format!("{FILE}status 1\n");
         assert!(covers(&with_status, output(1, "b")));
         assert!(!covers(&with_status, output(0, "b")));
+    }
+
+    #[test]
+    fn success_is_expected_even_if_the_reference_loses_a_race() {
+        let output = |status, out: &str, error: &str| Comparable {
+            status,
+            out: vec![out.into()],
+            error: error.into(),
+        };
+        let success = || output(0, "done", "");
+        let cases = parse("x", &format!("{FILE}race: too early\n> done\n")).unwrap();
+        let case = &cases[0];
+        assert_eq!(case.expected(success()), Ok(success()));
+        assert_eq!(case.expected(output(1, "", "too early")), Ok(success()));
+        assert!(case.expected(output(1, "", "another error")).is_err());
+        assert!(case.expected(output(0, "another output", "")).is_err());
+        assert!(parse("x", &format!("{FILE}> done\n")).is_err());
     }
 
     #[test]
