@@ -7,6 +7,7 @@
 
 mod cases;
 mod masks;
+mod metadata_barrier;
 mod worlds;
 
 use std::time::Duration;

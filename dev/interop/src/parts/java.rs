@@ -13,6 +13,8 @@ use crate::parts::retriable;
 
 /// The Kafka release that Milena is compatible with.
 pub const KAFKA: &str = "4.4.0";
+/// The classes whose compiler warnings are errors. Add each new one.
+const LINTED: &[&str] = &["MetadataBarrier"];
 
 /// The project's root directory.
 pub fn root() -> PathBuf {
@@ -161,7 +163,7 @@ fn spawn(
 }
 
 /// Compiles a class unless it is newer than every source file, and returns the directory of its class files.
-fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
+pub fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
     let sources = root().join("dev/interop/java");
     // A class in a package is compiled from that package's directory.
     let file = name.replace('.', "/");
@@ -182,12 +184,16 @@ fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String> {
     if modified(&classes.join(format!("{file}.class"))) > newest {
         return Ok(classes);
     }
+    let lints = if LINTED.contains(&name) {
+        ["-Xlint:all,-path,-classfile", "-Werror"]
+    } else {
+        ["-Xlint:none", "-nowarn"]
+    };
     let compiled = Command::new("javac")
+        .args(lints)
         .args([
             "-J-XX:TieredStopAtLevel=1",
             "-proc:none",
-            "-nowarn",
-            "-Xlint:none",
             "-cp",
             jars,
             "-sourcepath",

@@ -216,7 +216,22 @@ pub fn with_options(mut command: Command, options: &str) -> Command {
 
 fn kafka(release: &str) -> Result<Command, String> {
     let jars = java::classpath(release)?;
-    let cache = Path::new(&jars).ancestors().nth(2).map(Path::to_owned);
+    let mut command = server_jvm(&jars);
+    command.args(["-cp", &jars, "kafka.Kafka"]);
+    Ok(command)
+}
+
+/// Returns the command that runs `dev/interop/java/WRAPPER.java`, which starts Apache Kafka in the same JVM.
+pub fn wrapped_kafka(release: &str, wrapper: &str) -> Result<Command, String> {
+    let jars = java::classpath(release)?;
+    let classes = java::compile(wrapper, release, &jars)?;
+    let mut command = server_jvm(&jars);
+    command.args(["-cp", &format!("{jars}:{}", classes.display()), wrapper]);
+    Ok(command)
+}
+
+fn server_jvm(jars: &str) -> Command {
+    let cache = Path::new(jars).ancestors().nth(2).map(Path::to_owned);
     let logging = cache.unwrap_or_default().join("log4j2.properties");
     let mut command = Command::new("java");
     command.args([
@@ -226,9 +241,8 @@ fn kafka(release: &str) -> Result<Command, String> {
         "-XX:TieredStopAtLevel=1",
     ]);
     command.arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
-    command.args(super::class_archive::jvm_options(&jars));
-    command.args(["-cp", &jars, "kafka.Kafka"]);
-    Ok(command)
+    command.args(super::class_archive::jvm_options(jars));
+    command
 }
 
 /// Whether Metadata v1 names a broker.

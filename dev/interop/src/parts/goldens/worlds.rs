@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::cases::{Case, split_args};
+use super::metadata_barrier::MetadataBarrier;
 use crate::parts::java;
 use crate::parts::node_dir::NodeDir;
 use crate::parts::retriable;
@@ -57,6 +58,7 @@ pub struct World {
     broker: Vendor,
     node_dir: NodeDir,
     server: Server,
+    barrier: Option<MetadataBarrier>,
     members: Members,
     prefix: String,
 }
@@ -66,12 +68,19 @@ impl World {
         let node_dir = NodeDir::standalone_with(&[TRANSACTIONS, AUTHORIZER].concat())?;
         node_dir.format(broker)?;
         fs::create_dir(node_dir.root.path().join("work")).map_err(|e| e.to_string())?;
-        let server = node_dir.start(broker)?;
+        let (server, barrier) = match broker {
+            Vendor::Kafka => {
+                let (server, barrier) = MetadataBarrier::start(&node_dir)?;
+                (server, Some(barrier))
+            }
+            Vendor::Milena => (node_dir.start(broker)?, None),
+        };
         Ok(World {
             tools,
             broker,
             node_dir,
             server,
+            barrier,
             members: Members(Vec::new()),
             prefix: String::new(),
         })
@@ -105,6 +114,7 @@ impl World {
             if status != 0 {
                 return Err(format!("{command}: status {status}\n{out}{err}"));
             }
+            self.wait_for_metadata()?;
         }
         for (group, command) in &case.members {
             self.join(group, command)?;
@@ -127,12 +137,18 @@ impl World {
             }
             None => self.run_milena_tool(tool, &args[1..], &input)?,
         };
+        self.wait_for_metadata()?;
         Ok(CaseOutput {
             status: output.0,
             out: self.mask(output.1),
             err: self.mask(output.2),
             elapsed: started_at.elapsed(),
         })
+    }
+
+    fn wait_for_metadata(&self) -> Result<(), String> {
+        let waited = self.barrier.as_ref().map_or(Ok(()), MetadataBarrier::wait);
+        waited.map_err(|reason| format!("{}: {reason}\n{}", self.name(), self.server.log_tail()))
     }
 
     fn work_dir(&self) -> PathBuf {
