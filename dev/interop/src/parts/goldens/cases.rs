@@ -22,8 +22,8 @@
 //! (Milena) and `both` (only Milena's tools against Milena). It does not cover the exit status, unless
 //! `status` gives the one that comes with the difference.
 //!
-//! `race` declares an error with which Kafka's tool sometimes fails against Apache Kafka. Such a run is no reference, so
-//! the `>` lines give the output of a successful one. The other worlds must always succeed with that output.
+//! `race` declares an error with which Kafka's tool sometimes fails against Apache Kafka. Such a run cannot be the
+//! reference, so the `>` lines give the output of a successful one. The other worlds must always succeed with it.
 
 use std::fmt::Write;
 

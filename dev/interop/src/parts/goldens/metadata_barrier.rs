@@ -1,5 +1,6 @@
 //! Apache Kafka responds to a metadata change before its broker has applied it, so the next command can see the old
-//! state. The barrier waits for the broker. A Milena node with both roles needs none, because it applies the change first.
+//! state. The barrier waits for the broker. A Milena node with both roles needs none, because it applies the change
+//! first.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpStream};
