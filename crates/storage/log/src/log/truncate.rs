@@ -119,6 +119,16 @@ impl Log {
         self.check_writable()?;
         reached("a log is emptied and begins at another offset");
         self.delete_all(now)?;
+
+        // After a crash, a tiered log starts at its first stored leader epoch. If the new segment existed before the
+        // epochs are cleared, the log would expect all offsets below that segment in remote storage.
+        self.shared.tiers.set_epochs_lost(false);
+        self.update_epochs(|epochs| {
+            epochs.clear();
+            true
+        });
+        self.write_truncated_epochs()?;
+
         let env = Arc::clone(&self.shared.env);
         let created = Segment::create(&env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
@@ -129,14 +139,10 @@ impl Log {
         self.shared.tiers.clear();
         self.set_recovery_point(offset);
         self.activate(vec![Arc::clone(&segment)], segment, now);
-        self.update_epochs(|epochs| {
-            epochs.clear();
-            true
-        });
         self.producers = ProducerState::starting_at(offset);
         self.publish_first_unstable();
         self.bump_generation_after_truncation();
-        self.write_truncated_epochs()
+        self.sync_file_names()
     }
 
     /// Removes the files of all segments and producer snapshots.

@@ -399,6 +399,55 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
     panic!("the start never completed");
 }
 
+/// Restarts a log at offset 100, with a crash at this step. Returns whether the restart was complete before that.
+fn check_restart_with_crash(prepare: fn(&LogFixture) -> Log, step: u64) -> bool {
+    let disk = SimDisk::new(step);
+    let fixture = LogFixture::simulated(&disk, tiered());
+    fixture.disk.sync_dir(Path::new("/")).unwrap();
+    let mut log = prepare(&fixture);
+    log.flush(at(0).mono).unwrap();
+    let old_end = log.log_end();
+    disk.crash_at(step);
+    let is_complete = log
+        .truncate_fully_and_start_at(Offset(100), at(1_000))
+        .is_ok();
+    drop(log);
+    disk.disarm();
+
+    for seed in 0..8 {
+        let disk = disk.fork(seed);
+        match seed {
+            0 => disk.kill(),
+            1 => disk.power_cut_losing_all(),
+            _ => disk.power_cut(),
+        }
+        let (log, _) =
+            LogFixture::simulated(&disk, tiered()).open_after_crash(old_end, Offset::ZERO);
+        if is_complete || log.log_end() > old_end {
+            assert_eq!(offsets(&log), [100, 100, 100], "step {step}, seed {seed}");
+            assert_eq!(
+                log.reader().latest_epoch(),
+                None,
+                "step {step}, seed {seed}"
+            );
+        }
+    }
+    is_complete
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_restart_leaves_no_deleted_offset_in_the_log() {
+    let with_remote_part = |fixture: &LogFixture| {
+        let mut log = filled_log(fixture);
+        expire(&mut log, Some(19));
+        log
+    };
+    for prepare in [filled_log, with_remote_part, LogFixture::open_new] {
+        let last_step = (1..200).find(|step| check_restart_with_crash(prepare, *step));
+        assert!(last_step > Some(5), "{last_step:?}");
+    }
+}
+
 #[test]
 fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
     let fixture = LogFixture::simulated(&SimDisk::new(1), tiered());
