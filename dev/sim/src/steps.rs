@@ -289,7 +289,15 @@ impl World {
         match action {
             Action::Call(call) => self.call(node, *call),
             Action::Deferred(work) => {
-                self.on_node(node, |_, now, out| work.execute(now, out));
+                let closed = work
+                    .connection()
+                    .filter(|id| self.net.get(id.0).is_none_or(|conn| conn.end.is_none()));
+                self.on_node(node, |live, now, out| {
+                    work.execute(now, out);
+                    if let Some(connection) = closed {
+                        live.broker.on_disconnect(connection);
+                    }
+                });
             }
             Action::DeviceRead(read) => {
                 self.on_node(node, |live, now, out| {

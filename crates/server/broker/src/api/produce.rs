@@ -35,6 +35,7 @@ use super::{Broker, Caller, Operation, Outbox, Reply, Resource, leader_hints};
 use crate::dir_index::DirIndex;
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
+use crate::events::reply::ConnectionId;
 use crate::events::verification::{
     TxnSupport, VerificationRequest, VerificationResults, VerificationWaiter,
 };
@@ -170,6 +171,10 @@ impl Deferred for UnverifiedProduce {
         self.batches.first().map(|pending| pending.hosted.dir())
     }
 
+    fn connection(&self) -> Option<ConnectionId> {
+        Some(self.caller.to.connection)
+    }
+
     /// Appends the batches that the coordinator verified and completes the request.
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let UnverifiedProduce {
@@ -222,7 +227,6 @@ impl Deferred for UnverifiedProduce {
             Reply::Parked => {}
             reply => out.replies.push((caller.to, reply)),
         }
-        broker.waiting.release_connection(caller.to.connection);
     }
 }
 
@@ -381,7 +385,6 @@ impl<'a> ProduceHandler<'a> {
             }),
         };
 
-        waiting.hold_connection(self.caller.to.connection);
         if may_wait {
             out.post(TxnEvent::Verify(Box::new(verification)));
         } else {

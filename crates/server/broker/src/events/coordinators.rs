@@ -15,7 +15,7 @@ use milena_txn::{Transactions, TxnShard};
 use super::caller::{ClientRequest, ResponseFilters};
 use super::lag_sampler::SampledGroups;
 use super::peers::PeerResponse;
-use super::reply::{Outbox, ReplyTo};
+use super::reply::{ConnectionId, Outbox, ReplyTo};
 use super::verification::{PendingVerification, VerificationRequest};
 use crate::dir_index::DirIndex;
 
@@ -237,6 +237,12 @@ pub(crate) fn respond(
 pub trait Deferred: fmt::Debug + Send {
     /// The index of the target directory in `log.dirs`, or `None` if the append will fail immediately.
     fn dir(&self) -> Option<DirIndex>;
+
+    /// The connection whose request this work may park. If it no longer exists after the work, the caller reports its
+    /// end to the broker again, because the request would otherwise stay parked until its deadline.
+    fn connection(&self) -> Option<ConnectionId> {
+        None
+    }
 
     fn execute(self: Box<Self>, now: Now, out: &mut Outbox);
 }

@@ -24,6 +24,8 @@ pub enum WatchKey {
     Partition(TopicIdPartition),
     /// A partition changed, other than in its high watermark. A follower without a fetch session waits for this.
     LogEnd(TopicIdPartition),
+    /// A follower of this partition has raised its log start offset.
+    LowWatermark(TopicIdPartition),
     /// A partition of this fetch session changed.
     Session(i32),
     /// This follower has a partition to add to its fetch.
@@ -35,7 +37,9 @@ pub enum WatchKey {
 impl Watchable for WatchKey {
     fn stripe(self) -> u64 {
         match self {
-            WatchKey::Partition(id) | WatchKey::LogEnd(id) => stripe_key(id),
+            WatchKey::Partition(id) | WatchKey::LogEnd(id) | WatchKey::LowWatermark(id) => {
+                stripe_key(id)
+            }
             WatchKey::Session(id) | WatchKey::Follower(BrokerId(id)) => id.unsigned_abs().into(),
             WatchKey::InternalTopic => 0,
         }
@@ -249,16 +253,6 @@ impl Waiting {
     /// Handles a closed client connection.
     pub fn on_disconnect(&self, connection: ConnectionId) {
         self.waiters.on_disconnect(connection);
-    }
-
-    /// Marks a request of this connection as held elsewhere until [`Waiting::release_connection`].
-    pub(crate) fn hold_connection(&self, connection: ConnectionId) {
-        self.waiters.hold_connection(connection);
-    }
-
-    /// Called once the held request has been executed, and parked if necessary.
-    pub(crate) fn release_connection(&self, connection: ConnectionId) {
-        self.waiters.release_connection(connection);
     }
 
     fn try_complete(

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use milena_base::{Instant, reached};
+use milena_base::Instant;
 
 use crate::events::reply::{ConnectionId, WaiterId};
 use crate::stripes::Stripes;
@@ -33,8 +33,6 @@ struct WaiterTable<C, W: ?Sized> {
     next_sequence: u64,
     parked: BTreeMap<WaiterId, WaiterEntry<C, W>>,
     by_deadline: BTreeSet<(Instant, WaiterId)>,
-    /// Connections whose request is held elsewhere and may be parked later.
-    held_connections: BTreeSet<ConnectionId>,
 }
 
 /// The waiters of some connections.
@@ -50,7 +48,6 @@ impl<C, W: ?Sized> Default for Stripe<C, W> {
             next_sequence: 0,
             parked: BTreeMap::new(),
             by_deadline: BTreeSet::new(),
-            held_connections: BTreeSet::new(),
         };
         Stripe {
             table: Mutex::new(table),
@@ -221,29 +218,9 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         lock(&self.stripe(id.0).table).parked.contains_key(&id)
     }
 
-    fn table(&self, connection: ConnectionId) -> MutexGuard<'_, WaiterTable<C, W>> {
-        lock(&self.stripe(Some(connection)).table)
-    }
-
-    /// Marks a request of this connection as held elsewhere until [`Waiters::release_connection`].
-    pub fn hold_connection(&self, connection: ConnectionId) {
-        self.table(connection).held_connections.insert(connection);
-    }
-
-    /// Called once the held request has been executed, and parked if necessary. If its connection closed meanwhile, its
-    /// waiters are removed.
-    pub fn release_connection(&self, connection: ConnectionId) {
-        let is_open = self.table(connection).held_connections.remove(&connection);
-        if !is_open {
-            reached("a connection ended while its produce was held");
-            self.on_disconnect(connection);
-        }
-    }
-
     /// Removes the waiters of a closed connection, regardless of their deadlines.
     pub fn on_disconnect(&self, connection: ConnectionId) {
-        let mut table = self.table(connection);
-        table.held_connections.remove(&connection);
+        let mut table = lock(&self.stripe(Some(connection)).table);
         let all = WaiterId(Some(connection), 0)..=WaiterId(Some(connection), u64::MAX);
         let ids: Vec<WaiterId> = table.parked.range(all).map(|(id, _)| *id).collect();
         for id in ids {
@@ -305,9 +282,7 @@ mod tests {
     fn is_empty<W>(waiters: &Waiters<char, W>) -> bool {
         let is_empty = |stripe: &Stripe<char, W>| {
             let table = lock(&stripe.table);
-            table.parked.is_empty()
-                && table.by_deadline.is_empty()
-                && table.held_connections.is_empty()
+            table.parked.is_empty() && table.by_deadline.is_empty()
         };
         waiters.stripes.iter().all(is_empty)
             && waiters
@@ -399,26 +374,6 @@ mod tests {
         for id in others {
             assert!(waiters.take(id));
         }
-        assert!(is_empty(&waiters));
-    }
-
-    #[test]
-    fn a_held_request_is_not_parked_for_a_closed_connection() {
-        let waiters = Waiters::default();
-        let [closed, open] = [1, 2].map(ConnectionId);
-        let park = |connection| {
-            waiters
-                .park(Some(connection), Arc::new(()), vec!['a'], Instant(20))
-                .0
-        };
-        waiters.hold_connection(closed);
-        waiters.hold_connection(open);
-        waiters.on_disconnect(closed);
-        let [dropped, parked] = [closed, open].map(park);
-        waiters.release_connection(closed);
-        waiters.release_connection(open);
-        assert!(!waiters.take(dropped));
-        assert!(waiters.take(parked));
         assert!(is_empty(&waiters));
     }
 

@@ -25,7 +25,8 @@ use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
 use milena_broker::monitoring::{DiskUse, RequestKind};
 use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse};
 use milena_broker::requests::{
-    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo, reject_queued_produce,
+    Caller, ClientConnection, ConnectionId, Deferred, OffloadQueue, Reply, ReplyTo,
+    reject_queued_produce,
 };
 use milena_broker::settings::ListenerKind;
 use milena_broker::storage::{DirIndex, RemoteTask};
@@ -269,7 +270,7 @@ impl NodeContext {
                             && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
-                        self.guard("network", || work.execute(self.clock.now(), out));
+                        self.guard("network", || self.run_deferred(work, out));
                     }
                     action @ milena_broker::each_mailbox!(any_mailbox) => {
                         mailboxes.step_or_send(action, out, &mut respond);
@@ -513,18 +514,30 @@ impl NodeContext {
             && connection.has_client_closed()
     }
 
+    /// Removes a request that was parked after its connection had closed.
+    fn unpark_if_closed(&self, connection: ConnectionId) {
+        if !self.connections.contains(connection) {
+            self.broker.on_disconnect(connection);
+        }
+    }
+
+    fn run_deferred(&self, work: Box<dyn Deferred>, out: &mut Outbox) {
+        let connection = work.connection();
+        work.execute(self.clock.now(), out);
+        if let Some(connection) = connection {
+            self.unpark_if_closed(connection);
+        }
+    }
+
     fn run_offloaded(&self, work: OffloadedWork, out: &mut Outbox) {
         match work {
             OffloadedWork::Request(request) => {
                 let (caller, incoming) = *request;
                 let reply = self.handle_request(&caller, incoming, out);
                 self.send_reply(caller.to, reply);
-                if !self.connections.contains(caller.to.connection) {
-                    // The connection closed before the request was parked.
-                    self.broker.on_disconnect(caller.to.connection);
-                }
+                self.unpark_if_closed(caller.to.connection);
             }
-            OffloadedWork::Deferred(work) => work.execute(self.clock.now(), out),
+            OffloadedWork::Deferred(work) => self.run_deferred(work, out),
             OffloadedWork::DeviceRead(read) => {
                 let waiting = &self.broker.waiting;
                 waiting.read_from_device(read, self.clock.now(), out);
