@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::ErrorCode;
+use milena_base::list_offsets::EARLIEST;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{
@@ -20,6 +22,10 @@ use crate::{Client, Connection, Error, Pending, Target};
 /// The last version of OffsetFetch and OffsetCommit with topic names. A group may have offsets of deleted topics, which
 /// have no id.
 pub const NAMED_VERSION_MAX: i16 = 9;
+
+/// How long a leader waits for its followers in DeleteRecords. Kafka's need 500 ms by default. It is short so that a stuck
+/// follower does not hold up the requests to other leaders.
+const FOLLOWER_TIMEOUT_MS: i32 = 2_000;
 
 /// An offset and its leader epoch; −1 if that is unknown.
 pub type OffsetAndEpoch = (i64, i32);
@@ -75,8 +81,62 @@ pub async fn list(
     Ok(results)
 }
 
-/// Deletes the records below these offsets, and returns the new low watermarks.
+/// The start of a log after a deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogStart {
+    pub offset: i64,
+    /// Whether all online replicas have confirmed the offset. Otherwise it is the leader's.
+    pub is_replicated: bool,
+}
+
+/// Deletes the records below these offsets. If the leader times out waiting for a follower, its own log start offset is
+/// looked up.
 pub async fn delete_records(
+    client: &mut Client,
+    leader: Target,
+    offsets: &[(TopicPartition, i64)],
+) -> Result<Results<LogStart>, Error> {
+    let timeout_ms = FOLLOWER_TIMEOUT_MS.min(client.request_timeout_ms() / 2);
+    let mut results = BTreeMap::new();
+    let mut lookups = Vec::new();
+    for (partition, result) in request_deletion(client, leader, offsets, timeout_ms).await? {
+        if result
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(ErrorCode::RequestTimedOut))
+        {
+            lookups.push((partition.clone(), EARLIEST, -1));
+        }
+        results.insert(
+            partition,
+            result.map(|offset| LogStart {
+                offset,
+                is_replicated: true,
+            }),
+        );
+    }
+
+    if !lookups.is_empty() {
+        let connection = client.connection(leader).await?;
+        let starts = BTreeMap::from_iter(list(&connection, &lookups, false, timeout_ms).await?);
+        for (partition, requested) in offsets {
+            if let Some(&Ok((offset, _))) = starts.get(partition)
+                && offset >= *requested
+            {
+                results.insert(
+                    partition.clone(),
+                    Ok(LogStart {
+                        offset,
+                        is_replicated: false,
+                    }),
+                );
+            }
+        }
+    }
+    Ok(results.into_iter().collect())
+}
+
+/// Sends DeleteRecords, and returns the new low watermarks.
+async fn request_deletion(
     client: &mut Client,
     leader: Target,
     offsets: &[(TopicPartition, i64)],

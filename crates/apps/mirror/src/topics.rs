@@ -479,12 +479,12 @@ impl Session<'_> {
         let driver = &self.shared.driver;
         for (node, starts) in by_leader {
             let delete = async |target: &mut Client| {
-                offsets::delete_records(target, Target::Node(node), &starts, TIMEOUT_MS).await
+                offsets::delete_records(target, Target::Node(node), &starts).await
             };
             let results = self.target.retry("deleteRecords", delete).await;
             for (key, result) in results.map_err(Error::in_target)? {
                 match result {
-                    Ok(start) => driver.change(|it| it.set_target_start(&key, start)),
+                    Ok(start) => driver.change(|it| it.set_target_start(&key, start.offset)),
                     Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
                         self.shared.warn(format!(
                             "{}: the target does not follow the source's deletions, because its policy forbids that",

@@ -34,6 +34,8 @@ pub struct FollowerFetchResult {
     /// Whether the follower's log is long enough for the ISR, or nearly so. Then the leader calls
     /// [`Partition::propose_isr`], and [`Partition::wait_for_followers`] if there is nothing to propose.
     pub may_join: bool,
+    /// Whether the follower has deleted records since its last fetch, which may raise [`Partition::low_watermark`].
+    pub log_start_moved: bool,
 }
 
 /// Whether the high watermark waits for a follower that has nearly caught up.
@@ -86,12 +88,14 @@ impl Partition {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
 
+        let previous_start = leader.low_watermark(|id| id == fetch.follower);
         leader.on_fetch(fetch, log_end, now)?;
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);
         Ok(FollowerFetchResult {
             high_watermark_moved: self.advance_high_watermark(&mut inner),
             may_join,
+            log_start_moved: previous_start < Some(fetch.log_start),
         })
     }
 

@@ -222,8 +222,7 @@ async fn delete_at_leader(
     leader: BrokerId,
     offsets: &[(TopicPartition, i64)],
 ) -> Vec<Error> {
-    let timeout_ms = client.request_timeout_ms();
-    match delete_records(client, Target::Node(leader), offsets, timeout_ms).await {
+    match delete_records(client, Target::Node(leader), offsets).await {
         Ok(results) => results
             .into_iter()
             .filter_map(|(_, result)| result.err())

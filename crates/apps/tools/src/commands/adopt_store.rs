@@ -22,7 +22,7 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::shared::delete_records;
+use crate::shared::delete_records::{self, Required};
 
 const ACCEPT: &str = "accept-lost-segments";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -342,7 +342,7 @@ async fn accept_losses(
     losses: &Losses,
 ) -> Result<(), Error> {
     let gap_ends = losses.gaps.iter().map(|(it, (_, end))| (it.clone(), *end));
-    for result in delete_records::delete(client, &gap_ends.collect())
+    for result in delete_records::delete(client, &gap_ends.collect(), Required::Leader)
         .await
         .into_values()
     {

@@ -9,7 +9,7 @@ use milena_client::consumer::TopicPartition;
 use milena_protocol::Str;
 use serde_json::Value;
 
-use crate::shared::delete_records::delete;
+use crate::shared::delete_records::{Required, delete};
 
 pub const SPEC: Spec = Spec {
     about: "Deletes the records of partitions below an offset.",
@@ -95,7 +95,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let path = options.value("offset-json-file")?.unwrap_or_default();
     let offsets = parse(&connect::read_text(path)?)?;
     out("Executing records delete operation\n");
-    let results = milena_cli::progress::run(delete(&mut client, &offsets));
+    let results =
+        milena_cli::progress::run(delete(&mut client, &offsets, Required::OnlineReplicas));
     out("Records delete operation completed:\n");
     let failed = results.values().any(Result::is_err);
     for ((topic, partition), result) in results {

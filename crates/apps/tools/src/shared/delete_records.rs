@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::BrokerId;
+use milena_base::{BrokerId, ErrorCode};
 use milena_cli::offsets::check_exists;
 use milena_client::consumer::TopicPartition;
 use milena_client::offsets::delete_records;
@@ -11,16 +11,26 @@ use milena_protocol::Str;
 
 type Results = BTreeMap<TopicPartition, Result<i64, Error>>;
 
+/// The replicas that must have deleted the records for a partition to succeed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Required {
+    Leader,
+    OnlineReplicas,
+}
+
 /// Sends the requests to the leaders. If a request fails, all its partitions get the error.
 pub(crate) async fn delete(
     client: &mut Client,
     offsets: &BTreeMap<TopicPartition, i64>,
+    required: Required,
 ) -> Results {
+    let mut offsets = offsets.clone();
     let mut results = Results::new();
-    let result = match add_missing(client, offsets, &mut results).await {
+    let result = match add_missing(client, &offsets, &mut results).await {
         Ok(()) => {
-            let attempt =
-                async |client: &mut Client| try_delete(client, offsets, &mut results).await;
+            let attempt = async |client: &mut Client| {
+                try_delete(client, &mut offsets, required, &mut results).await
+            };
             client.retry("deleteRecords", attempt).await
         }
         Err(error) => Err(error),
@@ -53,7 +63,8 @@ async fn add_missing(
 
 async fn try_delete(
     client: &mut Client,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &mut BTreeMap<TopicPartition, i64>,
+    required: Required,
     results: &mut Results,
 ) -> Result<(), Error> {
     let pending = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
@@ -81,13 +92,18 @@ async fn try_delete(
             }
         }
     }
-    for (leader, offsets) in by_leader {
-        let leader = Target::Node(leader);
-        let timeout_ms = client.request_timeout_ms();
-        for (tp, result) in delete_records(client, leader, &offsets, timeout_ms).await? {
+    for (leader, requested) in by_leader {
+        for (tp, result) in delete_records(client, Target::Node(leader), &requested).await? {
             match result {
+                Ok(start) if !start.is_replicated && required == Required::OnlineReplicas => {
+                    // With −1, the next attempt would also delete the records that have arrived since.
+                    offsets.insert(tp, start.offset);
+                    let reason = "The leader has deleted the records, but a follower has not confirmed that.";
+                    retriable_error =
+                        Some(Error::refused(ErrorCode::RequestTimedOut, Some(reason)));
+                }
                 Err(error) if error.is_retriable() => retriable_error = Some(error),
-                result => drop(results.insert(tp, result)),
+                result => drop(results.insert(tp, result.map(|start| start.offset))),
             }
         }
     }

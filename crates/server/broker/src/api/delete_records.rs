@@ -1,8 +1,12 @@
 //! DeleteRecords. v2: flexible. An offset of −1 means the high watermark.
 //!
-//! With `flush.messages=1`, the leader's new log start offset is durable before the response.
+//! The leader deletes at once, and the response waits for the followers (`parked.rs`). With `flush.messages=1`, the
+//! leader's new log start offset is also durable before the response.
 
-use std::collections::BTreeMap;
+mod parked;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use milena_base::{ErrorCode, LogCause, Offset};
 use milena_config::topic_policy::TopicPolicy;
@@ -15,13 +19,15 @@ use tracing::{debug, info};
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::dir_index::DirIndex;
 use crate::view::topics;
+use parked::{ParkedDeletion, PendingDeletion};
 
 /// Kafka Streams deletes the records that it has processed from these topics, by default every 30 seconds.
 const REPARTITION_SUFFIX: &str = "-repartition";
 const LOGGED_PARTITIONS_MAX: usize = 10;
 
-/// The result for one partition.
+/// The leader's deletion in one partition.
 struct Deletion {
+    pending: PendingDeletion,
     old_start: Offset,
     new_start: Offset,
     /// The log directory, if the topic is flushed.
@@ -45,8 +51,7 @@ pub(super) fn handle(
         .view
         .with_policy(|rules| std::mem::take(&mut rules.policy));
     let mut topics = Vec::with_capacity(request.topics.len());
-    // The positions in the response that wait for the checkpoint of each log directory.
-    let mut to_flush: BTreeMap<DirIndex, Vec<(usize, usize)>> = BTreeMap::new();
+    let mut deletions = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let mut deleted = Vec::new();
@@ -56,59 +61,68 @@ pub(super) fn handle(
                 continue;
             };
             let index = partition.partition_index;
+            let position = (topics.len(), partitions.len());
             let result = authorize(caller, &policy, &topic.name).and_then(|()| {
-                delete_partition_records(broker, &topic.name, index, before_offset, out)
+                delete_partition_records(broker, &topic.name, index, before_offset, position, out)
             });
-            let (low_watermark, code) = match result {
-                Ok(deletion) => {
-                    if deletion.new_start > deletion.old_start {
-                        deleted.push((index, deletion.new_start));
-                    }
-                    if let Some(dir) = deletion.flushed_dir {
-                        let position = (topics.len(), partitions.len());
-                        to_flush.entry(dir).or_default().push(position);
-                    }
-                    (deletion.new_start.0, ErrorCode::None)
-                }
-                Err(code) => (-1, code),
-            };
             partitions.push(DeleteRecordsPartitionResult {
-                partition_index: partition.partition_index,
-                low_watermark,
-                error_code: code.code(),
+                partition_index: index,
+                low_watermark: -1,
+                error_code: result.as_ref().err().map_or(0, |code| code.code()),
             });
+            if let Ok(deletion) = result {
+                if deletion.new_start > deletion.old_start {
+                    deleted.push((index, deletion.new_start));
+                }
+                deletions.push(deletion);
+            }
         }
         log_deletion(broker, caller, &topic.name, &deleted);
         if !partitions.is_empty() {
             topics.push(DeleteRecordsTopicResult {
-                name: topic.name.clone(),
+                name: topic.name.detached(),
                 partitions,
             });
         }
     }
-    flush_log_starts(broker, to_flush, &mut topics, out);
-    caller.respond(&DeleteRecordsResponse {
+
+    let mut response = DeleteRecordsResponse {
         topics,
         ..DeleteRecordsResponse::default()
-    })
+    };
+    let pending = flush_log_starts(broker, deletions, &mut response, out);
+    let deadline = caller.now.mono + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let parked = ParkedDeletion::new(caller.to, response, pending, deadline);
+    parked.respond_or_park(&broker.waiting, caller.now, out)
 }
 
+/// Writes the checkpoint of each directory with a flushed topic once. Returns the partitions that have not failed.
 fn flush_log_starts(
     broker: &Broker,
-    to_flush: BTreeMap<DirIndex, Vec<(usize, usize)>>,
-    topics: &mut [DeleteRecordsTopicResult],
+    deletions: Vec<Deletion>,
+    response: &mut DeleteRecordsResponse,
     out: &mut Outbox,
-) {
-    for (dir, positions) in to_flush {
+) -> Vec<PendingDeletion> {
+    let mut failed_dirs = Vec::new();
+    for dir in BTreeSet::from_iter(deletions.iter().filter_map(|it| it.flushed_dir)) {
         if let Err(fault) = broker.partitions.write_log_starts_now(dir) {
             broker.partitions.on_fault(fault, out);
-            for (topic, partition) in positions {
-                let result = &mut topics[topic].partitions[partition];
-                result.low_watermark = -1;
-                result.error_code = ErrorCode::KafkaStorageError.code();
-            }
+            failed_dirs.push(dir);
         }
     }
+
+    let mut pending = Vec::new();
+    for deletion in deletions {
+        if deletion
+            .flushed_dir
+            .is_some_and(|dir| failed_dirs.contains(&dir))
+        {
+            deletion.pending.result(response).error_code = ErrorCode::KafkaStorageError.code();
+        } else {
+            pending.push(deletion.pending);
+        }
+    }
+    pending
 }
 
 /// `deleted` has the partitions whose log start offset has risen, with the new one.
@@ -163,6 +177,7 @@ fn delete_partition_records(
     topic: &Str,
     index: i32,
     before_offset: Offset,
+    position: (usize, usize),
     out: &mut Outbox,
 ) -> Result<Deletion, ErrorCode> {
     let (id, hosted) = broker.partitions.find_by_name(topic, index)?;
@@ -172,13 +187,23 @@ fn delete_partition_records(
     if hosted.rules().check.compacted && !hosted.rules().has_delete_policy {
         return Err(ErrorCode::PolicyViolation);
     }
-    broker.partitions.check_leader(&hosted)?;
+    let epoch = broker.partitions.check_leader(&hosted)?.epoch();
     let old_start = hosted.partition.offsets().log_start;
     let deleted = hosted.partition.delete_records(before_offset);
     // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
     let new_start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
+    let required_offset = match before_offset {
+        Offset::NONE => new_start,
+        offset => offset,
+    };
     Ok(Deletion {
+        pending: PendingDeletion {
+            id,
+            position,
+            epoch,
+            required_offset,
+        },
         old_start,
         new_start,
         flushed_dir: hosted.flushes_each_append().then(|| hosted.dir()),

@@ -15,6 +15,12 @@ use crate::events::reply::Outbox;
 #[derive(Default)]
 pub(crate) struct Wakeups(Vec<(WatchKey, TopicIdPartition)>);
 
+impl Wakeups {
+    pub(crate) fn add(&mut self, key: WatchKey, partition: TopicIdPartition) {
+        self.0.push((key, partition));
+    }
+}
+
 impl Waiting {
     /// Rechecks the requests that wait on this partition, after any change of its offsets or its role.
     pub(crate) fn wake(&self, partition: TopicIdPartition, out: &mut Outbox) {
@@ -30,13 +36,13 @@ impl Waiting {
         change: PartitionChange,
         wakeups: &mut Wakeups,
     ) {
-        let wake = |session| wakeups.0.push((WatchKey::Session(session), partition));
+        let wake = |session| wakeups.add(WatchKey::Session(session), partition);
         self.sessions.mark_changed(partition, change, wake);
         if change != PartitionChange::HighWatermark {
-            wakeups.0.push((WatchKey::LogEnd(partition), partition));
+            wakeups.add(WatchKey::LogEnd(partition), partition);
         }
         if change != PartitionChange::LogEnd {
-            wakeups.0.push((WatchKey::Partition(partition), partition));
+            wakeups.add(WatchKey::Partition(partition), partition);
         }
     }
 

@@ -13,6 +13,7 @@ use super::{HostedPartition, PartitionReader, ReadPass};
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
 use crate::waiting::notify_coordinator;
+use crate::waiting::parked::WatchKey;
 use crate::waiting::sessions::{NextRead, PartitionChange};
 use crate::waiting::wakeups::Wakeups;
 
@@ -59,6 +60,9 @@ impl PartitionReader<'_> {
                     return Ok((without_records(found, read.from), NextRead::Always));
                 };
                 let (result, update) = outcome?;
+                if update.log_start_moved {
+                    wakeups.add(WatchKey::LowWatermark(id), id);
+                }
                 if update.may_join && !is_kept_out() && hosted.claim_isr_check() {
                     out.post(InSyncEvent::CheckIsr(id));
                 }

@@ -1,0 +1,161 @@
+//! Waits until the followers have deleted the records too. Kafka class: `DelayedDeleteRecords`.
+//!
+//! A follower receives the new log start offset in a fetch response, and confirms it in its next request. If it were
+//! elected before that, the records would return. The smallest log start offset of the online replicas is the *low
+//! watermark*, and a partition is complete when that has reached the requested offset.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, Uuid};
+use milena_protocol::DeleteRecordsResponse;
+use milena_protocol::delete_records_response::DeleteRecordsPartitionResult;
+
+use crate::events::reply::{Outbox, Reply, ReplyTo};
+use crate::partitions::Partitions;
+use crate::view::View;
+use crate::waiting::Waiting;
+use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
+
+/// How often the request checks whether a follower has gone offline or the leader has changed.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A partition whose leader has deleted the records.
+pub(super) struct PendingDeletion {
+    pub id: TopicIdPartition,
+    /// The indexes of its topic and partition in the response.
+    pub position: (usize, usize),
+    /// The leader epoch of the deletion. In a later one, the log may have been truncated or replaced.
+    pub epoch: Epoch,
+    pub required_offset: Offset,
+}
+
+impl PendingDeletion {
+    /// Stores the result that the client receives if the request ends now. Returns whether it is final.
+    fn update(&self, partitions: &Partitions, response: &mut DeleteRecordsResponse) -> bool {
+        let (low_watermark, code) = match self.low_watermark(partitions) {
+            Ok(offset) if offset >= self.required_offset => (offset, ErrorCode::None),
+            Ok(offset) => (offset, ErrorCode::RequestTimedOut),
+            Err(code) => (Offset::NONE, code),
+        };
+        let result = self.result(response);
+        result.low_watermark = low_watermark.0;
+        result.error_code = code.code();
+        code != ErrorCode::RequestTimedOut
+    }
+
+    pub fn result<'a>(
+        &self,
+        response: &'a mut DeleteRecordsResponse,
+    ) -> &'a mut DeleteRecordsPartitionResult {
+        let (topic, partition) = self.position;
+        &mut response.topics[topic].partitions[partition]
+    }
+
+    /// Returns −1 while the low watermark is unknown.
+    fn low_watermark(&self, partitions: &Partitions) -> Result<Offset, ErrorCode> {
+        let hosted = partitions.find(self.id)?;
+        let followers = online_followers(&partitions.view, self.id);
+        // An append to a stalled disk may hold the partition's lock, and this thread also serves other requests.
+        let low_watermark = if partitions.blocks_appends(&hosted) {
+            Offset::NONE
+        } else {
+            hosted.partition.low_watermark(|id| followers.contains(&id))
+        };
+
+        // The role is checked last, because a follower would have reported only its own offset.
+        if partitions.check_leader(&hosted)?.epoch() != self.epoch {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(low_watermark)
+    }
+}
+
+/// The other replicas, without those on a fenced broker, in a failed directory, or withdrawn for a repair.
+fn online_followers(view: &View, id: TopicIdPartition) -> Vec<BrokerId> {
+    let image = view.borrow_image();
+    let Some(assigned) = image.topics.partition(id.topic_id, id.partition) else {
+        return Vec::new();
+    };
+    let is_online = |replica: &BrokerId| {
+        let directory = assigned.directory(*replica).unwrap_or(Uuid::ZERO);
+        let broker = image.cluster.broker(*replica);
+        broker.is_some_and(|broker| !broker.fenced && broker.has_online_dir(directory))
+    };
+    let followers = assigned
+        .replicas
+        .iter()
+        .copied()
+        .filter(|replica| *replica != view.node());
+    followers.filter(is_online).collect()
+}
+
+pub(super) struct ParkedDeletion {
+    to: ReplyTo,
+    deadline: Instant,
+    state: Mutex<(DeleteRecordsResponse, Vec<PendingDeletion>)>,
+}
+
+impl ParkedDeletion {
+    pub fn new(
+        to: ReplyTo,
+        response: DeleteRecordsResponse,
+        pending: Vec<PendingDeletion>,
+        deadline: Instant,
+    ) -> ParkedDeletion {
+        let state = Mutex::new((response, pending));
+        ParkedDeletion {
+            to,
+            deadline,
+            state,
+        }
+    }
+
+    pub fn respond_or_park(mut self, waiting: &Waiting, now: Now, out: &mut Outbox) -> Reply {
+        let partitions = &waiting.partitions;
+        let (response, pending) = self.state.get_mut().expect("no panic while held");
+        pending.retain(|deletion| !deletion.update(partitions, response));
+        if pending.is_empty() {
+            return self.to.respond(response, Vec::new());
+        }
+
+        // Without new records, a follower would otherwise receive the offset only after `replica.fetch.wait.max.ms`.
+        let followers = pending
+            .iter()
+            .flat_map(|it| online_followers(&partitions.view, it.id));
+        for follower in BTreeSet::from_iter(followers) {
+            waiting.wake_follower(follower, now, out);
+        }
+
+        let watch_keys = pending
+            .iter()
+            .map(|it| WatchKey::LowWatermark(it.id))
+            .collect();
+        let connection = Some(self.to.connection);
+        let until = self.next_check(now.mono);
+        waiting.park(self, connection, watch_keys, until, out);
+        Reply::Parked
+    }
+
+    fn next_check(&self, now: Instant) -> Instant {
+        self.deadline.min(now + RECHECK_INTERVAL)
+    }
+}
+
+impl Parked for ParkedDeletion {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let partitions = &slot.waiting.partitions;
+        let mut state = self.state.lock().expect("no panic while held");
+        let (response, pending) = &mut *state;
+        pending.retain(|it| !slot.may_have_changed(it.id) || !it.update(partitions, response));
+
+        if pending.is_empty() || slot.expired_at >= Some(self.deadline) {
+            if slot.unpark() {
+                out.reply(self.to, response);
+            }
+        } else if let Some(now) = slot.expired_at {
+            slot.postpone(self.next_check(now));
+        }
+    }
+}
