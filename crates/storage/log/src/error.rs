@@ -15,6 +15,9 @@ pub struct Fault {
     /// Directory of the partition, or the log directory.
     pub dir: PathBuf,
     pub source: io::Error,
+    /// Whether the log was already [discarded](crate::Log::discard). Its files can vanish at any time, so the error is no
+    /// evidence of a failed disk.
+    pub is_log_discarded: bool,
 }
 
 impl Fault {
@@ -22,6 +25,7 @@ impl Fault {
         Fault {
             dir: dir.to_path_buf(),
             source,
+            is_log_discarded: false,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::clean_shutdown;
 use crate::error::{Fault, Malformed};
 use crate::failed_sync::{self, FAILED_SYNC_FILE};
 use crate::folded_names::FoldedNames;
-use crate::log::OpenHints;
+use crate::log::{Log, OpenHints};
 use crate::meta_properties::{self, MetaProperties};
 use crate::names::{self, DirectoryKind};
 use crate::recorded_starts::{self, RecordedStart, RecordedStarts};
@@ -477,7 +477,7 @@ impl LogDir {
         crate::partition_metadata::parse(text.as_bytes()).ok()
     }
 
-    /// Renames a partition's directory, for example to delete the partition. Its log has to be closed before. Returns
+    /// Renames a partition's directory, for example to delete the partition. Its log must not be open. Returns
     /// the new path. The caller removes a deleted directory after `file.delete.delay.ms`, with [`LogDir::remove`].
     ///
     /// A power cut may bring the old name back, until [`LogDir::sync_names`] or the next write of a checkpoint. Then
@@ -488,10 +488,27 @@ impl LogDir {
         kind: DirectoryKind,
         unique: Uuid,
     ) -> Result<PathBuf, Fault> {
-        let target = self.path.join(names::directory_as(partition, kind, unique));
         let from = self.partition_path(partition);
-        let renamed = self.disk.rename(&from, &target);
-        renamed.map_err(|source| Fault::new(&self.path, source))?;
+        self.rename_with(partition, kind, unique, |to| self.disk.rename(&from, to))
+    }
+
+    /// Like [`LogDir::rename`], for an open log, which is [discarded](Log::discard) even if the rename fails. Threads that
+    /// still use the log follow the rename, so they never reach the files of a new log with the same name.
+    pub fn retire(&self, log: Log, kind: DirectoryKind, unique: Uuid) -> Result<PathBuf, Fault> {
+        let env = &log.shared.env;
+        env.discard();
+        self.rename_with(log.partition(), kind, unique, |to| env.rename(to))
+    }
+
+    fn rename_with(
+        &self,
+        partition: &TopicPartition,
+        kind: DirectoryKind,
+        unique: Uuid,
+        rename: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<PathBuf, Fault> {
+        let target = self.path.join(names::directory_as(partition, kind, unique));
+        rename(&target).map_err(|source| Fault::new(&self.path, source))?;
         self.partition_removed(partition);
         Ok(target)
     }

@@ -7,6 +7,7 @@
 //! change those bytes before they are sent. Each slice therefore records the log's *generation*, a counter that
 //! truncations advance, and is invalid once the counter has changed.
 
+use std::cmp::Reverse;
 use std::io;
 use std::sync::Arc;
 
@@ -96,6 +97,11 @@ impl LogReader {
 
     pub fn partition(&self) -> &TopicPartition {
         &self.shared.partition
+    }
+
+    /// Whether the replica was removed, or a copy in another log directory has replaced this log.
+    pub fn is_discarded(&self) -> bool {
+        self.shared.env.is_discarded()
     }
 
     /// The log start offset: the first one that can be read.
@@ -244,9 +250,11 @@ impl LogReader {
     }
 
     /// Converts an I/O error of a read. A missing file is no fault of the disk: its segment was deleted or truncated
-    /// after the list of segments was loaded, so its records are out of range.
+    /// after the list of segments was loaded, so its records are out of range. That does not hold for a discarded log,
+    /// whose records other replicas still have.
     pub(crate) fn checked<T>(&self, result: io::Result<T>) -> Result<T, ReadError> {
         result.map_err(|error| match error.kind() {
+            _ if self.is_discarded() => ReadError::Fault(self.shared.env.fault(error)),
             io::ErrorKind::NotFound => ReadError::OutOfRange,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 match error.downcast::<Damage>() {
@@ -260,7 +268,19 @@ impl LogReader {
         })
     }
 
-    fn fault<T>(&self, result: io::Result<T>) -> Result<T, Fault> {
+    /// Turns a failed read of a segment into `None` if retention has deleted that segment meanwhile.
+    pub(crate) fn unless_deleted<T, E>(
+        &self,
+        segment: &Segment,
+        result: Result<T, E>,
+    ) -> Result<Option<T>, E> {
+        match result {
+            Err(_) if segment.base() < self.segment_base_of(Offset::ZERO) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    pub(crate) fn fault<T>(&self, result: io::Result<T>) -> Result<T, Fault> {
         result.map_err(|error| self.shared.env.fault(error))
     }
 
@@ -300,47 +320,53 @@ impl LogReader {
         &self,
         timestamp: Timestamp,
     ) -> Result<Option<FoundOffset>, ReadError> {
-        let start = self.log_start();
         let segments = self.shared.segments.load();
         for segment in segments.iter() {
-            // Skip an empty segment first, because its `age_timestamp` would cost a `stat`.
-            if segment.size() == 0 || self.checked(segment.age_timestamp())? < timestamp {
-                continue;
-            }
-            let scan = self.checked(segment.scan_for_timestamp(timestamp, start))?;
-            let is_match = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
-            let found = self
-                .find_record(scan, timestamp, is_match)
-                .inspect_err(|error| suspect_if_corrupt(segment, error))?;
-            if found.is_some() {
-                return Ok(found);
+            let found = self.search_segment(segment, timestamp);
+            if let Some(found) = self.unless_deleted(segment, found)?.flatten() {
+                return Ok(Some(found));
             }
         }
         Ok(None)
     }
 
+    fn search_segment(
+        &self,
+        segment: &Segment,
+        timestamp: Timestamp,
+    ) -> Result<Option<FoundOffset>, ReadError> {
+        // Skip an empty segment first, because its `age_timestamp` would cost a `stat`.
+        if segment.size() == 0 || self.checked(segment.age_timestamp())? < timestamp {
+            return Ok(None);
+        }
+        let start = self.log_start();
+        let scan = self.checked(segment.scan_for_timestamp(timestamp, start))?;
+        let is_match = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
+        self.find_record(scan, timestamp, is_match)
+            .inspect_err(|error| suspect_if_corrupt(segment, error))
+    }
+
     /// The first record with the largest timestamp.
     pub fn max_timestamp(&self) -> Result<Option<FoundOffset>, ReadError> {
         let segments = self.shared.segments.load();
-        let mut best: Option<(Timestamp, Offset, &Arc<Segment>)> = None;
+        let mut candidates = Vec::new();
         for segment in segments.iter() {
-            let Some((timestamp, offset)) = self.checked(segment.largest_timestamp())? else {
-                continue;
-            };
-            if best
-                .as_ref()
-                .is_none_or(|(largest, ..)| timestamp > *largest)
-            {
-                best = Some((timestamp, offset, segment));
+            let largest = self.checked(segment.largest_timestamp());
+            if let Some((timestamp, offset)) = self.unless_deleted(segment, largest)?.flatten() {
+                candidates.push((timestamp, offset, segment));
             }
         }
+        candidates.sort_by_key(|(timestamp, ..)| Reverse(*timestamp));
 
-        let Some((timestamp, offset, segment)) = best else {
-            return Ok(None);
-        };
-        let scan = self.checked(segment.scan_from(offset))?;
-        self.find_record(scan, timestamp, |at, _| at == timestamp)
-            .inspect_err(|error| suspect_if_corrupt(segment, error))
+        for (timestamp, offset, segment) in candidates {
+            let scan = self.checked(segment.scan_from(offset));
+            if let Some(scan) = self.unless_deleted(segment, scan)? {
+                return self
+                    .find_record(scan, timestamp, |at, _| at == timestamp)
+                    .inspect_err(|error| suspect_if_corrupt(segment, error));
+            }
+        }
+        Ok(None)
     }
 
     /// The first record that satisfies `is_match`, in a batch whose largest timestamp is at least `timestamp`.

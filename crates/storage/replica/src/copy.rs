@@ -31,7 +31,11 @@ pub enum CopyError {
 
 impl From<Fault> for CopyError {
     fn from(fault: Fault) -> CopyError {
-        CopyError::Fault(fault)
+        if fault.is_log_discarded {
+            CopyError::LogRemoved
+        } else {
+            CopyError::Fault(fault)
+        }
     }
 }
 
@@ -139,7 +143,7 @@ impl Partition {
     pub fn replace_log(
         &self,
         copy: &mut Option<Log>,
-        swap_dirs: impl FnOnce(&mut Log, &mut Log) -> Result<(), Fault>,
+        swap_dirs: impl FnOnce(&mut Log, &mut Log) -> Result<(), CopyError>,
         now: Now,
     ) -> Result<Log, CopyError> {
         let mut inner = self.lock();

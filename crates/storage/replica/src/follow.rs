@@ -250,7 +250,8 @@ impl Partition {
             (Some(_), Role::Follower(_) | Role::Leader(_)) => {
                 Err(rejection(ErrorCode::FencedLeaderEpoch))
             }
-            (None, _) | (_, Role::Offline) => Err(rejection(ErrorCode::KafkaStorageError)),
+            (None, _) => Err(rejection(ErrorCode::NotLeaderOrFollower)),
+            (_, Role::Offline) => Err(rejection(ErrorCode::KafkaStorageError)),
         }
     }
 }

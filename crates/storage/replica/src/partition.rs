@@ -61,8 +61,8 @@ impl RoleView {
         }
     }
 
-    /// Fails if the replica is offline: with NOT_LEADER_OR_FOLLOWER if it has never had a role, and therefore has no
-    /// leader epoch, and otherwise with KAFKA_STORAGE_ERROR.
+    /// Fails if the replica is offline: with NOT_LEADER_OR_FOLLOWER if it has no leader epoch, because it was removed or
+    /// has never had a role, and otherwise with KAFKA_STORAGE_ERROR.
     fn check_online(&self) -> Result<(), ErrorCode> {
         match (self.offline, self.leader_epoch) {
             (false, _) => Ok(()),
@@ -272,7 +272,8 @@ impl Partition {
         Ok(role)
     }
 
-    /// Returns the result of a read that began in `role`, unless the leader epoch has changed meanwhile.
+    /// Returns the result of a read that began in `role`, unless the leader epoch has changed or the replica was
+    /// removed meanwhile.
     pub(crate) fn unless_epoch_changed<T, E: From<ErrorCode>>(
         &self,
         role: RoleView,
@@ -311,9 +312,10 @@ impl Partition {
 
     /// The offsets, loaded in the order given in the crate documentation.
     pub fn offsets(&self) -> Offsets {
-        let reader = self.reader();
-        let log_start = reader.log_start();
+        let log_start = self.reader().log_start();
         let high_watermark = self.high_watermark().max(log_start);
+        // A move may have replaced the log by now. The old one lacks the newest transactions below this high watermark.
+        let reader = self.reader();
         let stable = reader.last_stable_offset(high_watermark);
         Offsets {
             log_start,
@@ -332,11 +334,11 @@ impl Partition {
     }
 
     /// Takes the replica offline permanently and returns its log, so that the caller can close it or rename its
-    /// directory.
+    /// directory. Requests that still hold the replica fail with NOT_LEADER_OR_FOLLOWER.
     pub fn take_log(&self) -> Option<Log> {
         let mut inner = self.lock();
         inner.role = Role::Offline;
-        self.publish_offline();
+        self.publish_role(&inner.role);
         inner.log.take()
     }
 
@@ -415,7 +417,7 @@ impl Partition {
     }
 
     /// Publishes an offline role with the leader epoch. The epoch distinguishes a failed directory from a partition
-    /// that was never assigned.
+    /// that is not assigned to this broker.
     fn publish_offline(&self) {
         let view = RoleView {
             leader_epoch: self.role().leader_epoch,

@@ -110,6 +110,9 @@ impl From<ReadError> for ReadFailure {
             // This copy lacks records that another replica may have. Unlike after CORRUPT_MESSAGE, clients retry after
             // this error, and continue once that replica leads.
             ReadError::Damaged(_) => ReadFailure::Code(ErrorCode::KafkaStorageError),
+            ReadError::Fault(fault) if fault.is_log_discarded => {
+                ReadFailure::Code(ErrorCode::NotLeaderOrFollower)
+            }
             ReadError::Fault(fault) => ReadFailure::Fault(fault),
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{Epoch, Now, Offset, TopicIdPartition};
 use milena_coordinator::{Event, LoadedRecord, LogEnd, read_batches};
-use milena_log::ReadError;
+use milena_log::{LogReader, ReadError};
 use milena_records::{BatchHeader, batches};
 use tracing::{info, warn};
 
@@ -312,6 +312,14 @@ impl BufferRead {
     /// The result is empty if the remaining offsets are a gap.
     fn read(&self) -> Result<Bytes, String> {
         let reader = self.hosted.partition.reader();
+        match self.read_from(&reader) {
+            // The log has just moved to another directory. A failed load would not be repeated in this leader epoch.
+            Err(_) if reader.is_discarded() => self.read_from(&self.hosted.partition.reader()),
+            result => result,
+        }
+    }
+
+    fn read_from(&self, reader: &LogReader) -> Result<Bytes, String> {
         let read = reader.read(self.offset, self.bytes_max, self.end, true);
         let slice = read.map_err(|error| match error {
             ReadError::Damaged(damage) => damage.to_string(),

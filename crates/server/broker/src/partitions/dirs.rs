@@ -530,6 +530,9 @@ impl Partitions {
     /// A disk failed under a partition: its directory goes offline, unless it was only full, or this process has too few files
     /// or too little memory. A failed sync of a segment or a directory takes it offline, even for a lack of space.
     pub(crate) fn on_fault(&self, fault: Fault, out: &mut Outbox) {
+        if fault.is_log_discarded {
+            return;
+        }
         if fault.is_full() {
             return; // already logged in `reserve`
         }

@@ -94,7 +94,7 @@ impl RemoteReads {
                 remote,
             );
             // Otherwise local retention has deleted a segment that neither search has seen.
-            if log.local_start() == local_start {
+            if partition.reader().local_start() == local_start {
                 return Ok(outcome);
             }
         }

@@ -12,8 +12,8 @@ use milena_backup::Error;
 use milena_backup::end_offsets::{BackedUpLog, BackedUpLogs};
 use milena_backup::losses::{Cause, Loss};
 use milena_backup::topic_configs::is_mirror;
-use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
-use milena_log::{Fault, RemoteState};
+use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, reached};
+use milena_log::{Log, RemoteState};
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_records::{ControlType, ValidBatch, marker_batch};
 use milena_replica::fetcher::FetchPosition;
@@ -236,11 +236,12 @@ fn continue_durably(
     out: &mut Outbox,
 ) -> Result<(), String> {
     // The new first segment has to be durable before the log is no longer in doubt.
-    let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
-    let dir = log_dir.partition_path(&hosted.partition.name);
-    let sync = |()| {
-        let synced = partitions.dirs.disk.sync_dir(&dir);
-        synced.map_err(|error| AppendFailure::Fault(Fault::new(&dir, error)))
+    let sync = |()| match hosted.partition.with_log(Log::sync_file_names) {
+        Some(synced) => synced.map_err(AppendFailure::Fault),
+        None => Err(AppendFailure::Rejected(
+            ErrorCode::NotLeaderOrFollower,
+            String::new(),
+        )),
     };
     match continue_log(&hosted.partition, resumption, now).and_then(sync) {
         Ok(()) => reached("an empty leader continues after the offsets in remote storage"),

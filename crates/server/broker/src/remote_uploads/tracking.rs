@@ -431,8 +431,10 @@ impl RemoteLogManager {
                 hosted.partition.with_log(|log| local_log(hosted, log))
             })??;
         }
-        let segments = self.call_on_replica(&hosted, out, |partitions, hosted, out| {
+        let segments = self.call_on_replica(&hosted, out, move |partitions, hosted, out| {
             let segments = hosted.partition.reader().segment_summaries();
+            // A replica that has become a follower may have removed the files, which is no fault of the disk.
+            hosted.partition.leader_for(epoch.0).ok()?;
             segments
                 .map_err(|fault| partitions.on_fault(fault, out))
                 .ok()

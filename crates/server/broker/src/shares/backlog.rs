@@ -144,7 +144,7 @@ impl StoredBacklogTask {
     fn compute_backlog(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.share_partition.group);
         let partitions = &self.shares.waiting.partitions;
-        let log = (&*self.hosted, self.epoch);
+        let log = (&self.hosted, self.epoch);
         let outcome = load_deliveries(&self.stored_state, found, log, partitions, &rules, now, out);
         let outcome = outcome.map(|deliveries| {
             let to = readable_end_offset(&self.hosted, &rules).0;

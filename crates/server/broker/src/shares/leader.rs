@@ -410,7 +410,7 @@ impl ShareLeader {
         let rules = self.rules();
         let partitions = &self.waiting.partitions;
         let initial = read.and_then(|read| {
-            let log = (&*self.hosted, self.epoch);
+            let log = (&self.hosted, self.epoch);
             let deliveries = load_deliveries(&read, found, log, partitions, &rules, now, out)?;
             Ok((deliveries, read))
         });
@@ -662,7 +662,7 @@ pub(super) fn remote_start_lookup(
 pub(super) fn load_deliveries(
     read: &StateRead,
     found: Option<LookupOutcome>,
-    log: (&Hosted, Epoch),
+    log: (&Arc<Hosted>, Epoch),
     partitions: &Partitions,
     rules: &GroupRules,
     now: Now,
@@ -707,7 +707,7 @@ fn may_follow_demoted_leader(view: &View, id: TopicIdPartition) -> bool {
 
 /// The start offset of a group that has never read the partition.
 fn initial_start_offset(
-    (hosted, epoch): (&Hosted, Epoch),
+    (hosted, epoch): (&Arc<Hosted>, Epoch),
     reset: OffsetReset,
     found: Option<LookupOutcome>,
     now: Now,
@@ -717,7 +717,16 @@ fn initial_start_offset(
             .partition
             .look_up(lookup, START_LOOKUP_REQUESTER, epoch.0)
     };
-    let found = match found.unwrap_or_else(|| look_up(start_lookup(reset, now)))? {
+    let search_local_log = || {
+        let lookup = start_lookup(reset, now);
+        let found = look_up(lookup);
+        // Local retention may have deleted its first segment just now. The next fetch then searches remote storage.
+        match RemoteLookup::new_if_needed(hosted, lookup, START_LOOKUP_REQUESTER, epoch.0) {
+            Some(_) => Err(ErrorCode::NotLeaderOrFollower.into()),
+            None => found,
+        }
+    };
+    let found = match found.unwrap_or_else(search_local_log)? {
         None => look_up(Lookup::Latest)?,
         found => found,
     };

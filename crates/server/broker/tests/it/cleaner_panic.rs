@@ -29,6 +29,7 @@ macro_rules! delegate {
         }
     )*};
 }
+pub(crate) use delegate;
 
 impl Disk for PanickingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {

@@ -23,7 +23,7 @@ use crate::keys::{
 use crate::shards::{TOPIC, produce};
 use crate::test_node::TestNode;
 
-const DIRS: [&str; 3] = ["/a", "/b", "/c"];
+pub const DIRS: [&str; 3] = ["/a", "/b", "/c"];
 const NO_DIR: usize = usize::MAX;
 
 /// Runs disk work at once, but holds the work that may change a log in one directory.
@@ -93,7 +93,7 @@ fn leader_dirs(node: &TestNode, topic: &str) -> Vec<usize> {
     leaders.map(|hosted| hosted.dir().0).collect()
 }
 
-fn move_replica(node: &mut TestNode, index: i32, dir: usize) -> i16 {
+pub fn move_replica(node: &mut TestNode, index: i32, dir: usize) -> i16 {
     let request = AlterReplicaLogDirsRequest {
         dirs: vec![AlterReplicaLogDir {
             path: DIRS[dir].into(),

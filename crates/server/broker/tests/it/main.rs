@@ -7,6 +7,7 @@ mod catch_up;
 mod cleaner_panic;
 mod cold_reads;
 mod damage_scan;
+mod delete_records;
 mod demotion;
 mod disks;
 mod failed_loads;
@@ -36,6 +37,7 @@ mod power;
 mod publisher;
 mod quorum;
 mod quotas;
+mod removed_replicas;
 mod repair;
 /// That of `storage`: some tests here begin with what a controller has written.
 #[allow(dead_code)]

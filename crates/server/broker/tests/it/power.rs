@@ -13,16 +13,15 @@ use milena_broker::requests::Reply;
 use milena_broker::storage::{DirIndex, Hosted, IoWatchdog};
 use milena_disk::{Disk, Op, OpenMode, SimDisk};
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use milena_protocol::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeLogDirsRequest, EndTxnRequest, FetchRequest, InitProducerIdRequest, MetadataRequest,
-    ProduceRequest, Records, Request, TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
+    EndTxnRequest, FetchRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, Records,
+    Request, TxnOffsetCommitRequest,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
@@ -39,11 +38,11 @@ const COORDINATORS: &str = "offsets.topic.num.partitions=1\noffsets.topic.replic
     transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
     transaction.state.log.min.isr=1\n";
 
-fn start(disk: &SimDisk, keys: &str) -> TestNode {
+pub fn start(disk: &SimDisk, keys: &str) -> TestNode {
     TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), keys)
 }
 
-fn restart_after_power_cut(node: TestNode, disk: &SimDisk, keys: &str) -> TestNode {
+pub fn restart_after_power_cut(node: TestNode, disk: &SimDisk, keys: &str) -> TestNode {
     drop(node);
     disk.power_cut_losing_all();
     start(disk, keys)
@@ -66,7 +65,7 @@ fn node_with_flushed_topic(disk: &SimDisk, keys: &str) -> TestNode {
     node
 }
 
-fn hosted(node: &TestNode, topic: &str) -> Arc<Hosted> {
+pub fn hosted(node: &TestNode, topic: &str) -> Arc<Hosted> {
     let mut all = node.parts.broker.partitions.all_open().into_iter();
     all.find(|(_, it)| it.partition.name.topic == topic)
         .unwrap()
@@ -529,16 +528,7 @@ fn deleted_records_of_a_flushed_topic_stay_deleted() {
     let disk = SimDisk::new(1);
     let mut node = node_with_flushed_topic(&disk, "");
     (0..3).for_each(|_| _ = produce(&mut node, "k", None));
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: TOPIC.into(),
-            partitions: vec![DeleteRecordsPartition {
-                partition_index: 0,
-                offset: 2,
-            }],
-        }],
-        timeout_ms: 1000,
-    };
+    let request = crate::delete_records::request(2, 1000);
     assert_eq!(
         send(&mut node, 2, &request).topics[0].partitions[0].low_watermark,
         2

@@ -258,6 +258,7 @@ impl Cleaning {
 
     fn checked<T>(&self, result: io::Result<T>) -> Result<T, CleanError> {
         result.map_err(|error| match error.kind() {
+            _ if self.env.is_discarded() => CleanError::LogChanged,
             io::ErrorKind::NotFound => CleanError::LogChanged,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 CleanError::Uncleanable(format!("{}: {error}", self.env.dir().display()))

@@ -7,9 +7,10 @@
 //! After a crash in step 1, the old segments are still there. After that, the next start finds a complete `.swap` file
 //! and finishes the replacement.
 
+use std::io;
 use std::sync::Arc;
 
-use milena_base::{Now, Offset};
+use milena_base::Now;
 
 use super::{Cleaning, Phase};
 use crate::error::Fault;
@@ -19,8 +20,8 @@ use crate::segment::{Env, Segment, rename_to_deleted, suffixed};
 
 impl Log {
     /// Replaces the old segments by the one that the last step has completed. Returns `false` if the log has lost some
-    /// of the old segments meanwhile; then the caller abandons the cleaning. This waits until the new names are
-    /// durable.
+    /// of the old segments meanwhile, or if a file of the new one is missing. The caller then abandons the cleaning.
+    /// This waits until the new names are durable.
     pub fn replace_segments(&mut self, cleaning: &mut Cleaning, now: Now) -> Result<bool, Fault> {
         self.check_writable()?;
         let Phase::Copying { current, .. } = &mut cleaning.phase else {
@@ -31,7 +32,8 @@ impl Log {
         };
         let old = &cleaning.view[copying.group.clone()];
         let view = self.shared.segments.load_full();
-        let Some(at) = position_of(&view, old) else {
+        let is_complete = self.guard(has_all_files(&copying.target))?;
+        let Some(at) = position_of(&view, old).filter(|_| is_complete) else {
             *current = Some(copying);
             return Ok(false);
         };
@@ -61,7 +63,7 @@ impl Log {
         let env = Arc::clone(&self.shared.env);
         self.shared.unflushed.remove(old);
         let base = target.base();
-        let renamed = rename(&env, base, CLEANED, SWAP);
+        let renamed = rename(&env, target, CLEANED, SWAP);
         self.guard(renamed)?;
         let synced = env.disk.sync_dir(&env.dir());
         self.guard(synced)?;
@@ -78,7 +80,7 @@ impl Log {
         // back beside the new one, and both would hold the same offsets.
         let synced = env.disk.sync_dir(&env.dir());
         self.guard(synced)?;
-        let renamed = rename(&env, base, SWAP, "");
+        let renamed = rename(&env, target, SWAP, "");
         self.guard(renamed)?;
         target.mark_swapped();
         self.shared.unflushed.dir.mark_changed();
@@ -99,17 +101,21 @@ fn position_of(view: &Segments, old: &[Arc<Segment>]) -> Option<usize> {
     (same && at + old.len() < view.len()).then_some(at)
 }
 
-/// Renames the files of a segment that exist, with the log file first.
-fn rename(env: &Env, base: Offset, from: &str, to: &str) -> std::io::Result<()> {
-    for kind in FileKind::OF_SEGMENT {
-        let plain = kind.path(&env.dir(), base);
-        match env
-            .disk
-            .rename(&suffixed(&plain, from), &suffixed(&plain, to))
-        {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+fn has_all_files(segment: &Segment) -> io::Result<bool> {
+    for kind in segment.file_kinds() {
+        if segment.stat(kind)?.is_none() {
+            return Ok(false);
         }
+    }
+    Ok(true)
+}
+
+/// Changes the suffix of a segment's files. A missing file is an error, because the old segments are deleted next.
+fn rename(env: &Env, segment: &Segment, from: &str, to: &str) -> io::Result<()> {
+    for kind in segment.file_kinds() {
+        let plain = kind.path(&env.dir(), segment.base());
+        env.disk
+            .rename(&suffixed(&plain, from), &suffixed(&plain, to))?;
     }
     Ok(())
 }

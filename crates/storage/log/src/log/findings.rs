@@ -6,6 +6,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -105,9 +106,9 @@ impl LogReader {
 
         let mut stored = self.shared.lock_stored_findings();
         if *stored != current {
-            self.shared
-                .write_findings(&current)
-                .map_err(|error| self.shared.env.fault(error))?;
+            let env = &self.shared.env;
+            env.change_files(|dir| self.shared.write_findings(dir, &current))
+                .map_err(|error| env.fault(error))?;
             *stored = current;
         }
         Ok(())
@@ -190,8 +191,8 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write_findings(&self, state: &FileState) -> io::Result<()> {
-        let path = self.env.dir().join(FINDINGS);
+    fn write_findings(&self, dir: &Path, state: &FileState) -> io::Result<()> {
+        let path = dir.join(FINDINGS);
         let FileState::Holds(entries) = state else {
             return remove_files(&*self.env.disk, &[path]);
         };

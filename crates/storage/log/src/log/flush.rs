@@ -13,9 +13,6 @@ use crate::log::{Log, Shared};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Env, Segment};
 
-/// The version of the written leader epochs after [`Log::discard`]. No flush has a later one.
-const DISCARDED: u64 = u64::MAX;
-
 /// A flush up to an offset. It finds out what to sync when it runs, since another flush may have run before.
 #[must_use = "nothing is durable until it has run"]
 #[derive(Debug)]
@@ -50,8 +47,8 @@ impl Flush {
         let is_file_removed = |error: &io::Error| {
             error.kind() == io::ErrorKind::NotFound
                 && (self.is_stale()
-                    || *lock(&self.epochs_written) == DISCARDED
-                    || matches!(env.disk.stat(&env.dir()), Ok(None)))
+                    || env.is_discarded()
+                    || matches!(env.with_dir_locked(|dir| env.disk.stat(dir)), Ok(None)))
         };
         match synced {
             Err(error) if !is_file_removed(&error) => Err(env.fault(error)),
@@ -117,7 +114,7 @@ fn lock(version: &Mutex<u64>) -> MutexGuard<'_, u64> {
 fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
     let mut written = lock(written);
     if *written < version {
-        env.with_dir_locked(|dir| {
+        env.change_files(|dir| {
             let path = dir.join(LEADER_EPOCH_CHECKPOINT);
             replace(&*env.disk, &path, text.as_bytes())
         })?;
@@ -130,12 +127,6 @@ impl Log {
     /// Prepares a flush of all appended records; `None` if they are all durable.
     pub fn start_flush(&mut self) -> Result<Option<Flush>, Fault> {
         self.start_flush_upto(self.log_end())
-    }
-
-    /// Drops a log whose directory is about to be removed. A flush in progress writes no more files, because a new log
-    /// may get the directory's name.
-    pub fn discard(self) {
-        *lock(&self.epochs_written) = DISCARDED;
     }
 
     /// Whether this log prepared the flush. A copy in another log directory may have replaced the log that did.

@@ -5,10 +5,11 @@
 //! That also ends a cleaning that has used the damaged index.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_disk::{Disk, open_empty, retryable_if_full};
+use milena_base::Offset;
+use milena_disk::{open_empty, retryable_if_full};
 use tracing::info;
 
 use super::{Log, Segments};
@@ -20,15 +21,15 @@ use crate::verify::RebuiltIndex;
 
 /// A durable index under a temporary name, which is removed with this value.
 pub(super) struct StagedIndex {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    env: Arc<Env>,
+    base: Offset,
     kind: DamageKind,
     length: u64,
 }
 
 impl StagedIndex {
     pub(super) fn write(
-        env: &Env,
+        env: &Arc<Env>,
         segment: &Segment,
         index: RebuiltIndex,
     ) -> io::Result<StagedIndex> {
@@ -37,23 +38,31 @@ impl StagedIndex {
 
         let kind = index.damage.kind;
         let staged = StagedIndex {
-            disk: Arc::clone(&env.disk),
-            // After a crash, every release of Milena and Apache Kafka removes a file with such a name.
-            path: deleted_name(&suffixed(&segment.path(kind.file()), ".rebuilt")),
+            env: Arc::clone(env),
+            base: segment.base(),
             kind,
             length: index.bytes.len() as u64,
         };
-        let file = open_empty(&*env.disk, &staged.path)?;
+        let file = env.change_files(|dir| open_empty(&*env.disk, &staged.path_in(dir)))?;
         file.write_all_at(&[&index.bytes], 0)?;
         file.sync_all().map_err(retryable_if_full)?;
         Ok(staged)
+    }
+
+    /// After a crash, every release of Milena and Apache Kafka removes a file with such a name.
+    fn path_in(&self, dir: &Path) -> PathBuf {
+        deleted_name(&suffixed(
+            &self.kind.file().path(dir, self.base),
+            ".rebuilt",
+        ))
     }
 }
 
 impl Drop for StagedIndex {
     fn drop(&mut self) {
         // The file was usually renamed. If it cannot be removed, the next start does that.
-        let _ = self.disk.remove_file(&self.path);
+        let env = &self.env;
+        let _ = env.change_files(|dir| env.disk.remove_file(&self.path_in(dir)));
     }
 }
 
@@ -69,7 +78,7 @@ impl Log {
             let path = damaged.report_index(index.kind).file;
             let env = &self.shared.env;
             env.disk
-                .rename(&index.path, &path)
+                .rename(&index.path_in(&env.dir()), &path)
                 .map_err(|error| env.fault(error))?;
             self.shared.unflushed.dir.mark_changed();
 

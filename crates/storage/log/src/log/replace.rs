@@ -1,5 +1,5 @@
-//! Replaces a log by its copy from another log directory (KIP-113): the directories are renamed, and the copy takes the
-//! state that is not in the records.
+//! Takes a log out of service, or replaces it by its copy from another log directory (KIP-113). The directories are
+//! renamed, and the copy takes the state that is not in the records.
 
 use std::path::Path;
 
@@ -13,6 +13,10 @@ impl Log {
     pub fn rename_dir(&mut self, to: &Path) -> Result<(), Fault> {
         let renamed = self.shared.env.rename(to);
         self.guard(renamed)?;
+        if let Some(parent) = to.parent() {
+            let synced = self.shared.env.disk.sync_dir(parent);
+            self.guard(synced)?;
+        }
         let paths = self.deletions.iter_mut().flat_map(|d| &mut d.paths);
         for path in paths {
             if let Some(name) = path.file_name() {
@@ -20,6 +24,12 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// Drops a log that no longer belongs to a replica. Its remaining readers, flushes, cleanings and checks create and
+    /// remove no files, and their faults have [`Fault::is_log_discarded`] set.
+    pub fn discard(self) {
+        self.shared.env.discard();
     }
 
     /// Takes over the state of `other`, which holds the same records: its options, its log start and log end offset,

@@ -102,7 +102,7 @@ impl Log {
     }
 
     /// Makes the names of the files in the partition's directory durable.
-    pub(crate) fn sync_file_names(&mut self) -> Result<(), Fault> {
+    pub fn sync_file_names(&mut self) -> Result<(), Fault> {
         let env = &self.shared.env;
         let dir = &self.shared.unflushed.dir;
         let synced = dir.sync_if_changed(|| env.sync_dir(&env.dir()));

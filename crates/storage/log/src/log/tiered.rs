@@ -172,12 +172,17 @@ impl LogReader {
         let segments = self.shared.segments.load_full();
         let mut summaries = Vec::with_capacity(segments.len());
         for (index, segment) in segments.iter().enumerate() {
-            let max_timestamp = segment.age_timestamp();
+            let max_timestamp = self.fault(segment.age_timestamp());
+            let Some(max_timestamp) = self.unless_deleted(segment, max_timestamp)? else {
+                // Retention has also deleted the earlier segments.
+                summaries.clear();
+                continue;
+            };
             summaries.push(SegmentSummary {
                 base: segment.base(),
                 next_base: segments.get(index + 1).map(|next| next.base()),
                 size: segment.size(),
-                max_timestamp: max_timestamp.map_err(|error| self.shared.env.fault(error))?,
+                max_timestamp,
             });
         }
         Ok(summaries)

@@ -3,6 +3,7 @@
 
 mod condition;
 mod date;
+mod env;
 mod indexed;
 mod offset_index;
 mod recent;
@@ -16,18 +17,18 @@ mod write;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use milena_base::{Offset, Plant, Timestamp, planted};
-use milena_disk::{CachedFile, Disk, File, OpenMode, open_empty};
+use milena_base::{Offset, Timestamp};
+use milena_disk::{CachedFile, Disk, File, OpenMode, Stat, open_empty};
 
 use crate::damage::DamageKind;
-use crate::error::Fault;
 use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
 use condition::Condition;
 pub(crate) use condition::Status;
 use date::DateCheck;
+pub(crate) use env::Env;
 use offset_index::OffsetIndex;
 pub use offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry, parse_offset_index};
 use recent::RecentBatches;
@@ -36,57 +37,6 @@ use time_index::TimeIndex;
 pub use time_index::{TIME_ENTRY_BYTES, TimeEntry, parse_time_index};
 pub use txn_index::{AbortedTxn, TXN_ENTRY_BYTES, parse_txn_index};
 pub(crate) use write::{AppendedBatch, Appender, Recovered};
-
-/// The directory of a log, for its writer, its readers and its segments.
-#[derive(Debug)]
-pub(crate) struct Env {
-    pub disk: Arc<dyn Disk>,
-    dir: RwLock<Arc<Path>>,
-    /// Whether any segment has been suspect since the log was opened.
-    pub was_suspected: AtomicBool,
-}
-
-impl Env {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Env {
-        Env {
-            disk,
-            dir: RwLock::new(Arc::from(dir)),
-            was_suspected: AtomicBool::new(false),
-        }
-    }
-
-    /// The current path of the partition's directory.
-    pub(crate) fn dir(&self) -> Arc<Path> {
-        Arc::clone(&self.dir.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Calls `body` while the directory cannot be renamed. For callers without the partition's lock.
-    pub(crate) fn with_dir_locked<T>(&self, body: impl FnOnce(&Path) -> T) -> T {
-        body(&self.dir.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Renames the directory, durably.
-    pub(crate) fn rename(&self, to: &Path) -> io::Result<()> {
-        let mut dir = self.dir.write().unwrap_or_else(PoisonError::into_inner);
-        self.disk.rename(&dir, to)?;
-        *dir = Arc::from(to);
-        to.parent()
-            .map_or(Ok(()), |parent| self.disk.sync_dir(parent))
-    }
-
-    pub(crate) fn fault(&self, source: io::Error) -> Fault {
-        Fault::new(&self.dir(), source)
-    }
-
-    /// Makes new and removed names in a directory durable.
-    pub(crate) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if planted(Plant::Kafka3968) {
-            Ok(())
-        } else {
-            self.disk.sync_dir(dir)
-        }
-    }
-}
 
 /// The sizes of a segment's files, as the directory shows them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -201,8 +151,7 @@ impl Segment {
         segment.is_cleaned.store(true, Ordering::Release);
         segment.remove_cleaned()?;
         for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex] {
-            let path = segment.path(kind);
-            let file = env.disk.open(&path, OpenMode::CreateNew)?;
+            let file = segment.open_as(kind, OpenMode::CreateNew)?;
             segment.get_or_open(kind, || Ok(file))?;
         }
         Ok(segment)
@@ -211,7 +160,8 @@ impl Segment {
     /// Removes the files of a cleaning's output.
     pub(crate) fn remove_cleaned(&self) -> io::Result<()> {
         for kind in FileKind::OF_SEGMENT {
-            match self.env.disk.remove_file(&self.path(kind)) {
+            let remove = |dir: &Path| self.env.disk.remove_file(&self.path_in(dir, kind));
+            match self.env.change_files(remove) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -243,14 +193,24 @@ impl Segment {
 
     /// Opens all files that readers of this segment may need, and keeps them open. Other files will get their names.
     pub(crate) fn pin_files(&self) -> io::Result<()> {
-        for kind in FileKind::OF_SEGMENT {
-            let has_aborted = self.txns_len.load(Ordering::Acquire) > 0;
-            if kind != FileKind::TxnIndex || has_aborted {
-                let files = self.env.disk.open_files();
-                self.cached_file(kind).pin(files, || self.open(kind))?;
-            }
+        let files = self.env.disk.open_files();
+        for kind in self.file_kinds() {
+            self.cached_file(kind).pin(files, || self.open(kind))?;
         }
         Ok(())
+    }
+
+    /// The files that this segment must have, with the log file first.
+    pub(crate) fn file_kinds(&self) -> impl Iterator<Item = FileKind> {
+        let has_aborted = self.txns_len.load(Ordering::Acquire) > 0;
+        let kinds = FileKind::OF_SEGMENT.into_iter();
+        kinds.filter(move |kind| *kind != FileKind::TxnIndex || has_aborted)
+    }
+
+    /// Returns `None` if the file does not exist.
+    pub(crate) fn stat(&self, kind: FileKind) -> io::Result<Option<Stat>> {
+        self.env
+            .with_dir_locked(|dir| self.env.disk.stat(&self.path_in(dir, kind)))
     }
 
     /// Size of the offset index and of the time index.
@@ -351,10 +311,14 @@ impl Segment {
 
     pub(crate) fn open_as(&self, kind: FileKind, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.env.with_dir_locked(|dir| {
+            let path = self.path_in(dir, kind);
+            if self.env.is_discarded() {
+                return self.env.disk.open(&path, OpenMode::Read);
+            }
             if self.is_planned() {
                 self.create_planned_files(dir)?;
             }
-            self.env.disk.open(&self.path_in(dir, kind), mode)
+            self.env.disk.open(&path, mode)
         })
     }
 
@@ -492,7 +456,7 @@ impl Segment {
 
     /// The time of the last write to the log file.
     pub(crate) fn written_at(&self) -> io::Result<Timestamp> {
-        let stat = self.env.disk.stat(&self.path(FileKind::Log))?;
+        let stat = self.stat(FileKind::Log)?;
         Ok(stat.map_or(Timestamp::NONE, |stat| stat.modified))
     }
 

@@ -38,7 +38,7 @@ impl Segment {
         };
         // The index of a segment that was just deleted is empty, and that is no damage.
         let is_short = error.kind() == io::ErrorKind::UnexpectedEof;
-        if is_short && self.env.disk.stat(&self.path(FileKind::Log))?.is_none() {
+        if is_short && self.stat(FileKind::Log)?.is_none() {
             return Err(error);
         }
 

@@ -268,7 +268,11 @@ impl Segment {
     /// Gives the log file the time of its last write, which is that of the segments from which it was made. The time only
     /// matters for records without timestamps, and some file systems do not let it be set.
     pub(crate) fn set_written_at(&self, time: Timestamp) {
-        let _ = self.env.disk.set_modified(&self.path(FileKind::Log), time);
+        let env = &self.env;
+        let _ = env.change_files(|dir| {
+            env.disk
+                .set_modified(&self.path_in(dir, FileKind::Log), time)
+        });
     }
 
     fn mark_indexes_written(&self) {
@@ -278,8 +282,7 @@ impl Segment {
 
     /// Adds an aborted transaction whose marker is in this segment.
     pub(crate) fn append_aborted(&self, txn: AbortedTxn) -> io::Result<()> {
-        let path = self.path(FileKind::TxnIndex);
-        let open = || self.env.disk.open(&path, OpenMode::Create);
+        let open = || self.open_as(FileKind::TxnIndex, OpenMode::Create);
         let file = self.get_or_open(FileKind::TxnIndex, open)?;
         let length = self.txns_len.load(Ordering::Relaxed);
         let written = file.write_all_at(&[&txn.to_bytes()], u64::from(length));

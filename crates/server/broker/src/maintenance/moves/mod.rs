@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::Log;
 use milena_log::names::{DirectoryKind, directory_as};
-use milena_log::{Fault, Log};
 use milena_replica::{CopyError, copy_some};
 use tracing::{info, warn};
 
@@ -321,7 +321,20 @@ impl Moves {
         let from = hosted.dir();
         let to = future.dir;
         let deleted_path = self.deletion_path(from, name);
-        let swap = |old: &mut Log, new: &mut Log| -> Result<(), Fault> {
+
+        // The copy's files do not show a log start offset within a segment. Without the checkpoint, a crash after the
+        // swap would bring deleted records back.
+        let stored_start = future.reader.log_start();
+        if stored_start != future.reader.segment_base_of(Offset::ZERO)
+            && let Err(fault) = partitions.write_log_starts_now(to)
+        {
+            return self.on_error(dir_move, fault.into(), now, out);
+        }
+        let swap = |old: &mut Log, new: &mut Log| -> Result<(), CopyError> {
+            // In a flushed topic, even a deletion that has just been acknowledged must survive a crash.
+            if new.options().flush_messages == 1 && new.log_start() > stored_start {
+                return Err(CopyError::Behind);
+            }
             let before = old.dir();
             old.rename_dir(&deleted_path)?;
             let renamed = new.rename_dir(&dirs.get(to).log_dir.partition_path(name));
@@ -348,7 +361,7 @@ impl Moves {
         let dir = dirs.get(to).log_dir.path().display();
         info!(partition = %name, "moved to {dir}");
         out.post(MetadataEvent::ReplicaMoved(hosted.partition.id));
-        self.schedule_dir_removal(from, deleted_path, &old, now, out);
+        self.schedule_dir_removal(from, deleted_path, old, now, out);
         StepResult::Done
     }
 
@@ -374,17 +387,17 @@ impl Moves {
         };
         let deleted_path = self.deletion_path(dir, &dir_move.hosted.partition.name);
         match copy.rename_dir(&deleted_path) {
-            Ok(()) => self.schedule_dir_removal(dir, deleted_path, &copy, now, out),
+            Ok(()) => self.schedule_dir_removal(dir, deleted_path, copy, now, out),
             Err(fault) => self.partitions.on_fault(fault, out),
         }
     }
 
-    /// Removes the log from the checkpoints and schedules its files for deletion.
+    /// Discards the log, removes it from the checkpoints, and schedules its files for deletion.
     fn schedule_dir_removal(
         &self,
         dir: DirIndex,
         path: PathBuf,
-        log: &Log,
+        log: Log,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -399,6 +412,7 @@ impl Moves {
             path,
             due_at: now.mono + log.options().file_delete_delay,
         });
+        log.discard();
     }
 
     /// Reverts the directory assignment that was reported to the controller.

@@ -71,7 +71,7 @@ impl Moves {
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
         let deleted_path = self.deletion_path(dir, name);
         match log.rename_dir(&deleted_path) {
-            Ok(()) => self.schedule_dir_removal(dir, deleted_path, &log, now, out),
+            Ok(()) => self.schedule_dir_removal(dir, deleted_path, log, now, out),
             Err(fault) => partitions.on_fault(fault, out),
         }
     }

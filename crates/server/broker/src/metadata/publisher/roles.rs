@@ -248,29 +248,29 @@ impl Removal {
         let hosted = partitions.remove_hosted(self.id);
         let io_guard = partitions.dirs.get(self.dir).health.begin_io();
         let mut deleted_log = None;
-        let (dir, due_at) = if let Some(hosted) = &hosted {
-            let log = hosted.partition.take_log();
-            let delay = log.as_ref().map(|log| log.options().file_delete_delay);
-            if let Some(log) = log {
-                deleted_log = self.final_upload(broker, hosted, &log, now);
-                log.discard();
-            }
+        let (dir, due_at, retired) = if let Some(hosted) = &hosted {
+            // If a shutdown has closed the log, the next start sets its directory aside.
+            let log = hosted.partition.take_log()?;
             if hosted.future_replica().is_some() {
                 out.post(MovesEvent::RecheckMoves);
             }
-            (hosted.dir(), now.mono + delay.unwrap_or_default())
+            deleted_log = self.final_upload(broker, hosted, &log, now);
+            let due_at = now.mono + log.options().file_delete_delay;
+            let log_dir = &partitions.dirs.get(hosted.dir()).log_dir;
+            (
+                hosted.dir(),
+                due_at,
+                log_dir.retire(log, self.kind, self.unique_id),
+            )
         } else {
             // Only `partition.metadata` proves that the directory belongs to this topic.
             let dir = partitions.dirs.get(self.dir);
             if dir.is_offline() || dir.log_dir.topic_id_of(&self.name) != Some(self.id.topic_id) {
                 return None;
             }
-            (self.dir, self.default_due_at)
+            let retired = dir.log_dir.rename(&self.name, self.kind, self.unique_id);
+            (self.dir, self.default_due_at, retired)
         };
-        let retired =
-            partitions
-                .dirs
-                .retire_partition_dir(dir, &self.name, self.kind, self.unique_id);
         drop(io_guard);
         let mut stray = None;
         match retired {

@@ -258,7 +258,9 @@ pub(super) fn to_action_outcome(
         // Either the role changed and the publisher will report it shortly, or the log changed after the request was
         // sent.
         Err(AppendFailure::Rejected(
-            ErrorCode::FencedLeaderEpoch | ErrorCode::OffsetOutOfRange,
+            ErrorCode::FencedLeaderEpoch
+            | ErrorCode::NotLeaderOrFollower
+            | ErrorCode::OffsetOutOfRange,
             _,
         )) => ActionOutcome::Retry,
         Err(AppendFailure::Rejected(code, reason)) => {

@@ -1,0 +1,166 @@
+//! Tests that deleted records do not return: DeleteRecords waits for the followers, and a move keeps the log start.
+
+use milena_base::{BrokerId, Epoch, ErrorCode, Offset, Uuid};
+use milena_broker::mailbox::Action;
+use milena_disk::SimDisk;
+use milena_protocol::assign_replicas_to_dirs_request as assign;
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::{AssignReplicasToDirsRequest, BrokerHeartbeatRequest, DeleteRecordsRequest};
+
+use crate::hung_directories::{DIRS, move_replica};
+use crate::keys::{
+    CONTROLLER_LISTENER, LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker,
+    timed_request,
+};
+use crate::memory::TOPIC;
+use crate::power::{follower_fetch, hosted, produce, restart_after_power_cut, send, start};
+use crate::test_node::TestNode;
+
+pub fn request(offset: i64, timeout_ms: i32) -> DeleteRecordsRequest {
+    DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: TOPIC.into(),
+            partitions: vec![DeleteRecordsPartition {
+                partition_index: 0,
+                offset,
+            }],
+        }],
+        timeout_ms,
+    }
+}
+
+/// A leader whose follower has all three records.
+fn leader() -> TestNode {
+    let mut node = TestNode::start(LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    (0..3).for_each(|_| _ = produce(&mut node, "k", None));
+    report_log_start(&mut node, 0);
+    node
+}
+
+fn report_log_start(node: &mut TestNode, offset: i64) {
+    let mut fetch = follower_fetch(3);
+    fetch.topics[0].partitions[0].log_start_offset = offset;
+    send(node, 11, &fetch);
+}
+
+fn follower_epoch(node: &TestNode) -> i64 {
+    let image = node.parts.broker.view.image();
+    image.cluster.broker(BrokerId(OTHER_BROKER)).unwrap().epoch
+}
+
+/// The error and the low watermark of a deletion that is parked until `event`.
+fn result_after(offset: i64, event: impl FnOnce(&mut TestNode)) -> (ErrorCode, i64) {
+    let mut node = leader();
+    let connection = node.connect();
+    let sequence = node.send(connection, 2, &request(offset, 5000));
+    report_log_start(&mut node, 1);
+    node.advance_ms(1000);
+    assert!(node.response_bytes(connection, sequence).is_none());
+
+    event(&mut node);
+    let response = node
+        .response::<DeleteRecordsRequest>(connection, sequence, 2)
+        .unwrap();
+    let result = &response.topics[0].partitions[0];
+    (
+        ErrorCode::from_code(result.error_code).unwrap(),
+        result.low_watermark,
+    )
+}
+
+#[test]
+fn the_response_waits_until_the_follower_has_deleted() {
+    for (requested, start) in [(2, 2), (-1, 3)] {
+        let result = result_after(requested, |node| report_log_start(node, start));
+        assert_eq!(result, (ErrorCode::None, start));
+    }
+}
+
+#[test]
+fn a_stuck_follower_causes_a_timeout_with_its_log_start() {
+    let result = result_after(2, |node| node.advance_ms(4000));
+    assert_eq!(result, (ErrorCode::RequestTimedOut, 1));
+}
+
+#[test]
+fn a_fenced_follower_is_not_awaited() {
+    let result = result_after(2, |node| {
+        let heartbeat = BrokerHeartbeatRequest {
+            broker_id: OTHER_BROKER,
+            broker_epoch: follower_epoch(node),
+            want_fence: true,
+            ..Default::default()
+        };
+        node.listener = CONTROLLER_LISTENER;
+        assert!(send(node, 1, &heartbeat).is_fenced);
+        node.advance_ms(1000);
+    });
+    assert_eq!(result, (ErrorCode::None, 2));
+}
+
+#[test]
+fn a_withdrawn_follower_is_not_awaited() {
+    let result = result_after(2, |node| {
+        let topic = assign::TopicData {
+            topic_id: hosted(node, TOPIC).partition.id.topic_id,
+            partitions: vec![assign::PartitionData::default()],
+        };
+        let withdrawal = AssignReplicasToDirsRequest {
+            broker_id: OTHER_BROKER,
+            broker_epoch: follower_epoch(node),
+            directories: vec![assign::DirectoryData {
+                id: Uuid::DIRECTORY_LOST,
+                topics: vec![topic],
+            }],
+        };
+        node.listener = CONTROLLER_LISTENER;
+        assert_eq!(send(node, 0, &withdrawal).error_code, 0);
+        node.advance_ms(1000);
+    });
+    assert_eq!(result, (ErrorCode::None, 2));
+}
+
+#[test]
+fn a_leader_change_fails_the_request() {
+    let result = result_after(2, |node| {
+        hosted(node, TOPIC)
+            .partition
+            .depose(BrokerId(OTHER_BROKER), Epoch(1));
+        node.advance_ms(1000);
+    });
+    assert_eq!(result, (ErrorCode::NotLeaderOrFollower, -1));
+}
+
+#[test]
+fn an_offset_that_all_replicas_have_deleted_needs_no_wait() {
+    let (response, elapsed_ms) = timed_request(&mut leader(), 2, &request(0, 5000));
+    assert_eq!(
+        (response.topics[0].partitions[0].error_code, elapsed_ms),
+        (0, 0)
+    );
+}
+
+#[test]
+fn a_power_cut_right_after_a_move_keeps_a_log_start_within_a_batch() {
+    let disk = SimDisk::new(1);
+    let keys = format!("log.dirs={}", DIRS[..2].join(","));
+    let mut node = start(&disk, &keys);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    crate::shards::produce(&mut node, 0);
+    send(&mut node, 2, &request(2, 0));
+
+    // The checkpoint that follows the swap is never written.
+    node.holds = |action| matches!(action, Action::Housekeeping(_));
+    let target = 1 - hosted(&node, TOPIC).dir().0;
+    assert_eq!(move_replica(&mut node, 0, target), 0);
+    node.advance_ms(2000);
+    assert_eq!(hosted(&node, TOPIC).dir().0, target);
+
+    let node = restart_after_power_cut(node, &disk, &keys);
+    assert_eq!(
+        hosted(&node, TOPIC).partition.offsets().log_start,
+        Offset(2)
+    );
+}
