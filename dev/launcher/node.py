@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from pathlib import Path
 
+from . import pauses
 from .metadata import Partition, fetch_metadata
 from .ports import free_port
 from .programs import DIES_WITH_CALLER, LaunchError, Server, spawn, wait_until
@@ -89,7 +90,8 @@ class Node:
         """Starts the process, and does not wait for it."""
         if self.is_running:
             raise LaunchError(f"node {self.id} is already running")
-        self.process = spawn([*self.prefix, *self.server.start, self.properties], self.log, self.variables)
+        pausing = pauses.prefix(self.server, self.folder / f"{self.id}.pauses")
+        self.process = spawn([*self.prefix, *pausing, *self.server.start, self.properties], self.log, self.variables)
         return self.process
 
     def send_signal(self, how: signal.Signals) -> None:
