@@ -22,6 +22,11 @@ pub(crate) fn split_list(text: &str) -> Vec<String> {
         .collect()
 }
 
+/// The entries of a map such as `a:1,b:2`. As in Kafka, it may end with a comma.
+pub(crate) fn split_map(text: &str) -> Vec<String> {
+    split_list(text.trim_end_matches(|c| c == ',' || is_space(c)))
+}
+
 /// `String.split(",")`: does not trim, and removes empty parts at the end.
 pub(crate) fn split_plain(text: &str) -> Vec<&str> {
     if text.is_empty() {

@@ -238,7 +238,7 @@ impl NodeConfig {
     fn parse_protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, Problem> {
         const KEY: BrokerKey<String> = keys::LISTENER_SECURITY_PROTOCOL_MAP;
         let mut map = BTreeMap::new();
-        for entry in crate::java::split_list(self.get(KEY)) {
+        for entry in crate::java::split_map(self.get(KEY)) {
             let (name, protocol) = entry.split_once(':').ok_or_else(|| {
                 self.problem(KEY, "expected NAME:PROTOCOL, separated by commas".into())
             })?;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::authorizer;
-use crate::java::split_list;
+use crate::java::split_map;
 use crate::keys;
 use crate::node::{NodeConfig, Problem, Role, Warning};
 use crate::persister;
@@ -430,7 +430,7 @@ impl RuleCheck<'_> {
             keys::QUEUED_MAX_REQUEST_BYTES,
             format!("must be 0 or less (no limit) or at least socket.request.max.bytes={request}"),
         );
-        let overrides = split_list(config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES));
+        let overrides = split_map(config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES));
         self.require(
             config.get(keys::MAX_CONNECTIONS_PER_IP) != 0 || !overrides.is_empty(),
             keys::MAX_CONNECTIONS_PER_IP,
