@@ -1,4 +1,4 @@
-//! `milena install-tools`: links this binary under the names of Kafka's tools, and lays out the image and the Debian
+//! `milena install-tools`: writes scripts with the names of Kafka's tools, and lays out the image and the Debian
 //! package.
 
 use std::ffi::OsString;
@@ -11,7 +11,9 @@ use std::process::ExitCode;
 use crate::{binary, file, samples};
 
 const USAGE: &str = "USAGE: milena install-tools DIR\n       milena install-tools --image ROOT\n       milena install-tools --package ROOT\n";
-/// The tools that are scripts rather than links.
+/// Identifies the tools of an earlier installation.
+const TOOL_HEADER: &str = "#!/bin/sh\n# Written by `milena install-tools`.\n";
+/// The server's scripts.
 const SCRIPTS: &[(&str, &str)] = &[
     (
         "kafka-server-start.sh",
@@ -121,7 +123,7 @@ fn usage_error() -> ExitCode {
 
 fn install_into(dir: &Path) -> Result<(), String> {
     let program = binary::path()?;
-    let count = link_tools(dir, &program)?;
+    let count = write_tools(dir, &program)?;
     let path_text = dir.display();
     milena_tools::out(format_args!(
         "{count} tools are in {path_text}: add it to PATH\n"
@@ -129,21 +131,24 @@ fn install_into(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Links each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed.
-fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
+/// Installs each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed. The
+/// tools are not links to the binary, because runbooks call `sh kafka-topics.sh`.
+fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let spellings = |name: &str| [name.to_owned(), format!("{name}.sh")];
-    let names: Vec<String> = milena_tools::NAMES
-        .iter()
-        .chain(&["kafka-run-class"])
-        .flat_map(|n| spellings(n))
-        .collect();
+    let tools = milena_tools::NAMES.iter().chain(&["kafka-run-class"]);
+    let names: Vec<String> = tools.clone().flat_map(|n| spellings(n)).collect();
+    let quoted_program = milena_tools::shell_word(&program.to_string_lossy());
+    let tools = tools.map(|name| {
+        let text = format!("{TOOL_HEADER}exec {quoted_program} {name} \"$@\"\n");
+        (format!("{name}.sh"), text)
+    });
     let scripts = SCRIPTS.iter().map(|(name, text)| {
         let text = text.replace(SOURCE_TREE_BINARY, &program.display().to_string());
         ((*name).to_owned(), text)
     });
-    let scripts: Vec<(String, String)> = scripts.collect();
+    let scripts: Vec<(String, String)> = scripts.chain(tools).collect();
     let foreign = names.iter().map(|name| dir.join(name));
-    let foreign = foreign.filter(|path| path.exists() && !is_link_to(path, program));
+    let foreign = foreign.filter(|path| path.exists() && !is_own_tool(path, program));
     let foreign: Vec<String> = foreign.map(|path| path.display().to_string()).collect();
     if let [first, rest @ ..] = &foreign[..] {
         return Err(format!(
@@ -153,23 +158,20 @@ fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     }
     let describe = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
     fs::create_dir_all(dir).map_err(|error| describe(dir, error))?;
-    for name in &names {
-        let path = dir.join(name);
-        let _ = fs::remove_file(&path);
-        symlink(program, &path).map_err(|error| describe(&path, error))?;
-    }
     for (name, text) in &scripts {
         write_script(&dir.join(name), text)?;
         let plain = dir.join(name.trim_end_matches(".sh"));
         let _ = fs::remove_file(&plain);
         symlink(name, &plain).map_err(|error| describe(&plain, error))?;
     }
-    Ok(names.len() / 2 + scripts.len())
+    Ok(scripts.len())
 }
 
-fn is_link_to(path: &Path, program: &Path) -> bool {
+/// Releases up to 0.6.0 installed links to the binary.
+fn is_own_tool(path: &Path, program: &Path) -> bool {
     let target = fs::read_link(path);
     target.is_ok_and(|target| target == program || target.ends_with("milena"))
+        || fs::read(path).is_ok_and(|text| text.starts_with(TOOL_HEADER.as_bytes()))
 }
 
 fn write_script(path: &Path, text: &str) -> Result<(), String> {
@@ -185,7 +187,7 @@ fn write_script(path: &Path, text: &str) -> Result<(), String> {
 fn image(root: &Path) -> Result<(), String> {
     let program = Path::new(PROGRAM);
     for dir in TOOL_DIRS {
-        link_tools(&root.join(dir), program)?;
+        write_tools(&root.join(dir), program)?;
     }
     for path in START_PATHS {
         write_script(&root.join(path), START)?;
@@ -225,7 +227,7 @@ fn image(root: &Path) -> Result<(), String> {
 
 /// Installs the Debian package's files, other than the binary, the unit and the maintainer scripts.
 fn package(root: &Path, defaults: &str) -> Result<(), String> {
-    link_tools(&root.join("usr/bin"), Path::new(PROGRAM))?;
+    write_tools(&root.join("usr/bin"), Path::new(PROGRAM))?;
     let file = root.join(PACKAGE_FILE);
     let text = [defaults, PACKAGE_DATA].concat();
     let written =
@@ -242,15 +244,17 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("bin");
         let program = temp.path().join("milena");
-        let count = link_tools(&dir, &program).unwrap();
-        assert_eq!(
-            fs::read_link(dir.join("kafka-topics.sh")).ok(),
-            Some(program.clone())
-        );
+        fs::write(&program, "binary").unwrap();
+        fs::create_dir(&dir).unwrap();
+        symlink(&program, dir.join("kafka-topics.sh")).unwrap();
+        let count = write_tools(&dir, &program).unwrap();
+        assert_eq!(fs::read_to_string(&program).unwrap(), "binary");
+        let topics = fs::read_to_string(dir.join("kafka-topics.sh")).unwrap();
+        assert!(topics.contains(&format!("exec {} kafka-topics ", program.display())));
         let start = fs::read_to_string(dir.join("kafka-server-start")).unwrap();
         assert!(start.contains(&program.display().to_string()));
         assert_eq!(
-            link_tools(&dir, &program),
+            write_tools(&dir, &program),
             Ok(count),
             "a second run succeeds"
         );
@@ -258,7 +262,7 @@ mod tests {
         fs::remove_file(&other)
             .and_then(|()| fs::write(&other, "java"))
             .unwrap();
-        assert!(link_tools(&dir, &program).is_err());
+        assert!(write_tools(&dir, &program).is_err());
         assert_eq!(fs::read_to_string(&other).ok().as_deref(), Some("java"));
     }
 }
