@@ -276,8 +276,8 @@ impl<'a> Bitnami<'a> {
     /// Returns the mounted `kafka_jaas.conf` if the server reads it and it has a section for this listener. A key would
     /// override that section.
     fn jaas_file_of(&self, listener: &Listener) -> Option<PathBuf> {
-        let path =
-            SystemProperties::from_options(get(self.environment, "KAFKA_OPTS")?).login_config?;
+        let path = SystemProperties::from_environment(|name| self.environment.get(name).cloned())
+            .login_config?;
         let is_mounted = self
             .dirs
             .iter()

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use milena_config::{Scope, Support};
-use milena_jmx_exporter::{JAVA_OPTION_VARIABLES, JavaAgent};
+use milena_config::{JAVA_OPTION_VARIABLES, Scope, Support, SystemProperties};
+use milena_jmx_exporter::JavaAgent;
 
 use crate::variables::{self, Environment, Image, Keys, get};
 use crate::{commands, file, log_levels, samples};
@@ -24,7 +24,6 @@ const HANDLED: &[&str] = &[
     "LOG4J_ROOT_LOGLEVEL",
     "OPTS",
 ];
-const KAFKA_OPTS: &str = "KAFKA_OPTS";
 /// The directories in which the other images have their configuration.
 const CONFIG_DIRS: &[&str] = &[
     "/bitnami/kafka/conf",
@@ -104,7 +103,8 @@ fn java_options(environment: &Environment) -> impl Iterator<Item = String> {
     JAVA_OPTION_VARIABLES.iter().filter_map(|&variable| {
         let is_read = |option: &str| {
             let is_property = option.starts_with("-D") && !is_monitoring(option);
-            (variable == KAFKA_OPTS && is_property) || JavaAgent::parse(option).is_some()
+            (SystemProperties::reads(variable, option) && is_property)
+                || JavaAgent::parse(option).is_some()
         };
         let options = environment.get(variable)?.split_whitespace();
         let ignored = options.filter(|option| option.starts_with('-') && !is_read(option));

@@ -40,7 +40,7 @@ pub fn set_options(
         return Ok(());
     }
     let configured =
-        SystemProperties::from_options(get(environment, OPTIONS).unwrap_or_default()).login_config;
+        SystemProperties::from_environment(|name| environment.get(name).cloned()).login_config;
     // bitnami's image copies or generates this file, so compose files name it without mounting it.
     let is_generated = |path: &Path| {
         path.starts_with("/opt/bitnami") && path.ends_with(BITNAMI_NAME) && !path.exists()

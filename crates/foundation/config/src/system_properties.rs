@@ -79,6 +79,15 @@ impl fmt::Display for IgnoredProperty {
     }
 }
 
+/// The variables whose options reach the JVM of a broker that Kafka's scripts have started. A later one has precedence.
+pub const JAVA_OPTION_VARIABLES: [&str; 5] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_JMX_OPTS",
+    "EXTRA_ARGS",
+    "KAFKA_OPTS",
+];
+
 /// What was set, typed. `None` and an empty value differ where Kafka lets them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SystemProperties {
@@ -108,6 +117,27 @@ pub struct SystemProperties {
 }
 
 impl SystemProperties {
+    /// Reads `KAFKA_OPTS`. The files for logins can also be named in the other [`JAVA_OPTION_VARIABLES`].
+    pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> SystemProperties {
+        let mut applied = Vec::new();
+        for name in JAVA_OPTION_VARIABLES {
+            let options = variable(name).unwrap_or_default();
+            let options = options
+                .split_whitespace()
+                .filter(|option| SystemProperties::reads(name, option));
+            applied.extend(options.map(str::to_owned));
+        }
+        SystemProperties::from_options(&applied.join(" "))
+    }
+
+    /// Whether an option is read from this variable. Those other than `KAFKA_OPTS` are often set for all Java programs of a
+    /// machine, so a trust store or a proxy there does not apply.
+    pub fn reads(variable: &str, option: &str) -> bool {
+        variable == "KAFKA_OPTS"
+            || option.starts_with("-Djava.security.auth.login.config=")
+            || option.starts_with("-Djava.security.krb5.conf=")
+    }
+
     /// Reads the options of a `java` command, as a shell splits an unquoted `$KAFKA_OPTS`. The last one of a name
     /// counts, and other options are left to Java.
     pub fn from_options(options: &str) -> SystemProperties {
@@ -343,5 +373,24 @@ mod tests {
                 "jdk.tls.client.protocols"
             ]
         );
+    }
+
+    #[test]
+    fn other_variables_name_a_jaas_file_unless_kafka_opts_does() {
+        for other in ["EXTRA_ARGS", "JAVA_TOOL_OPTIONS"] {
+            for (kafka_opts, expected) in [
+                ("", "/other"),
+                ("-Djava.security.auth.login.config=/own", "/own"),
+            ] {
+                let system = SystemProperties::from_environment(|name| match name {
+                    "KAFKA_OPTS" => Some(kafka_opts.into()),
+                    _ => (name == other).then(|| {
+                        "-Djava.security.auth.login.config=/other -Dhttps.proxyHost=p".into()
+                    }),
+                });
+                assert_eq!(system.login_config, Some(expected.into()));
+                assert_eq!(system.https_proxy, None);
+            }
+        }
     }
 }

@@ -2,17 +2,11 @@
 
 use std::path::PathBuf;
 
+use milena_config::JAVA_OPTION_VARIABLES;
+
 use crate::config::read_limited;
 use crate::names::Version;
 
-/// The variables whose options reach the JVM of a broker that Kafka's scripts have started.
-pub const JAVA_OPTION_VARIABLES: [&str; 5] = [
-    "EXTRA_ARGS",
-    "JAVA_TOOL_OPTIONS",
-    "JDK_JAVA_OPTIONS",
-    "KAFKA_JMX_OPTS",
-    "KAFKA_OPTS",
-];
 /// Several times the size of the exporter's largest jar.
 const JAR_BYTES_MAX: u64 = 64 << 20;
 

@@ -25,7 +25,7 @@ mod selection;
 mod template;
 mod yaml;
 
-pub use agent::{Agent, JAVA_OPTION_VARIABLES, JavaAgent, java_agents};
+pub use agent::{Agent, JavaAgent, java_agents};
 pub use catalog::known_attributes;
 pub use config::Config;
 pub use coverage::{Coverage, Mismatch, UnusedRule};
