@@ -1,8 +1,10 @@
-//! The server log, written to standard error as text or as JSON.
+//! The server log, written to standard error as text or as JSON. A file can receive a copy.
 
 use std::fmt::Display;
+use std::fs::File;
 use std::io::{Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::OnceLock;
 
 use milena_base::one_line;
 use milena_broker::settings::{Loggers, REQUEST_LOGGER, translate_targets};
@@ -15,6 +17,9 @@ use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 /// Selects the log format: `text` (the default) or `json`.
 const FORMAT: &str = "MILENA_LOG_FORMAT";
+
+/// See [`copy_to`].
+static COPY: OnceLock<File> = OnceLock::new();
 
 /// The process's logging setup. It is created once, before anything is logged.
 pub struct Log {
@@ -91,7 +96,7 @@ impl Write for LineWriter {
         if !self.is_json {
             line = one_line(line.strip_suffix('\n').unwrap_or(&line)) + "\n";
         }
-        stderr().write_all(line.as_bytes())?;
+        write_text(&line)?;
         Ok(entry.len())
     }
 
@@ -102,12 +107,36 @@ impl Write for LineWriter {
 
 /// Whether standard output and standard error lead to different places, so that a line on one is missing on the other.
 pub fn has_separate_streams() -> bool {
-    let identity =
-        |stream: BorrowedFd<'_>| rustix::fs::fstat(stream).map(|it| (it.st_dev, it.st_ino));
-    identity(stdout().as_fd()) != identity(stderr().as_fd())
+    !is_same_file(stdout().as_fd(), stderr().as_fd())
+}
+
+fn is_same_file(left: BorrowedFd<'_>, right: BorrowedFd<'_>) -> bool {
+    let identity = |file| rustix::fs::fstat(file).map(|it| (it.st_dev, it.st_ino));
+    identity(left) == identity(right)
+}
+
+/// Also writes all further output to this file, unless standard error already leads there, as in a daemon.
+pub fn copy_to(file: File) {
+    if !is_same_file(file.as_fd(), stderr().as_fd()) {
+        COPY.get_or_init(|| file);
+    }
+}
+
+fn write_copy(text: &str) {
+    if let Some(mut file) = COPY.get() {
+        // A full disk must not affect the server, and the standard streams still have the text.
+        let _ = file.write_all(text.as_bytes());
+    }
+}
+
+/// Writes to the log without formatting or escaping.
+pub fn write_text(text: &str) -> std::io::Result<()> {
+    write_copy(text);
+    stderr().write_all(text.as_bytes())
 }
 
 fn print_line(line: &dyn Display) {
+    write_copy(&format!("{line}\n"));
     // The server keeps running even if standard output is closed.
     let _ = writeln!(stdout(), "{line}");
 }

@@ -8,6 +8,7 @@
 mod balancer;
 mod local;
 mod log;
+mod log_file;
 mod node_tls;
 mod panics;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]

@@ -1,13 +1,14 @@
 //! Logs a panic as one entry, with its thread, its partition and a backtrace.
 
 use std::backtrace::Backtrace;
-use std::io::{Write, stderr};
 use std::panic::PanicHookInfo;
 use std::time::Instant;
 
 use milena_base::{LogLimit, WhenFull, one_line};
 use milena_broker::storage::current_partition;
 use tracing::{Level, enabled, error};
+
+use crate::log::write_text;
 
 /// The number of source locations whose backtraces are limited to one a minute.
 const LOCATIONS_MAX: usize = 64;
@@ -47,7 +48,7 @@ fn log(panic: &PanicHookInfo<'_>, backtrace: Option<&str>, is_json: bool) {
     if enabled!(Level::ERROR) {
         error!("{text}");
     } else {
-        let _ = writeln!(stderr(), "{}", one_line(&text));
+        let _ = write_text(&(one_line(&text) + "\n"));
     }
-    let _ = stderr().write_all(backtrace.unwrap_or_default().as_bytes());
+    let _ = write_text(backtrace.unwrap_or_default());
 }

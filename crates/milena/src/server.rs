@@ -28,7 +28,7 @@ use tracing::{info, warn};
 use crate::balancer::Balancer;
 use crate::local;
 use crate::log::{Log, has_separate_streams};
-use crate::{registry, strimzi};
+use crate::{log_file, registry, strimzi};
 
 /// Where a broker without a properties file keeps its data, under the current directory.
 pub const DEFAULT_DATA_DIR: &str = "milena-data";
@@ -46,8 +46,12 @@ pub const CONSOLE_FAILED: &str = "cannot start the console: ";
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--schema-registry] [--override key=value]*";
 
 /// Runs a server until it is stopped.
-pub fn start(args: Vec<OsString>) -> ExitCode {
-    let arguments = match parse(args) {
+pub fn start(mut args: Vec<OsString>) -> ExitCode {
+    let is_daemon = args.first().is_some_and(|arg| arg == log_file::DAEMON_FLAG);
+    if is_daemon {
+        args.remove(0);
+    }
+    let arguments = match parse(args.clone()) {
         Ok(Some(arguments)) => arguments,
         Ok(None) => {
             milena_tools::out(format_args!("{USAGE}\n{}\n", local::USAGE));
@@ -59,11 +63,23 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
         }
     };
 
+    if is_daemon {
+        if let Some(Err(reason)) = arguments.file.as_deref().map(settings::read) {
+            milena_tools::err(format_args!("{reason}\n"));
+            return ExitCode::FAILURE;
+        }
+        return log_file::start_daemon(crate::SERVER_START, &args, log_file::SERVER_LOG);
+    }
     if let Some(nodes) = arguments.local.cluster_size() {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
 
     let log = Log::init();
+    match log_file::open_for_foreground() {
+        Ok(Some(file)) => crate::log::copy_to(file),
+        Ok(None) => {}
+        Err(reason) => warn!("{reason}"),
+    }
     if let Err(error) = milena_node::log_threads_on_sigquit() {
         warn!("SIGQUIT will end the process instead of logging its threads: {error}");
     }
