@@ -6,7 +6,7 @@ use milena_admin::controller;
 use milena_cli::output::out;
 use milena_cli::subcommands::Parsed;
 use milena_client::{Client, Error};
-use milena_metadata::{FEATURES, METADATA_VERSION};
+use milena_metadata::{FEATURES, KRAFT_VERSION, METADATA_VERSION};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
 
@@ -23,6 +23,8 @@ pub struct Update {
     pub upgrade_type: i8,
     pub levels: BTreeMap<String, i16>,
     pub dry_run: bool,
+    /// The release's level of `kraft.version`, if the update leaves it out.
+    pub omitted_kraft_level: Option<i16>,
 }
 
 /// `name=level`.
@@ -46,7 +48,7 @@ impl Update {
             _ if parsed.has("unsafe") => UNSAFE_DOWNGRADE,
             _ => SAFE_DOWNGRADE,
         };
-        let levels = match (command, parsed.value("release-version")) {
+        let mut levels = match (command, parsed.value("release-version")) {
             ("disable", _) => levels_to_disable(parsed)?,
             (_, Some(release)) => {
                 if parsed.has("metadata") || parsed.has("feature") {
@@ -62,7 +64,15 @@ impl Update {
                 "You must specify at least one feature to {command}"
             ));
         }
+        // Raising it makes a static quorum dynamic, in which a replaced controller has no vote (KAFKA-21426).
+        let is_release_upgrade = upgrade_type == UPGRADE && parsed.has("release-version");
+        let omitted_kraft_level = if is_release_upgrade {
+            levels.remove(KRAFT_VERSION)
+        } else {
+            None
+        };
         Ok(Update {
+            omitted_kraft_level,
             command: command.to_owned(),
             upgrade_type,
             levels,
@@ -173,6 +183,11 @@ pub async fn run(mut client: Client, update: &Update) -> Result<(), String> {
         };
         failures += usize::from(failure.is_some());
         out(update.line(feature, failure.as_deref()));
+    }
+    if let Some(level) = update.omitted_kraft_level {
+        out(format_args!(
+            "{KRAFT_VERSION} is left as it is. To make a static quorum dynamic, use --feature {KRAFT_VERSION}={level}.\n"
+        ));
     }
     match failures {
         0 => Ok(()),
