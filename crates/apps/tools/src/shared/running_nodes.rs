@@ -27,7 +27,8 @@ pub async fn cluster_id(connection: &Connection, deadline: Instant) -> Option<St
     };
     let response = timeout_at(deadline, connection.call(&request)).await;
     let response = response.ok()?.ok()?;
-    (response.error_code == 0).then(|| response.cluster_id.to_string())
+    // Milena's controller names its cluster even if it cannot list the controllers.
+    (!response.cluster_id.is_empty()).then(|| response.cluster_id.to_string())
 }
 
 /// Describes each known node that accepts connections, unless it shows that it belongs to another cluster. A node that

@@ -165,6 +165,16 @@ fn add_brokers(
 
 fn add_controllers(view: &View, listener: &str, response: &mut DescribeClusterResponse) {
     let image = view.image();
+    // After an empty list, Java's admin client would wait for a controller until it times out.
+    let version = image.features.metadata_version();
+    if version.is_some_and(|version| !version.supports_controller_registration()) {
+        response.error_code = ErrorCode::UnsupportedVersion.code();
+        response.error_message = Some(
+            "Direct-to-controller communication is not supported with the current MetadataVersion."
+                .into(),
+        );
+        return;
+    }
     response.controller_id = view.active_controller().0;
     let rows = image.cluster.controllers.values().filter_map(|node| {
         let endpoint = node.listeners.get(listener)?;
