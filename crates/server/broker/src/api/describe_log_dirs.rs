@@ -15,6 +15,7 @@ use milena_tiered::store::StoreHealth;
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::dir_index::DirIndex;
+use crate::partitions::dirs::absolute;
 use crate::partitions::hosted::Hosted;
 use crate::repair::{describe_repairs, kept_folders};
 
@@ -77,7 +78,7 @@ fn describe_dir(
     now: Now,
 ) -> DescribeLogDirsResult {
     let dir = broker.partitions.dirs.get(index);
-    let path: Str = dir.log_dir.path().display().to_string().into();
+    let path: Str = absolute(dir.log_dir.path()).display().to_string().into();
     if dir.is_offline() {
         return DescribeLogDirsResult {
             error_code: ErrorCode::KafkaStorageError.code(),

@@ -223,10 +223,12 @@ impl Dirs {
         supported.then(|| cordoned.map(|dir| dir.id).collect())
     }
 
-    /// The index of the directory with this path in `log.dirs`.
+    /// The index of the directory with this path, as it is in `log.dirs` or as it is reported.
     pub(crate) fn index_of_path(&self, path: &str) -> Option<DirIndex> {
-        self.indexes()
-            .find(|index| self.dirs[*index].log_dir.path().as_os_str() == path)
+        self.indexes().find(|index| {
+            let configured = self.dirs[*index].log_dir.path();
+            configured.as_os_str() == path || absolute(configured).as_os_str() == path
+        })
     }
 
     /// Remembers the directory in which to create a future replica. The number of entries is bounded because a client
@@ -545,6 +547,14 @@ impl Partitions {
             self.take_offline(&fault, out);
         }
     }
+}
+
+/// A directory's path as Kafka reports it to clients, which do not know the broker's working directory.
+pub(crate) fn absolute(path: &std::path::Path) -> std::path::PathBuf {
+    let resolved = std::path::absolute(path)
+        .ok()
+        .filter(|_| path.is_relative());
+    resolved.unwrap_or_else(|| path.to_owned())
 }
 
 pub(super) fn assigned_topics(

@@ -49,13 +49,13 @@ pub fn dirs(targets: &BTreeMap<Replica, String>, found: &Dirs) -> String {
             Some((None, _)) => format!(
                 "Partition {topic}-{partition} is not found in any live log dir on broker {broker}. There is likely an offline log directory on the broker."
             ),
-            Some((_, Some(future))) if future == target => {
+            Some((_, Some(future))) if is_target(future, target) => {
                 format!("Reassignment of replica {name} is still in progress.")
             }
             Some((_, Some(future))) => format!(
                 "Partition {topic}-{partition} on broker {broker} is being moved to log dir {future} instead of {target}."
             ),
-            Some((Some(dir), None)) if dir == target => {
+            Some((Some(dir), None)) if is_target(dir, target) => {
                 format!("Reassignment of replica {name} completed successfully.")
             }
             Some((Some(dir), None)) => format!(
@@ -64,6 +64,11 @@ pub fn dirs(targets: &BTreeMap<Replica, String>, found: &Dirs) -> String {
         }
     };
     targets.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Brokers report absolute paths, and a plan may have a relative one from `log.dirs`.
+fn is_target(reported: &str, target: &str) -> bool {
+    std::path::Path::new(reported).ends_with(target.trim_start_matches("./"))
 }
 
 /// Whether any move to a log directory is still in progress.
