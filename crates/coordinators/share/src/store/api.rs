@@ -177,6 +177,21 @@ pub(super) fn check_exists(key: &SharePartition, shard: &ShareShard) -> Result<(
     }
 }
 
+/// The error for a share partition without a state. The deletion of a topic removes its states, while its leaders may
+/// still be writing.
+pub(super) fn missing_state(
+    key: &SharePartition,
+    shard: &ShareShard,
+    reason: &'static str,
+) -> PartitionError {
+    let topic_exists = shard.shared.cluster.has_partition(key.topic_id, 0);
+    if topic_exists {
+        (ErrorCode::InvalidRequest, Some(reason))
+    } else {
+        (ErrorCode::UnknownTopicOrPartition, None)
+    }
+}
+
 /// Implements [`StateRequest`] and the coordinator's traits for an API's generated types. `unknown` lists the result's
 /// fields that are −1 if there is no state. `checked` names the field with the attempt, and `reported` the one with which
 /// the response reports that attempts are checked.

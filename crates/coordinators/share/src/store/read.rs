@@ -6,7 +6,7 @@ use milena_protocol::read_share_group_state_response::{self as responses, Partit
 use milena_protocol::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{PartitionError, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, missing_state, state_api};
 use super::shard::ShareShard;
 use super::state::LeaderWrite;
 use crate::SharePartition;
@@ -26,7 +26,7 @@ fn read(
     check_numbers(key.partition, &[data.leader_epoch])?;
     let reason = "The share partition cannot be read because its group has not initialized it.";
     let state = shard.states().get(key);
-    let state = state.ok_or((ErrorCode::InvalidRequest, Some(reason)))?;
+    let state = state.ok_or_else(|| missing_state(key, shard, reason))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }

@@ -6,7 +6,7 @@ use milena_protocol::write_share_group_state_response::{self as responses, Parti
 use milena_protocol::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{PartitionError, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, missing_state, state_api};
 use super::shard::ShareShard;
 use super::state::LeaderWrite;
 use crate::batches::StateBatch;
@@ -31,7 +31,10 @@ fn write(
         return Err(invalid("A state batch has an invalid offset range."));
     }
     let reason = "The share partition cannot be written because its group has not initialized it.";
-    let state = shard.states().get(key).ok_or(invalid(reason))?;
+    let state = shard
+        .states()
+        .get(key)
+        .ok_or_else(|| missing_state(key, shard, reason))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }
