@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::list_offsets::{LATEST, version_min};
-use milena_base::{BrokerId, ErrorCode};
+use milena_base::ErrorCode;
+use milena_base::list_offsets::LATEST;
 use milena_client::consumer::TopicPartition;
-use milena_client::offsets::{self, Lookup};
-use milena_client::{Client, Error, Target};
-use milena_protocol::{ApiKey, Str};
+use milena_client::offsets;
+use milena_client::{Client, Error};
+use milena_protocol::Str;
 
 /// The offset (−1: none) or the error of each partition.
 pub type ListedOffsets = BTreeMap<TopicPartition, Result<i64, Error>>;
@@ -28,21 +28,31 @@ pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Res
     Err(Error::refused(code, Some(&reason)))
 }
 
-/// Queries the leaders. Retriable errors are retried until the client's timeout.
+/// Queries the leaders. Retriable errors are retried until the client's timeout, which then becomes the result of the
+/// remaining partitions.
 pub async fn look_up(
     client: &mut Client,
     requested: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ListedOffsets, Error> {
     let mut found = ListedOffsets::new();
     let result = client.retry("listOffsets", async |client: &mut Client| {
-        let pending: BTreeMap<&TopicPartition, i64> = requested
+        let pending: BTreeMap<TopicPartition, i64> = requested
             .iter()
             .filter(|(tp, _)| !found.contains_key(*tp))
-            .map(|(tp, time)| (tp, *time))
+            .map(|(tp, time)| (tp.clone(), *time))
             .collect();
         try_list_offsets(client, &pending, &mut found).await
     });
-    result.await?;
+    match result.await {
+        Err(error @ Error::TimedOut { .. }) => {
+            for tp in requested.keys() {
+                found
+                    .entry(tp.clone())
+                    .or_insert_with(|| Err(error.clone()));
+            }
+        }
+        result => result?,
+    }
     Ok(found)
 }
 
@@ -76,7 +86,7 @@ pub async fn at_time_or_end(
 /// Makes one attempt. An error means that some partitions must be retried. `found` receives the results of the others.
 async fn try_list_offsets(
     client: &mut Client,
-    requested: &BTreeMap<&TopicPartition, i64>,
+    requested: &BTreeMap<TopicPartition, i64>,
     found: &mut ListedOffsets,
 ) -> Result<(), Error> {
     let mut topics: Vec<Str> = requested.keys().map(|tp| tp.0.clone()).collect();
@@ -85,60 +95,22 @@ async fn try_list_offsets(
         return Ok(());
     }
     client.metadata_once(Some(&topics), false).await?;
-    let mut retriable_error = None;
-    let mut by_leader: BTreeMap<BrokerId, Vec<Lookup>> = BTreeMap::new();
-    for (tp, timestamp) in requested {
-        match leader(client, tp) {
-            Ok(leader) => {
-                let lookups = by_leader.entry(leader).or_default();
-                lookups.push(((*tp).clone(), *timestamp, -1));
-            }
-            Err(error) => retriable_error = Some(error),
+    for topic in &topics {
+        let code = client.topic(topic).map_or(0, |known| known.error);
+        if let Err(error) = Error::check_topic(topic, code)
+            && !error.is_retriable()
+        {
+            return Err(error);
         }
     }
-    for (leader, lookups) in by_leader {
-        if let Some(error) = query_leader(client, leader, lookups, found).await? {
-            retriable_error = Some(error);
-        }
-    }
-    retriable_error.map_or(Ok(()), Err)
-}
 
-fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<BrokerId, Error> {
-    if let Some(known) = client.topic(topic) {
-        Error::check_topic(topic, known.error)?;
-    }
-    Ok(client.leader(topic, *partition)?.node)
-}
-
-/// Queries one broker. Returns a retriable error, if there was one.
-async fn query_leader(
-    client: &mut Client,
-    leader: BrokerId,
-    mut lookups: Vec<Lookup>,
-    found: &mut ListedOffsets,
-) -> Result<Option<Error>, Error> {
-    let connection = client.connection(Target::Node(leader)).await?;
-    let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);
-    lookups.retain(|(tp, timestamp, _)| {
-        let is_supported = version_min(*timestamp) <= version;
-        if !is_supported {
-            let description = format!("ListOffsets with the time {timestamp}");
-            let peer = connection.peer().to_owned();
-            found.insert(tp.clone(), Err(Error::Unsupported { peer, description }));
-        }
-        is_supported
-    });
-    if lookups.is_empty() {
-        return Ok(None);
-    }
-    let mut retriable_error = None;
-    let timeout_ms = client.request_timeout_ms();
-    for (tp, result) in offsets::list(&connection, &lookups, false, timeout_ms).await? {
-        match result {
-            Err(error) if error.is_retriable() => retriable_error = Some(error),
-            result => drop(found.insert(tp, result.map(|(offset, _)| offset))),
-        }
-    }
-    Ok(retriable_error)
+    let mut failure = None;
+    offsets::list_each(client, requested, false, |tp, result| match result {
+        Err(error) if error.is_retriable() => failure = Some(error),
+        // The connection itself is unusable, which is no result of a partition.
+        Err(error @ (Error::Login { .. } | Error::Tls { .. })) => failure = Some(error),
+        result => drop(found.insert(tp, result.map(|(offset, _)| offset))),
+    })
+    .await;
+    failure.map_or(Ok(()), Err)
 }

@@ -31,6 +31,15 @@ impl Address {
         Some(Address::new(host, port))
     }
 
+    /// Like [`Address::parse`]. As in Kafka's clients, `:9092` means `localhost:9092`.
+    pub fn parse_bootstrap(text: &str) -> Option<Address> {
+        let rest = text.rsplit_once("://").map_or(text, |(_, rest)| rest);
+        match split_port(rest)? {
+            ("", port) => Some(Address::new("localhost", port)),
+            _ => Address::parse(rest),
+        }
+    }
+
     /// Parses `bootstrap.servers`, which must contain at least one address.
     pub fn parse_list(text: &str) -> Result<Vec<Address>, Error> {
         let parts = text
@@ -40,7 +49,7 @@ impl Address {
         let list = parts
             .map(|part| {
                 let invalid = || Error::Config(format!("Invalid url in bootstrap.servers: {part}"));
-                Address::parse(part).ok_or_else(invalid)
+                Address::parse_bootstrap(part).ok_or_else(invalid)
             })
             .collect::<Result<Vec<_>, _>>()?;
         if list.is_empty() {
@@ -77,7 +86,8 @@ mod tests {
         assert_eq!(text("a:1, b:2,").unwrap(), ["a:1", "b:2"]);
         assert_eq!(text("[::1]:9092").unwrap(), ["[::1]:9092"]);
         assert_eq!(text("PLAINTEXT://h:9").unwrap(), ["h:9"]);
-        for invalid in ["127.0.0.1", "h:", "h:70000", ":1", "::1:1"] {
+        assert_eq!(text(":1,SSL://:2").unwrap(), ["localhost:1", "localhost:2"]);
+        for invalid in ["127.0.0.1", "h:", "h:70000", ":", "::1:1"] {
             let expected = format!("Invalid url in bootstrap.servers: {invalid}");
             assert_eq!(text(invalid), Err(Error::Config(expected)));
         }

@@ -1,9 +1,9 @@
-//! Requests about offsets: ListOffsets, DeleteRecords, OffsetFetch and OffsetCommit. Each goes to one broker, without retries.
+//! Requests about offsets: ListOffsets, DeleteRecords, OffsetFetch and OffsetCommit. None is retried.
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
-use milena_base::list_offsets::EARLIEST;
+use milena_base::list_offsets::{EARLIEST, version_min};
+use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{
@@ -77,6 +77,70 @@ pub async fn list(
             let result = Error::check(it.error_code, None).map(|()| (it.offset, it.leader_epoch));
             results.push(((topic.name.detached(), it.partition_index), result));
         }
+    }
+    Ok(results)
+}
+
+/// Looks up offsets by timestamp at the leaders in the client's metadata, and calls `on_result` for each partition. One
+/// without a reachable leader does not affect the others, whose results also remain if the caller times out.
+pub async fn list_each(
+    client: &mut Client,
+    requested: &BTreeMap<TopicPartition, i64>,
+    read_committed: bool,
+    mut on_result: impl FnMut(TopicPartition, Result<OffsetAndEpoch, Error>),
+) {
+    let mut by_leader: BTreeMap<BrokerId, Vec<Lookup>> = BTreeMap::new();
+    for (tp, timestamp) in requested {
+        match client.leader(&tp.0, tp.1) {
+            Ok(leader) => {
+                by_leader
+                    .entry(leader.node)
+                    .or_default()
+                    .push((tp.clone(), *timestamp, -1))
+            }
+            Err(error) => on_result(tp.clone(), Err(error)),
+        }
+    }
+
+    for (leader, lookups) in by_leader {
+        match list_at(client, leader, &lookups, read_committed).await {
+            Ok(results) => results
+                .into_iter()
+                .for_each(|(tp, result)| on_result(tp, result)),
+            Err(error) => lookups
+                .into_iter()
+                .for_each(|(tp, ..)| on_result(tp, Err(error.clone()))),
+        }
+    }
+}
+
+/// Like [`list`], but does not send the special timestamps that this broker is too old for.
+async fn list_at(
+    client: &mut Client,
+    leader: BrokerId,
+    lookups: &[Lookup],
+    read_committed: bool,
+) -> Result<Results<OffsetAndEpoch>, Error> {
+    let connection = client.connection(Target::Node(leader)).await?;
+    let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);
+    let is_supported = |(_, timestamp, _): &Lookup| version_min(*timestamp) <= version;
+    let (supported, unsupported): (Vec<_>, Vec<_>) =
+        lookups.iter().cloned().partition(is_supported);
+
+    let mut results = Results::new();
+    if !supported.is_empty() {
+        results = list(
+            &connection,
+            &supported,
+            read_committed,
+            client.request_timeout_ms(),
+        )
+        .await?;
+    }
+    for (tp, timestamp, _) in unsupported {
+        let description = format!("ListOffsets with the time {timestamp}");
+        let peer = connection.peer().to_owned();
+        results.push((tp, Err(Error::Unsupported { peer, description })));
     }
     Ok(results)
 }

@@ -17,21 +17,12 @@ pub async fn list_offsets(
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
-    let mut by_leader: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
-    for (tp, timestamp) in requested {
-        let leader = client.leader(&tp.0, tp.1)?.node;
-        let lookups = by_leader.entry(leader).or_default();
-        lookups.push((tp.clone(), *timestamp, -1));
-    }
-    let mut found = BTreeMap::new();
-    let timeout_ms = client.request_timeout_ms();
-    for (leader, lookups) in by_leader {
-        let leader = client.connection(Target::Node(leader)).await?;
-        for (tp, result) in offsets::list(&leader, &lookups, read_committed, timeout_ms).await? {
-            found.insert(tp, result?);
-        }
-    }
-    Ok(found)
+    let mut results = Vec::new();
+    offsets::list_each(client, requested, read_committed, |tp, result| {
+        results.push(result.map(|found| (tp, found)))
+    })
+    .await;
+    results.into_iter().collect()
 }
 
 /// Fetches a group's committed offsets from its coordinator, for these partitions or all (`None`), without retries.
@@ -67,28 +58,34 @@ impl Consumer {
         if self.lookup_resume > Instant::now() {
             return Ok(self.lookup_resume);
         }
-        match list_offsets(&mut self.client, &unknown, self.config.read_committed).await {
-            Ok(found) => {
-                for (tp, (offset, epoch)) in found {
-                    self.fetched.retain(|fetched| fetched.tp != tp);
-                    let position = match offset {
-                        // All records are older than the timestamp: begin at the end.
-                        ..0 => Position::from_timestamp(-1),
-                        offset => Position::at(offset, epoch),
-                    };
-                    self.positions.insert(tp, position);
+
+        let mut results = Vec::new();
+        let add = |tp, result| results.push((tp, result));
+        offsets::list_each(&mut self.client, &unknown, self.config.read_committed, add).await;
+        let mut retriable_error = None;
+        for (tp, result) in results {
+            let position = match result {
+                // All records are older than the timestamp: begin at the end.
+                Ok((..0, _)) => Position::from_timestamp(-1),
+                Ok((offset, epoch)) => Position::at(offset, epoch),
+                Err(error) if error.is_retriable() => {
+                    retriable_error.get_or_insert(error);
+                    continue;
                 }
-                self.failures = 0;
-                let known = self.positions.values().all(|p| p.offset.is_some());
-                Ok(if known { never } else { Instant::now() })
-            }
-            Err(error) if error.is_retriable() => {
-                self.retry_metadata(&error);
-                self.lookup_resume = self.retry_time();
-                Ok(self.lookup_resume)
-            }
-            Err(error) => Err(error),
+                Err(error) => return Err(error),
+            };
+            self.fetched.retain(|fetched| fetched.tp != tp);
+            self.positions.insert(tp, position);
         }
+
+        if let Some(error) = retriable_error {
+            self.retry_metadata(&error);
+            self.lookup_resume = self.retry_time();
+            return Ok(self.lookup_resume);
+        }
+        self.failures = 0;
+        let known = self.positions.values().all(|p| p.offset.is_some());
+        Ok(if known { never } else { Instant::now() })
     }
 
     /// Positions that are not committed yet.

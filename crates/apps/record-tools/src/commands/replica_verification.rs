@@ -81,7 +81,7 @@ fn check(options: &Options) -> Result<(), Stop> {
     let servers = options.value("broker-list")?.unwrap_or_default();
     if servers
         .split(',')
-        .all(|part| Address::parse(part).is_some())
+        .all(|part| Address::parse_bootstrap(part).is_some())
     {
         Ok(())
     } else {

@@ -58,7 +58,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         let text = "Error while validating the bootstrap address\n";
         return Err(Stop::Usage(text.into()));
     }
-    let valid = |part: &str| milena_client::Address::parse(part).is_some();
+    let valid = |part: &str| milena_client::Address::parse_bootstrap(part).is_some();
     if !servers.split(',').all(valid) {
         let text = "Please provide valid host:port like host1:9091,host2:9092\n";
         return Err(Stop::Usage(text.into()));
@@ -166,6 +166,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let text = "Could not match any topic-partitions with the specified filters";
         return Err(failure(text));
     }
+    let has_timed_out = found
+        .values()
+        .any(|offset| matches!(offset, Err(Error::TimedOut { .. })));
     let mut lines = BTreeMap::new();
     for ((topic, partition), offset) in found {
         match offset {
@@ -182,7 +185,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
     let lines: String = lines.into_values().collect();
     out(lines);
-    Ok(0)
+    Ok(i32::from(has_timed_out))
 }
 
 async fn find(
