@@ -61,6 +61,7 @@ mod remote_reads;
 mod replication;
 mod responses;
 mod restore;
+mod runbooks;
 mod schema_registry;
 mod secure;
 mod secure_existing;

@@ -130,13 +130,19 @@ impl NodeDir {
         format(&disk, &request, &mut prng, Timestamp(1_700_000_000_000)).expect("it is formatted");
     }
 
-    fn command(&self) -> Command {
+    /// Writes the properties file, and returns its path.
+    pub fn write_properties(&self) -> PathBuf {
         let file = self.dir.path().join("server.properties");
         let mut text = String::new();
         for (key, value) in self.properties.iter() {
             text += &format!("{key}={value}\n");
         }
         fs::write(&file, text).expect("the properties are written");
+        file
+    }
+
+    fn command(&self) -> Command {
+        let file = self.write_properties();
         let errors = File::options()
             .create(true)
             .append(true)

@@ -31,7 +31,10 @@ operators see during a failure.
 
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
-| A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
+| A tool lost records, reset no offset, failed to delete records, or timed out looking up an offset | exits with 0 | exits with 1 |
+| `kafka-server-start -daemon` cannot open its log or its properties file | exits with 0 | exits with 1 |
+| `kafka-features upgrade --release-version` | also raises `kraft.version`, which makes a static quorum dynamic (KAFKA-21426) | leaves that level as it is, and says so |
+| A console consumer gets a deprecated flag | prints a notice among the records | prints it to standard error |
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | Partitions are added to `__consumer_offsets`, `__transaction_state`, `__share_group_state`, `__remote_log_metadata` or the schema registry's topic | adds them, after which groups lose their offsets, for example | returns INVALID_PARTITIONS, unless both the broker and the active controller are Apache Kafka's |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
@@ -66,6 +69,7 @@ operators see during a failure.
 | A disk returns an I/O error while fetched records are sent (KAFKA-16304) | only closes the connection | also takes the log directory offline at the partition's next fetch |
 | Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
 | A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
+| A remote segment has a timestamp in the future | keeps it until that time has expired | deletes it `retention.ms` after its upload |
 
 ### Replication and the controller quorum
 

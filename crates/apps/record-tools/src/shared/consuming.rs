@@ -29,7 +29,8 @@ pub(crate) fn check_renamed_flags(options: &Options, old_config: &str) -> Result
         return Err(Stop::Usage(text));
     }
     for (old, new) in renamed {
-        output::out(format_args!(
+        // Kafka prints this among the records, where a pipe takes it for one.
+        output::err(format_args!(
             "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
         ));
     }

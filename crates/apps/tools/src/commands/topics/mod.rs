@@ -5,6 +5,8 @@ pub(crate) mod describe;
 pub(crate) mod flags;
 mod select;
 
+use std::time::Duration;
+
 use milena_base::ErrorCode;
 use milena_cli::connect;
 use milena_cli::output::{self, Stop, out};
@@ -14,12 +16,16 @@ use milena_protocol::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
 use milena_protocol::create_topics_request::CreatableTopic;
+use milena_protocol::metadata_response::MetadataResponseTopic;
+use tokio::time::{sleep, timeout};
 
 use self::action::{Action, Assignment};
 use self::select::Selection;
 use crate::shared::topics::delete_by_name;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);
+const VISIBILITY_BACKOFF: Duration = Duration::from_millis(10);
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -111,7 +117,31 @@ async fn create(
         Err(error) if exists(&error) && may_exist => {}
         Err(error) => return Err(error.into()),
     }
+    await_metadata(client, &[name], is_unknown).await;
     Ok(())
+}
+
+fn is_unknown(topic: &MetadataResponseTopic) -> bool {
+    topic.error_code == ErrorCode::UnknownTopicOrPartition.code()
+}
+
+/// Waits briefly until the broker shows a change, because a script's next command starts within milliseconds. The change
+/// is committed, so neither a timeout nor an error is a failure.
+async fn await_metadata(
+    client: &mut Client,
+    names: &[Str],
+    is_outdated: impl Fn(&MetadataResponseTopic) -> bool,
+) {
+    // A new client asks the bootstrap server, as the next command will.
+    let mut client = Client::new(client.config().clone(), client.random().fork());
+    let poll = async {
+        while let Ok(metadata) = client.metadata_once(Some(names), false).await
+            && metadata.topics.iter().any(&is_outdated)
+        {
+            sleep(VISIBILITY_BACKOFF).await;
+        }
+    };
+    let _ = timeout(VISIBILITY_TIMEOUT, poll).await;
 }
 
 fn exists(error: &Error) -> bool {
@@ -143,7 +173,12 @@ async fn alter(
         }
     });
     let expanded: Vec<_> = expanded.collect();
-    Ok(topics::add_partitions(client, &expanded, client.request_timeout_ms()).await?)
+    topics::add_partitions(client, &expanded, client.request_timeout_ms()).await?;
+    await_metadata(client, &names, |topic| {
+        topic.partitions.len() < count as usize
+    })
+    .await;
+    Ok(())
 }
 
 async fn delete(client: &mut Client, selection: &Selection<'_>) -> Result<(), Failure> {
@@ -153,5 +188,7 @@ async fn delete(client: &mut Client, selection: &Selection<'_>) -> Result<(), Fa
         return Ok(());
     }
     let names: Vec<Str> = topics.iter().map(|name| Str::copy(name)).collect();
-    Ok(delete_by_name(client, &names).await?)
+    delete_by_name(client, &names).await?;
+    await_metadata(client, &names, |topic| !topic.partitions.is_empty()).await;
+    Ok(())
 }

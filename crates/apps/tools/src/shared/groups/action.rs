@@ -49,6 +49,7 @@ pub struct Reset<'a> {
     /// False in a dry run.
     pub executes: bool,
     format: Format,
+    is_for_all_groups: bool,
 }
 
 impl<'a> Reset<'a> {
@@ -77,6 +78,7 @@ impl<'a> Reset<'a> {
             strategy: Strategy::required(options),
             executes: options.has("execute"),
             format,
+            is_for_all_groups: options.has("all-groups"),
         }
     }
 
@@ -94,12 +96,22 @@ impl<'a> Reset<'a> {
             || matches!(self.strategy, Ok(Strategy::Shift(_) | Strategy::Current))
     }
 
-    /// Prints the plans as CSV with `--export`, and else as a table.
+    /// Prints the plans as CSV with `--export`, and else as a table. With `--all-groups`, also names the groups of
+    /// `--from-file` that have no plan.
     pub fn print(
         &self,
         plans: &BTreeMap<String, Plan>,
         table: fn(&BTreeMap<String, Plan>) -> String,
     ) {
+        if let Ok(Strategy::File(rows)) = &self.strategy
+            && self.is_for_all_groups
+        {
+            for group in rows.keys().filter(|group| !plans.contains_key(*group)) {
+                milena_cli::output::err(format_args!(
+                    "Warning: The rows of group '{group}' were skipped, because it does not exist.\n"
+                ));
+            }
+        }
         match self.format {
             Format::Table => out(table(plans)),
             Format::Csv { omits_group } => out(csv::text(plans, omits_group) + "\n"),
