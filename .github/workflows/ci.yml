@@ -17,8 +17,18 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  all:
-    name: All checks on Linux amd64
+  checks:
+    name: ${{ matrix.job }} on Linux amd64
+    strategy:
+      fail-fast: false
+      matrix:
+        # The sections of a job share a build. A test of xtask requires that each section of .ci/run has a job.
+        include:
+          - { job: style, sections: fmt tidy deny actions features book lint }
+          - { job: clippy, sections: clippy minimal docs }
+          - { job: test, sections: test }
+          - { job: interop, sections: interop }
+          - { job: simulator, sections: plants scenes sim }
     runs-on: ubuntu-24.04
     timeout-minutes: 100
     steps:
@@ -35,11 +45,11 @@ jobs:
             ~/.cargo/registry
             target/debug
             target/sim
-          key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          key: cargo-${{ matrix.job }}-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - name: Install the keys of the image's Debian packages
         run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The tests of the image, the package and the chart create namespaces and mounts.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run packages ${{ matrix.sections }}
       - name: Make the build readable for the cache
         run: sudo chown -R "$USER" ~/.cargo target
 

@@ -11,6 +11,8 @@ permissions:
 
 env:
   CARGO_INCREMENTAL: "0"
+  # The commit of the last release.
+  PREVIOUS_RELEASE: 506def823e468de12adb8bff7bef4039d3552795
 
 defaults:
   run:
@@ -34,12 +36,12 @@ jobs:
             ~/.cargo/registry
             target/debug
             target/sim
-          key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          key: cargo-interop-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - run: rustup toolchain install
-      # A part that cannot run fails. These runners have no cgroups v1, no jars of Strimzi and no previous release.
+      # A part that cannot run fails. These runners have no cgroups v1 and no jars of Strimzi.
       - id: list
         run: |
-          runnable='[inputs] - ["damage-rollback", "kubelet", "kubernetes", "overload", "strimzi", "upgrade"]'
+          runnable='[inputs] - ["kubelet", "kubernetes", "overload", "strimzi"]'
           parts=$(cargo xtask interop --list | jq --null-input --raw-input --compact-output "$runnable")
           echo "parts=$parts" >> "$GITHUB_OUTPUT"
 
@@ -58,6 +60,8 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+          # The history includes the previous release.
+          fetch-depth: 0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
@@ -68,12 +72,20 @@ jobs:
             ~/.cargo/registry
             target/debug
             target/sim
-          key: cargo-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          key: cargo-interop-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - name: Install the prerequisites
         run: |
           sudo apt-get update
           sudo apt-get install --yes btrfs-progs debian-archive-keyring xfsprogs
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
+      # Checkouts must not share a target directory, so this one is outside the workspace.
+      - name: Build the previous release
+        if: matrix.part == 'upgrade' || matrix.part == 'damage-rollback'
+        run: |
+          git worktree add --detach "$RUNNER_TEMP/previous" "$PREVIOUS_RELEASE"
+          cd "$RUNNER_TEMP/previous"
+          sudo --preserve-env env "PATH=$PATH" cargo build --locked --release
+          echo "MILENA_PREVIOUS_BIN=$PWD/target/release/milena" >> "$GITHUB_ENV"
       # Several parts create namespaces and mounts. PART is not quoted, because it can end in `--long`.
       - name: Run the part
         run: sudo --preserve-env env "PATH=$PATH" cargo xtask interop $PART

@@ -18,6 +18,8 @@ mod program;
 mod sim;
 mod soak;
 mod tidy;
+#[cfg(test)]
+mod workflows;
 mod workspace;
 
 use std::process::ExitCode;
