@@ -50,13 +50,8 @@ impl Controller {
                     && request.previous_broker_epoch == 0
                     && self.state.image.configs.is_migration_unfinished();
             let clean = epoch_matches || planted(Plant::Kip966);
-            let in_sync = !self.state.index.in_isr(id).is_empty();
-            self.log_comparison.on_registration(
-                request,
-                existing.as_deref(),
-                epoch_matches,
-                in_sync,
-            );
+            self.log_comparison
+                .on_registration(request, &self.state.image, epoch_matches);
             self.log_comparison.on_request(id, false, now);
             self.clean_up_after(id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;

@@ -67,6 +67,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct LogComparison {
     partitions: BTreeMap<TopicIdPartition, Leaderless>,
     brokers: BTreeMap<BrokerId, BrokerHistory>,
+    /// The replicas that have not been in sync since their disk was replaced.
+    distrusted: BTreeMap<TopicIdPartition, BTreeSet<BrokerId>>,
     /// The queries that the owner of the controller has not taken yet.
     queries: Vec<LogEndQuery>,
     /// When to check the partitions again.
@@ -134,6 +136,7 @@ fn last_leader(partition: &Partition) -> Option<BrokerId> {
 /// The facts that decide the election of one partition, which has at least one live replica.
 struct Election<'a> {
     controller: &'a Controller,
+    key: TopicIdPartition,
     partition: &'a Partition,
     leaderless: &'a Leaderless,
     first_live: BrokerId,
@@ -291,9 +294,7 @@ impl Election<'_> {
         {
             return DiskState::Replaced;
         }
-        let directory = self.partition.directory(replica);
-        self.history(replica)
-            .map_or(DiskState::Unknown, |history| history.disk_state(directory))
+        self.controller.log_comparison.disk_state(self.key, replica)
     }
 
     /// When the replica was first queried. If it was not queried yet, this is the current time, so that its timeout

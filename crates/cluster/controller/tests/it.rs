@@ -6,6 +6,7 @@ mod it {
     pub mod invariants;
     pub mod outages;
     pub mod random;
+    pub mod replaced_disks;
     pub mod restart;
     pub mod rollbacks;
     pub mod script;

@@ -3,23 +3,22 @@
 //! The metadata shows only the current registration of a broker. An election also needs to know for how long a broker
 //! has been down or starting, and whether its disk was replaced. The active controller learns both from registrations
 //! and heartbeats. It knows nothing about the time before its own election, so all timeouts begin again there.
+//!
+//! The replicas on a replaced disk catch up one by one. Each is therefore *distrusted* until it is in its own ISR again.
 
-use std::collections::BTreeSet;
-
-use milena_base::{BrokerId, Instant, Uuid, reached};
-use milena_metadata::Broker;
+use milena_base::{BrokerId, Instant, TopicIdPartition, Uuid, reached};
+use milena_metadata::{Image, Partition};
 use milena_protocol::BrokerRegistrationRequest;
 
 use super::{LogComparison, REPLICA_TIMEOUT};
 
-/// Whether a broker restarted with the disk that it had before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Whether a replica returned with the disk that it had before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskState {
     /// The broker registered before this controller was elected, or its last clean stop was not confirmed.
-    #[default]
     Unknown,
     Same,
-    /// The disk is an older copy, or empty.
+    /// The disk is an older copy, or empty, and the replica has not been in sync since.
     Replaced,
 }
 
@@ -35,9 +34,8 @@ pub(super) struct BrokerHistory {
     pub state_since: Instant,
     /// The earliest time of the next query. It is [`Instant::NEVER`] while a query is in flight.
     pub query_at: Instant,
-    disk: DiskState,
-    /// Log directories that the broker did not have before.
-    new_directories: BTreeSet<Uuid>,
+    /// Whether its last registration has shown which disks it has.
+    are_disks_known: bool,
 }
 
 impl BrokerHistory {
@@ -47,15 +45,6 @@ impl BrokerHistory {
             last_active: now,
             state_since: now,
             ..BrokerHistory::default()
-        }
-    }
-
-    /// The state of the disk that has this log directory.
-    pub fn disk_state(&self, directory: Option<Uuid>) -> DiskState {
-        if directory.is_some_and(|id| self.new_directories.contains(&id)) {
-            DiskState::Replaced
-        } else {
-            self.disk
         }
     }
 }
@@ -79,34 +68,70 @@ impl LogComparison {
         }
     }
 
-    /// Records the registration of a restarted broker. A replaced disk is remembered until the broker is in the ISR of
-    /// some partition.
+    /// Records the registration of a restarted broker. `image` still has its previous one.
     pub fn on_registration(
         &mut self,
         request: &BrokerRegistrationRequest,
-        before: Option<&Broker>,
+        image: &Image,
         is_clean: bool,
-        is_in_sync: bool,
     ) {
-        let history = self.brokers.entry(BrokerId(request.broker_id)).or_default();
-        let previous = before.map_or(&[][..], |broker| &broker.directories[..]);
-        let is_new = |id: &&Uuid| {
-            let still_new = history.new_directories.contains(*id) && !is_in_sync;
-            still_new || !previous.is_empty() && !previous.contains(*id)
-        };
-        history.new_directories = request.log_dirs.iter().filter(is_new).copied().collect();
-
+        let broker = BrokerId(request.broker_id);
+        let before = image.cluster.broker(broker);
         // A clean shutdown with another epoch than the registered one shows that the disk is an older copy.
-        let was_shutting_down = before.is_some_and(|broker| broker.in_controlled_shutdown);
-        history.disk = match history.disk {
-            _ if is_clean => DiskState::Same,
-            DiskState::Replaced if !is_in_sync => DiskState::Replaced,
-            _ if before.is_some() && request.previous_broker_epoch > 0 => DiskState::Replaced,
-            _ if was_shutting_down => DiskState::Unknown,
-            _ => DiskState::Same,
+        let is_older_copy = !is_clean && before.is_some() && request.previous_broker_epoch > 0;
+        let was_shutting_down = before.is_some_and(|before| before.in_controlled_shutdown);
+        self.brokers.entry(broker).or_default().are_disks_known =
+            is_clean || is_older_copy || !was_shutting_down;
+
+        let previous = before.map_or(&[][..], |before| &before.directories[..]);
+        let has_new_directory =
+            !previous.is_empty() && request.log_dirs.iter().any(|id| !previous.contains(id));
+        if is_older_copy {
+            self.distrust_replicas(broker, image, &[]);
+        } else if has_new_directory {
+            let mut kept = request.log_dirs.clone();
+            kept.retain(|id| previous.contains(id));
+            self.distrust_replicas(broker, image, &kept);
+        }
+    }
+
+    /// Distrusts all replicas of a broker, except those in the log directories that it has kept.
+    fn distrust_replicas(&mut self, broker: BrokerId, image: &Image, kept_directories: &[Uuid]) {
+        reached("a broker came back with another disk");
+        for topic in image.topics.iter() {
+            for (index, partition) in &topic.partitions {
+                let directory = partition.directory(broker);
+                if directory.is_some_and(|id| !kept_directories.contains(&id)) {
+                    let key = TopicIdPartition::new(topic.id, *index);
+                    self.distrusted.entry(key).or_default().insert(broker);
+                }
+            }
+        }
+    }
+
+    /// Trusts the replicas that are in sync after a change of their partition, and forgets those that were removed. An
+    /// ISR without a leader proves nothing, because its last member stays in it with any disk.
+    pub(super) fn update_trust(&mut self, key: TopicIdPartition, partition: &Partition) {
+        let Some(distrusted) = self.distrusted.get_mut(&key) else {
+            return;
         };
-        if history.disk == DiskState::Replaced || !history.new_directories.is_empty() {
-            reached("a broker came back with another disk");
+        let is_in_sync =
+            |replica: &BrokerId| partition.has_leader() && partition.isr.contains(replica);
+        distrusted.retain(|replica| partition.replicas.contains(replica) && !is_in_sync(replica));
+        if distrusted.is_empty() {
+            self.distrusted.remove(&key);
+        }
+    }
+
+    pub(super) fn disk_state(&self, key: TopicIdPartition, replica: BrokerId) -> DiskState {
+        let distrusted = self.distrusted.get(&key);
+        let history = self.brokers.get(&replica);
+        if distrusted.is_some_and(|replicas| replicas.contains(&replica)) {
+            DiskState::Replaced
+        } else if history.is_some_and(|history| history.are_disks_known) {
+            DiskState::Same
+        } else {
+            DiskState::Unknown
         }
     }
 }

@@ -3,6 +3,9 @@
 //! A round is due after a record or a report that may allow an election, and when a wait ends. It applies the rules of
 //! the parent module to each partition, and then combines the queries and the operator's message for all of them.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
 use milena_base::{BrokerId, Instant, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::MetadataRecord;
@@ -39,10 +42,18 @@ impl LogComparison {
 
     fn remove_topic(&mut self, topic_id: Uuid) {
         let all = TopicIdPartition::new(topic_id, 0)..=TopicIdPartition::new(topic_id, i32::MAX);
-        let removed: Vec<_> = self.partitions.range(all).map(|(key, _)| *key).collect();
-        for key in removed {
-            self.track(key, None);
-        }
+        remove_range(&mut self.partitions, all.clone());
+        remove_range(&mut self.distrusted, all);
+    }
+}
+
+fn remove_range<T>(
+    map: &mut BTreeMap<TopicIdPartition, T>,
+    keys: RangeInclusive<TopicIdPartition>,
+) {
+    let removed: Vec<_> = map.range(keys).map(|(key, _)| *key).collect();
+    for key in removed {
+        map.remove(&key);
     }
 }
 
@@ -84,6 +95,9 @@ impl Controller {
     fn track_partition(&mut self, topic_id: Uuid, partition: i32) -> bool {
         let key = TopicIdPartition::new(topic_id, partition);
         let partition = self.state.partition(key);
+        if let Some(partition) = partition {
+            self.log_comparison.update_trust(key, partition);
+        }
         self.log_comparison.track(key, partition.map(|p| &**p))
     }
 
@@ -100,7 +114,7 @@ impl Controller {
             let Some(partition) = self.state.partition(key) else {
                 continue;
             };
-            let Some(election) = self.prepare_election(partition, leaderless, now) else {
+            let Some(election) = self.prepare_election(key, partition, leaderless, now) else {
                 continue;
             };
             let topic = self.state.topic(key.topic_id);
@@ -137,6 +151,7 @@ impl Controller {
     /// Updates the times from which the timeouts of a partition count. Returns `None` if no replica is live.
     fn prepare_election<'a>(
         &'a self,
+        key: TopicIdPartition,
         partition: &'a Partition,
         leaderless: &'a mut Leaderless,
         now: Instant,
@@ -164,6 +179,7 @@ impl Controller {
         let longest_since = *leaderless.longest_since.get_or_insert(now);
         Some(Election {
             controller: self,
+            key,
             partition,
             leaderless,
             first_live,

@@ -19,12 +19,8 @@ impl Cluster {
         cluster
     }
 
-    /// Runs commands that are separated by semicolons, and returns their output.
     fn run(&mut self, commands: &str) -> String {
-        commands
-            .split("; ")
-            .map(|line| self.0.run_line(line))
-            .collect()
+        self.0.run_all(commands)
     }
 
     /// Lets time pass, with these heartbeats every five seconds.
@@ -33,10 +29,8 @@ impl Cluster {
         (0..seconds / 5).map(|_| self.run(&round)).collect()
     }
 
-    fn leader(&mut self) -> i32 {
-        let description = self.run("describe t");
-        let (_, rest) = description.split_once("leader=").unwrap();
-        rest.split(' ').next().unwrap().parse().unwrap()
+    fn leader(&self) -> i32 {
+        self.0.leaders("t")[0]
     }
 }
 

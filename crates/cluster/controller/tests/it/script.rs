@@ -36,7 +36,7 @@ use milena_protocol::*;
 use super::harness::{CLUSTER_ID, Harness, response_of};
 
 pub struct Script {
-    harness: Harness,
+    pub harness: Harness,
     /// Ids and their names in the transcript.
     names: BTreeMap<String, String>,
     /// The broker epoch of each broker's last registration.
@@ -154,6 +154,20 @@ impl Script {
             tokens: Vec::new(),
             health: BTreeMap::new(),
         }
+    }
+
+    /// Runs commands that are separated by semicolons, and returns their output.
+    pub fn run_all(&mut self, commands: &str) -> String {
+        commands
+            .split("; ")
+            .map(|line| self.run_line(line))
+            .collect()
+    }
+
+    /// The leader of each partition of a topic.
+    pub fn leaders(&self, topic: &str) -> Vec<i32> {
+        let topic = self.harness.controller.image().topics.named(topic).unwrap();
+        topic.partitions.values().map(|it| it.leader.0).collect()
     }
 
     /// Carries out a command and returns its result.
