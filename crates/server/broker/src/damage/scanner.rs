@@ -260,6 +260,7 @@ impl Scanner {
         let Some(hosted) = self.replica(check.place) else {
             return false;
         };
+        let had_findings = has_findings(&hosted);
         match hosted
             .partition
             .with_log(|log| log.finish_check(check.segment, now))
@@ -270,15 +271,24 @@ impl Scanner {
                 out.post(HousekeepingTask::Flush { partition, flush });
                 return false;
             }
-            Some(Ok(
-                CheckOutcome::Postponed(None) | CheckOutcome::Sound { rebuilt_indexes: 0 },
-            )) => {}
+            Some(Ok(CheckOutcome::Postponed(None))) => {}
+            Some(Ok(CheckOutcome::ReadFailed(file))) => {
+                warn!(
+                    "A read of {} has failed, so it is checked again.",
+                    file.display()
+                );
+                // The delay lets a brief failure of the device pass.
+                self.suspects.on_checked(check.place, now.mono);
+            }
             Some(Ok(CheckOutcome::Sound { rebuilt_indexes })) => {
                 self.findings
                     .stats(self.dir)
                     .rebuilt_indexes
                     .add(rebuilt_indexes as u64);
-                hosted.set_uncleanable(false);
+                // The cleaner may have stopped at a finding that this check has ended.
+                if rebuilt_indexes > 0 || had_findings && !has_findings(&hosted) {
+                    hosted.set_uncleanable(false);
+                }
             }
             Some(Ok(CheckOutcome::Damaged)) => self.reports.update(&self.partitions, &hosted, out),
             Some(Err(fault)) => {
@@ -310,6 +320,10 @@ impl Scanner {
             background.passes.save();
         }
     }
+}
+
+fn has_findings(hosted: &Hosted) -> bool {
+    was_suspected(hosted) && !hosted.partition.reader().findings().is_empty()
 }
 
 fn route(event: ScannerEvent, count: usize, deliver: DeliverFn<'_, ScannerEvent>) {

@@ -20,6 +20,7 @@ use crate::test_node::TestNode;
 
 const RATE: &str = "log.scan.max.bytes.per.second";
 const INTERVAL: &str = "log.scan.interval.ms";
+const UNCLEANABLE: &str = "kafka_log_logcleanermanager_uncleanable_partitions_count";
 const BROKER_RESOURCE: i8 = 4;
 /// Each segment has one record of this size.
 const RECORD_BYTES: usize = 100_000;
@@ -200,6 +201,22 @@ fn a_slow_read_is_followed_by_a_longer_pause() {
 }
 
 #[test]
+fn a_failed_read_is_repeated_after_a_minute_without_another_pass() {
+    for (failing_ms, expected) in [(30_000, &[][..]), (80_000, &["unreadable 5..6"])] {
+        let mut fixture = Fixture::new();
+        fixture.set(RATE, RECORD_BYTES);
+        fixture.advance_until_scanned(1);
+        fixture
+            .disk
+            .fail(Op::Read, "05.log", ErrorKind::Other, u32::MAX);
+        fixture.node.advance_ms(failing_ms);
+        fixture.disk.heal();
+        fixture.node.advance_ms(80_000);
+        assert_eq!(fixture.confirmed_findings(), expected);
+    }
+}
+
+#[test]
 fn a_hole_is_found_after_a_start_without_a_pass() {
     let mut fixture = Fixture::new();
     fixture.set(RATE, 10_000_000);
@@ -213,18 +230,36 @@ fn a_hole_is_found_after_a_start_without_a_pass() {
 
 #[test]
 fn the_cleaner_reports_damage_and_continues_when_it_is_gone() {
-    let uncleanable = "kafka_log_logcleanermanager_uncleanable_partitions_count";
     let mut fixture = Fixture::new();
     fixture.flip_record(6);
     configure(&mut fixture.node, "cleanup.policy", "compact");
     fixture.node.advance_ms(40_000);
     assert_eq!(fixture.confirmed_findings(), ["checksum 6..7"]);
-    assert_eq!(fixture.metric(uncleanable), 1);
+    assert_eq!(fixture.metric(UNCLEANABLE), 1);
 
     fixture.flip_record(6);
     fixture.scan_repeatedly();
     assert_eq!(fixture.describe().damaged_files, []);
-    assert_eq!(fixture.metric(uncleanable), 0);
+    assert_eq!(fixture.metric(UNCLEANABLE), 0);
+    assert_eq!(fixture.disk.stat(&file(6, "log")).unwrap(), None);
+}
+
+#[test]
+fn the_cleaner_continues_if_the_check_does_not_confirm_its_finding() {
+    let mut fixture = Fixture::new();
+    // The scanner waits for the end of its first read, so it cannot check the segment in time.
+    fixture.node.holds = |action| matches!(action, Action::Scanner(_));
+    fixture.set(RATE, 10_000_000);
+    fixture.node.advance_ms(6_000);
+    fixture.flip_record(6);
+    configure(&mut fixture.node, "cleanup.policy", "compact");
+    fixture.node.advance_ms(40_000);
+    assert_eq!(fixture.metric(UNCLEANABLE), 1);
+
+    fixture.flip_record(6);
+    fixture.node.holds = |_| false;
+    assert!(fixture.node.run_held());
+    fixture.node.advance_ms(80_000);
     assert_eq!(fixture.disk.stat(&file(6, "log")).unwrap(), None);
 }
 

@@ -7,9 +7,12 @@
 //!
 //! A check opens the files by their names, and reads a closed segment without the page cache. It thus verifies what a
 //! restart would find, and evicts nothing that clients need.
+//!
+//! A read can also fail because a device was briefly unavailable. That counts as damage only if it happens again.
 
 use std::io;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::{Now, Offset};
@@ -48,6 +51,16 @@ struct Reading {
     verifier: Verifier,
     file: Option<Arc<dyn File>>,
     position: u32,
+    is_txn_index_unreadable: bool,
+}
+
+/// The verdict for a finding of the verifier, to which an index that could not be read looks malformed.
+fn verdict_for(damage: Damage, is_txn_index_unreadable: bool) -> Verdict {
+    if damage.kind == DamageKind::TxnIndex && is_txn_index_unreadable {
+        Verdict::Unreadable(damage)
+    } else {
+        Verdict::Damaged(damage)
+    }
 }
 
 enum Verdict {
@@ -55,6 +68,8 @@ enum Verdict {
     Sound(Vec<StagedIndex>),
     /// Only the kind and the offsets apply, because the directory can be renamed meanwhile.
     Damaged(Damage),
+    /// The same, but the only evidence is a failed read.
+    Unreadable(Damage),
     Failed(io::Error),
 }
 
@@ -66,6 +81,8 @@ pub enum CheckOutcome {
         rebuilt_indexes: usize,
     },
     Damaged,
+    /// A read of this file has failed for the first time. The segment is suspect, and has no finding for it.
+    ReadFailed(PathBuf),
     /// The log has changed, so the result was discarded.
     Outdated,
     /// An index cannot be rebuilt while it is written. The active segment was closed for that, and the caller runs the
@@ -163,8 +180,10 @@ impl Subject {
     fn begin_reading(&self) -> io::Result<Reading> {
         let mut context = self.context.clone();
         let mut open = None;
+        let mut is_txn_index_unreadable = false;
         if self.has_indexes {
             let indexes = Indexes::read(|kind| self.read_index(kind))?;
+            is_txn_index_unreadable = indexes.is_txn_index_unreadable();
             open = self.shared.transactions_open_at(self.segment.base())?;
             self.shared
                 .set_indexes(&mut context, indexes, open.clone().unwrap_or_default());
@@ -178,6 +197,7 @@ impl Subject {
             verifier,
             file: None,
             position: 0,
+            is_txn_index_unreadable,
         })
     }
 
@@ -205,7 +225,7 @@ impl Subject {
             }
         };
         if let Err(damage) = reading.verifier.add(&bytes) {
-            return ControlFlow::Break(Verdict::Damaged(damage));
+            return ControlFlow::Break(verdict_for(damage, reading.is_txn_index_unreadable));
         }
 
         reading.position += length;
@@ -216,7 +236,7 @@ impl Subject {
             Ok(verified) => self
                 .stage_indexes(verified)
                 .map_or_else(Verdict::Failed, Verdict::Sound),
-            Err(damage) => Verdict::Damaged(damage),
+            Err(damage) => verdict_for(damage, reading.is_txn_index_unreadable),
         })
     }
 
@@ -242,14 +262,14 @@ impl Subject {
     }
 
     fn failed_read(&self, error: io::Error, from: Offset) -> Verdict {
-        let kind = if error.kind() == io::ErrorKind::NotFound {
-            DamageKind::MissingFile
+        let damage = |kind| self.segment.damage(kind, from..self.context.offsets.end);
+        if error.kind() == io::ErrorKind::NotFound {
+            Verdict::Damaged(damage(DamageKind::MissingFile))
         } else if is_unreadable(&error) {
-            DamageKind::Unreadable
+            Verdict::Unreadable(damage(DamageKind::Unreadable))
         } else {
-            return Verdict::Failed(error);
-        };
-        Verdict::Damaged(self.segment.damage(kind, from..self.context.offsets.end))
+            Verdict::Failed(error)
+        }
     }
 
     fn stage_indexes(&self, verified: Verified) -> io::Result<Vec<StagedIndex>> {
@@ -284,7 +304,10 @@ impl Log {
                 segment.suspect();
                 Err(self.shared.env.fault(error))
             }
-            Verdict::Damaged(damage) => {
+            Verdict::Unreadable(damage) if !segment.note_failed_read(damage.kind) => Ok(
+                CheckOutcome::ReadFailed(segment.damage(damage.kind, damage.offsets).file),
+            ),
+            Verdict::Damaged(damage) | Verdict::Unreadable(damage) => {
                 segment.confirm_damage(&segment.damage(damage.kind, damage.offsets));
                 Ok(CheckOutcome::Damaged)
             }

@@ -29,6 +29,8 @@ pub(crate) struct Condition {
     pub status: Status,
     /// The offsets of the first finding of each kind.
     pub findings: BTreeMap<DamageKind, Range<Offset>>,
+    /// Whether the last check has ended with a failed read.
+    has_failed_read: bool,
 }
 
 impl Segment {
@@ -83,12 +85,22 @@ impl Segment {
         damage
     }
 
+    /// Notes that a check could not read a file, and requests another one. Returns whether this has happened before,
+    /// which a finding of this `kind` shows too.
+    pub(crate) fn note_failed_read(&self, kind: DamageKind) -> bool {
+        self.suspect();
+        let mut condition = self.condition();
+        std::mem::replace(&mut condition.has_failed_read, true)
+            || condition.findings.contains_key(&kind)
+    }
+
     /// Replaces the findings by that of a check.
     pub(crate) fn confirm_damage(&self, damage: &Damage) {
         self.report(damage);
         *self.condition() = Condition {
             status: Status::Damaged,
             findings: BTreeMap::from([(damage.kind, damage.offsets.clone())]),
+            has_failed_read: false,
         };
     }
 

@@ -83,6 +83,10 @@ impl Indexes {
             transactions: content(FileKind::TxnIndex)?,
         })
     }
+
+    pub(crate) fn is_txn_index_unreadable(&self) -> bool {
+        self.transactions == MALFORMED_INDEX
+    }
 }
 
 impl SegmentContext {

@@ -188,7 +188,7 @@ fn files_that_fail_while_the_log_is_open_are_found() {
     stopped.make_unreadable(FileKind::Log, 10);
     stopped.edit(FileKind::Log, 20, |file| file.truncate(batch_bytes()));
 
-    for base in [0, 10, 20] {
+    for base in [0, 10, 10, 20] {
         check(&mut log, base);
     }
     let expected = [
@@ -197,6 +197,22 @@ fn files_that_fail_while_the_log_is_open_are_found() {
         (DamageKind::PartialBatch, 22..30),
     ];
     assert_eq!(known(&log), expected);
+}
+
+#[test]
+fn one_failed_read_only_requests_another_check() {
+    let stopped = Stopped::new();
+    let mut log = stopped.open();
+    for _ in 0..2 {
+        stopped.make_unreadable(FileKind::Log, 10);
+        check(&mut log, 10);
+        assert_eq!(known(&log), []);
+        assert_eq!(log.reader().suspect_segments(), [Offset(10)]);
+
+        stopped.1.heal();
+        check(&mut log, 10);
+        assert_eq!(log.reader().suspect_segments(), []);
+    }
 }
 
 #[test]
@@ -264,10 +280,9 @@ fn a_transaction_index_is_rebuilt_if_the_open_transactions_are_known() {
     let stopped = with_transactions();
     stopped.make_unreadable(FileKind::TxnIndex, 5);
     stopped.remove(FileKind::ProducerSnapshot, 5);
-    assert!(matches!(
-        check(&mut stopped.open(), 5),
-        CheckOutcome::Damaged
-    ));
+    let mut log = stopped.open();
+    assert!(matches!(check(&mut log, 5), CheckOutcome::ReadFailed(_)));
+    assert!(matches!(check(&mut log, 5), CheckOutcome::Damaged));
 }
 
 #[test]
