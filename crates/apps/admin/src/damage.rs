@@ -15,6 +15,8 @@ use milena_protocol::describe_log_dirs_response::{DescribeLogDirsResult, Replica
 pub struct DamageReport {
     /// The first findings of each damaged replica, in the order of their offsets.
     pub replicas: BTreeMap<TopicPartition, Vec<DamagedFile>>,
+    /// The replicas whose intact batches have falling leader epochs, each with the offset of the fall.
+    pub epoch_falls: BTreeMap<TopicPartition, i64>,
     pub scans: Vec<Scan>,
     pub is_repair_enabled: bool,
     /// A completed repair is listed until its kept folder is deleted, so a partition can have several.
@@ -78,11 +80,27 @@ impl DamageReport {
 
         DamageReport {
             replicas,
+            epoch_falls: epoch_falls(response),
             scans: response.results.iter().filter_map(Scan::of_dir).collect(),
             is_repair_enabled: response.is_repair_enabled,
             repairs: response.repairs.iter().map(Repair::from_wire).collect(),
         }
     }
+}
+
+fn epoch_falls(response: &DescribeLogDirsResponse) -> BTreeMap<TopicPartition, i64> {
+    let mut falls = BTreeMap::new();
+    for topic in response.results.iter().flat_map(|dir| &dir.topics) {
+        for replica in topic
+            .partitions
+            .iter()
+            .filter(|it| it.epoch_fall_offset >= 0)
+        {
+            let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
+            falls.insert(partition, replica.epoch_fall_offset);
+        }
+    }
+    falls
 }
 
 impl DamagedFile {

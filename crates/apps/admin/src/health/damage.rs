@@ -29,6 +29,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
             command,
         };
         check.damaged_replicas(report);
+        check.falling_epochs(report);
         check.new_copies(report);
         check.completed_repairs(report);
         for scan in &broker.damage.scans {
@@ -111,6 +112,24 @@ impl BrokerCheck<'_> {
         Some(format!(
             " Consumers and followers read this replica until its leadership moves, as with `{demote}`."
         ))
+    }
+
+    fn falling_epochs(&self, report: &mut Report) {
+        let falls = self.broker.damage.epoch_falls.iter();
+        let places = Vec::from_iter(
+            falls.map(|(partition, offset)| format!("{partition} at offset {offset}")),
+        );
+        if places.is_empty() {
+            return;
+        }
+
+        let id = self.broker.id;
+        let places = abbreviated(places);
+        report.advice(
+            CHECK,
+            format!("On broker {id}, leader epochs fall as if segments were copied from another topic: {places}."),
+            format!("That is no damage, but a new replica may be unable to fetch these records. See {MANUAL_PAGE}."),
+        );
     }
 
     fn repairs_in(&self, state: RepairState) -> Vec<&Repair> {
@@ -321,6 +340,15 @@ mod tests {
         assert_reports(&snapshot, "Delete /data/old");
         damage(&mut snapshot, 3, 0);
         assert_reports(&snapshot, "the new copy is in sync. Keep /data/old");
+    }
+
+    #[test]
+    fn falling_epochs_are_advice() {
+        let mut snapshot = cluster(&[1]);
+        let falls = &mut report_of(&mut snapshot, 1).epoch_falls;
+        falls.insert(TopicPartition::new("t", 0), 300);
+        assert_reports(&snapshot, "Advice: On broker 1, leader epochs fall");
+        assert_reports(&snapshot, "t-0 at offset 300.");
     }
 
     #[test]

@@ -236,6 +236,7 @@ fn topics_in_dir(
 fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
     let tier_stats = broker.view.counts.tiering.partition(hosted.partition.id);
     let (load_error, load_remedy) = broker.partitions.explain_load_failure(hosted).unzip();
+    let epoch_fall = hosted.partition.reader().epoch_fall();
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
         partition_size: hosted.partition.reader().size_bytes() as i64,
@@ -244,6 +245,7 @@ fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition
         remote_size: tier_stats.map_or(-1, |tier_stats| tier_stats.remote.bytes as i64),
         pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
         held_tombstones: hosted.held_tombstones().count() as i64,
+        epoch_fall_offset: epoch_fall.map_or(-1, |offset| offset.0),
         ..DescribeLogDirsPartition::default()
     }
 }

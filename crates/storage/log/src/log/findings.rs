@@ -48,7 +48,7 @@ pub(super) enum FileState {
 }
 
 impl LogReader {
-    /// False if the log has had no finding and no suspect segment since it was opened. This takes no lock.
+    /// False if the log has had no finding, suspect segment or fall of its epochs since it was opened. This takes no lock.
     pub fn was_suspected(&self) -> bool {
         self.shared.env.was_suspected.load(Ordering::Acquire)
     }
@@ -78,6 +78,19 @@ impl LogReader {
         let damage =
             |entry: Entry| Damage::new(&dir, Offset(entry.segment), entry.kind, entry.offsets());
         self.entries().into_iter().map(damage).collect()
+    }
+
+    /// The last offset at which a verification has seen the leader epochs fall, unless the earlier records are deleted.
+    pub fn epoch_fall(&self) -> Option<Offset> {
+        if !self.was_suspected() {
+            return None;
+        }
+        let segments = self.shared.segments.load();
+        let last = segments
+            .iter()
+            .rev()
+            .find_map(|segment| segment.condition().epoch_fall);
+        last.filter(|offset| *offset > self.log_start())
     }
 
     /// Whether the log has confirmed damage that only a copy from another replica removes.

@@ -187,9 +187,16 @@ impl LogReader {
 
 impl Shared {
     /// The context for the batches of a segment that reaches up to `end`.
-    pub(super) fn context_of(&self, segment: &Arc<Segment>, end: Offset) -> SegmentContext {
+    pub(super) fn context_of(
+        self: &Arc<Self>,
+        segment: &Arc<Segment>,
+        end: Offset,
+    ) -> SegmentContext {
         SegmentContext {
             segment: Some(Arc::clone(segment)),
+            log: Some(LogReader {
+                shared: Arc::clone(self),
+            }),
             may_end_early: self.holes.is_gap_allowed_before(end),
             known_hole: segment.known_hole_before(end),
             log_start: self.log_start(),

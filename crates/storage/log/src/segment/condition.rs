@@ -31,6 +31,8 @@ pub(crate) struct Condition {
     pub findings: BTreeMap<DamageKind, Range<Offset>>,
     /// Whether the last check has ended with a failed read.
     has_failed_read: bool,
+    /// The offset after a batch whose successors have lower leader epochs. That is no damage.
+    pub epoch_fall: Option<Offset>,
 }
 
 impl Segment {
@@ -100,18 +102,28 @@ impl Segment {
         *self.condition() = Condition {
             status: Status::Damaged,
             findings: BTreeMap::from([(damage.kind, damage.offsets.clone())]),
-            has_failed_read: false,
+            ..Condition::default()
         };
     }
 
     pub(crate) fn clear_findings(&self) {
-        *self.condition() = Condition::default();
+        let mut condition = self.condition();
+        *condition = Condition {
+            epoch_fall: condition.epoch_fall,
+            ..Condition::default()
+        };
+    }
+
+    pub(crate) fn note_epoch_fall(&self, offset: Offset) {
+        self.condition().epoch_fall = Some(offset);
+        self.env.was_suspected.store(true, Ordering::Release);
     }
 
     /// A truncation may remove the damage even if a finding begins earlier, so the rest needs another check.
     pub(super) fn truncate_findings(&self, end: Offset) {
         let mut condition = self.condition();
         condition.findings.retain(|_, offsets| offsets.start < end);
+        condition.epoch_fall.take_if(|offset| *offset > end);
         condition.status = condition.status.min(Status::Suspect);
     }
 }

@@ -482,6 +482,22 @@ impl Segment {
         self.scan_near(offset, self.size())
     }
 
+    /// The last batch that ends below `offset`, and before any invalid bytes.
+    pub(crate) fn batch_before(&self, offset: Offset) -> io::Result<Option<scan::BatchView>> {
+        if offset <= self.base {
+            return Ok(None);
+        }
+
+        let mut scan = self.scan_from(offset - 1)?;
+        let mut found = None;
+        while let scan::Step::Batch(batch) = scan.step()?
+            && batch.last_offset < offset
+        {
+            found = Some(batch);
+        }
+        Ok(found)
+    }
+
     /// Scans the file from a batch shortly before `offset` up to the position `end`, with large reads.
     pub(crate) fn bulk_scan_from(&self, offset: Offset, end: u32) -> io::Result<Scan<Vec<u8>>> {
         let start = self.scan_near(offset, end)?.position();

@@ -5,13 +5,14 @@
 //! magic byte, nor the indexes, and they cannot show that a batch is missing.
 //!
 //! A [`Verifier`] therefore compares the bytes of the log file with a [`SegmentContext`], which is what the rest of the
-//! log knows about them. It does no I/O, and accepts pieces of any size. An upload thus verifies exactly the bytes that it
-//! sends, and a [`SegmentScan`](crate::SegmentScan) can stop after each piece.
+//! log knows about them. It accepts pieces of any size, and only `epoch_falls` does I/O. An upload thus verifies exactly
+//! the bytes that it sends, and a [`SegmentScan`](crate::SegmentScan) can stop after each piece.
 //!
 //! A false alarm would stop a partition's uploads. Each rule requires only what readers depend on, because releases of
 //! Apache Kafka differ in the rest.
 
 mod batches;
+mod epoch_falls;
 mod indexes;
 mod transactions;
 
@@ -27,6 +28,7 @@ use milena_base::{Epoch, Offset, Timestamp};
 use crate::damage::{Damage, DamageKind};
 use crate::epochs::LeaderEpochs;
 use crate::names::FileKind;
+use crate::reader::LogReader;
 use crate::segment::scan::BatchView;
 use crate::segment::{Segment, TXN_ENTRY_BYTES};
 use batches::BatchSplitter;
@@ -44,6 +46,8 @@ const MALFORMED_INDEX: &[u8] = &[0xff; TXN_ENTRY_BYTES];
 pub struct SegmentContext {
     /// The segment that findings are reported for.
     pub(crate) segment: Option<Arc<Segment>>,
+    /// The log whose other batches can explain a leader epoch.
+    pub(crate) log: Option<LogReader>,
     /// The part has no record outside of these offsets. Its indexes are relative to the first one.
     pub(crate) offsets: Range<Offset>,
     /// Whether the last batch may end before `offsets` does.
@@ -94,6 +98,7 @@ impl SegmentContext {
     pub fn of_offsets(offsets: Range<Offset>) -> SegmentContext {
         SegmentContext {
             segment: None,
+            log: None,
             log_start: offsets.start,
             offsets,
             may_end_early: false,
@@ -145,6 +150,8 @@ pub struct Verifier {
     context: SegmentContext,
     splitter: BatchSplitter,
     previous: Option<BatchView>,
+    /// The last batch before the latest fall of the leader epochs that was looked up.
+    before_fall: Option<BatchView>,
     max_timestamp: Timestamp,
     indexes: Option<(IndexCheck, TransactionCheck)>,
     rebuilt_txns: Option<TxnIndexBuilder>,
@@ -163,6 +170,7 @@ impl Verifier {
             context,
             splitter: BatchSplitter::new(size),
             previous: None,
+            before_fall: None,
             max_timestamp: Timestamp::NONE,
             indexes,
             rebuilt_txns: None,
@@ -249,7 +257,9 @@ impl Verifier {
             // A base offset that is too high shows only at the next batch, so the place is not known.
             return Err(self.context.report(DamageKind::OffsetOrder, first));
         }
-        if !self.is_epoch_possible(&batch) || self.contradicts_epoch_start(&batch) {
+        let is_contradicted =
+            !self.is_epoch_possible(&batch) || self.contradicts_epoch_start(&batch);
+        if is_contradicted && !self.is_explained_by_fall(batch) {
             let from = self.previous.map_or(first, |previous| previous.base_offset);
             return Err(self.context.report(DamageKind::LeaderEpoch, from));
         }
@@ -267,6 +277,41 @@ impl Verifier {
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
         self.previous = Some(batch);
         Ok(())
+    }
+
+    /// Whether the batch is the first after a fall of the leader epochs, or one of those that rise towards it.
+    fn is_explained_by_fall(&mut self, batch: BatchView) -> bool {
+        let epoch = batch.leader_epoch;
+        let recorded = self.context.epochs.epoch_for(batch.last_offset);
+        match self
+            .previous
+            .filter(|previous| previous.leader_epoch > epoch)
+        {
+            Some(previous) => {
+                Some(epoch) == recorded
+                    && self
+                        .last_batch_before_fall(previous)
+                        .is_some_and(|last| last.last_offset == previous.last_offset)
+            }
+            None => {
+                Some(epoch) > recorded
+                    && self
+                        .last_batch_before_fall(batch)
+                        .is_some_and(|last| epoch <= last.leader_epoch)
+            }
+        }
+    }
+
+    fn last_batch_before_fall(&mut self, batch: BatchView) -> Option<BatchView> {
+        if self
+            .before_fall
+            .is_none_or(|last| last.last_offset < batch.last_offset)
+        {
+            let log = self.context.log.as_ref()?;
+            self.before_fall =
+                epoch_falls::last_batch_before_fall(log, &self.context.epochs, batch);
+        }
+        self.before_fall
     }
 
     /// Whether the batch precedes the start of its own epoch, or another epoch starts with it.

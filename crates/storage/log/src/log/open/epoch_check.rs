@@ -8,7 +8,7 @@ use milena_base::{Epoch, Offset};
 
 use crate::epochs::LeaderEpochs;
 use crate::segment::Segment;
-use crate::segment::scan::{BatchView, Step};
+use crate::segment::scan::BatchView;
 
 /// Whether the last two batches of the segment have the same epoch, and `epochs` has another one for both.
 pub(super) fn contradicts(segment: &Segment, epochs: &LeaderEpochs) -> bool {
@@ -27,16 +27,5 @@ pub(super) fn contradicts(segment: &Segment, epochs: &LeaderEpochs) -> bool {
 
 /// A segment that cannot be read proves nothing. Its readers get the error.
 fn batch_before(segment: &Segment, offset: Offset) -> Option<BatchView> {
-    if offset <= segment.base() {
-        return None;
-    }
-
-    let mut scan = segment.scan_from(offset - 1).ok()?;
-    let mut found = None;
-    while let Step::Batch(batch) = scan.step().ok()?
-        && batch.last_offset < offset
-    {
-        found = Some(batch);
-    }
-    found
+    segment.batch_before(offset).ok()?
 }

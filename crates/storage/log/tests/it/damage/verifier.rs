@@ -5,7 +5,7 @@ use milena_testkit::layout::{self, low_byte, offset_index, time_index, txn_index
 
 use super::*;
 
-fn summaries(stopped: &Stopped) -> Vec<(DamageKind, Range<i64>)> {
+pub(super) fn summaries(stopped: &Stopped) -> Vec<(DamageKind, Range<i64>)> {
     findings(&stopped.open().reader(), 100)
         .iter()
         .map(summary)
@@ -13,7 +13,7 @@ fn summaries(stopped: &Stopped) -> Vec<(DamageKind, Range<i64>)> {
 }
 
 /// Reads batches as a backup does.
-fn copy(reader: &LogReader, offsets: Range<i64>) -> Result<Vec<u8>, ReadError> {
+pub(super) fn copy(reader: &LogReader, offsets: Range<i64>) -> Result<Vec<u8>, ReadError> {
     let mut scan = reader.scan_batches(Offset(offsets.start)..Offset(offsets.end))?;
     let mut copied = Vec::new();
     while let Some(bytes) = scan.step(50)? {
