@@ -191,7 +191,7 @@ impl World {
 
     pub fn detect_repair(&mut self, node: usize) {
         let live = self.nodes[node].live.as_ref();
-        if let Some((_, state)) = live.and_then(|live| live.broker.view.counts.repairs.current()) {
+        if let Some((_, state)) = live.and_then(|live| live.broker.partitions.repairs.current()) {
             self.trigger_on_node(Trigger::Repairs(state), node);
         }
     }

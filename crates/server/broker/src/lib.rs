@@ -109,7 +109,6 @@ pub mod settings {
 
 /// Hosted partitions, log directories and their health, remote storage, and metadata backups.
 pub mod storage {
-    pub use crate::counters::repairs::RepairState;
     pub use crate::damage::{DamagedReplica, Findings};
     pub use crate::dir_index::DirIndex;
     pub use crate::events::task::RemoteTask;
@@ -118,6 +117,7 @@ pub mod storage {
     pub use crate::partitions::dirs::{Dir, Dirs};
     pub use crate::partitions::hosted::Hosted;
     pub use crate::partitions::io_health::IoHealth;
+    pub use crate::partitions::repairs::RepairState;
     pub use crate::partitions::watchdog::{IoWatchdog, WATCHDOG_INTERVAL_MAX};
     pub use crate::partitions::workers::Workers;
     pub use crate::remote_reads::RemoteTier;

@@ -16,7 +16,6 @@ pub(crate) mod machine;
 pub(crate) mod mailboxes;
 pub(crate) mod memory;
 pub(crate) mod quorum;
-pub(crate) mod repairs;
 pub(crate) mod requests;
 pub(crate) mod shares;
 pub(crate) mod tiering;
@@ -38,7 +37,6 @@ use machine::SystemCounts;
 use mailboxes::MailboxCounts;
 use memory::MemoryCounts;
 use quorum::{ChannelCounts, QuorumCounts};
-use repairs::RepairCounts;
 use requests::RequestCounts;
 use shares::ShareCounts;
 use tiering::TieringCounts;
@@ -69,7 +67,6 @@ pub struct Counts {
     pub(crate) shares: ShareCounts,
     pub(crate) tiering: TieringCounts,
     pub(crate) backup: BackupCounts,
-    pub repairs: RepairCounts,
 }
 
 impl Counts {

@@ -18,6 +18,7 @@ mod lost_records;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod recovery_points;
+pub(crate) mod repairs;
 pub(crate) mod reserve;
 mod throttle;
 pub(crate) mod unopened;
@@ -40,6 +41,7 @@ use crate::view::View;
 use dir_calls::DirCalls;
 use dirs::Dirs;
 use hosted::Hosted;
+use repairs::SharedRepairs;
 use throttle::Throttles;
 use unopened::UnopenedLogs;
 use workers::Workers;
@@ -70,6 +72,7 @@ pub struct Partitions {
     metadata_stalls_at: AtomicU64,
     workers: OnceLock<Arc<dyn Workers>>,
     dir_calls: DirCalls,
+    pub repairs: SharedRepairs,
     /// See `withdrawal`.
     withdrawn: Mutex<Option<TopicIdPartition>>,
     stopping: AtomicBool,
@@ -96,6 +99,7 @@ impl Partitions {
             metadata_stalls_at: AtomicU64::new(milena_base::Instant::NEVER.0),
             workers: OnceLock::new(),
             dir_calls: DirCalls::default(),
+            repairs: SharedRepairs::default(),
             withdrawn: Mutex::default(),
             stopping: AtomicBool::new(false),
             view,

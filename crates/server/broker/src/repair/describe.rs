@@ -5,8 +5,8 @@ use milena_protocol::Str;
 use milena_protocol::describe_log_dirs_response::ReplicaRepair;
 
 use super::kept_folders;
-use crate::counters::repairs::{KeptFolder, RepairState, RepairStatus};
 use crate::partitions::Partitions;
+use crate::partitions::repairs::{KeptFolder, RepairState, RepairStatus};
 
 /// Returns a row for each kept folder, and one for each unfinished repair that has none.
 pub(crate) fn describe_repairs(partitions: &Partitions) -> Vec<ReplicaRepair> {
@@ -15,7 +15,7 @@ pub(crate) fn describe_repairs(partitions: &Partitions) -> Vec<ReplicaRepair> {
     let folders: Vec<_> = dirs
         .flat_map(|dir| kept_folders::existing_in(partitions, dir))
         .collect();
-    let report = partitions.view.counts.repairs.lock().clone();
+    let report = partitions.repairs.lock().clone();
 
     let mut rows = Vec::new();
     for folder in &folders {

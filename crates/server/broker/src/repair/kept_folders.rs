@@ -15,12 +15,12 @@ use milena_metadata::Image;
 use tracing::warn;
 
 use crate::broker::Broker;
-use crate::counters::repairs::KeptFolder;
 use crate::dir_index::DirIndex;
 use crate::events::maintenance::MovesEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::repairs::KeptFolder;
 
 /// A file name has 255 bytes, so the name of a stray has at least this much of a longer topic name.
 const SHORTENED_TOPIC_BYTES_MIN: usize = 200;
@@ -111,21 +111,15 @@ fn repaired_topic(image: &Image, stray: &PartitionDir) -> Option<Uuid> {
 }
 
 fn remember(partitions: &Partitions, folder: KeptFolder) {
-    partitions
-        .view
-        .counts
-        .repairs
-        .lock()
-        .kept_folders
-        .push(folder);
+    partitions.repairs.lock().kept_folders.push(folder);
 }
 
 /// The kept folders in one log directory. Those that the operator has deleted are forgotten, and so are those of
 /// deleted topics, which become ordinary strays.
 pub(crate) fn existing_in(partitions: &Partitions, dir: DirIndex) -> Vec<KeptFolder> {
     let image = partitions.view.image();
-    let counts = &partitions.view.counts.repairs;
-    let known = counts.lock().kept_folders.clone();
+    let repairs = &partitions.repairs;
+    let known = repairs.lock().kept_folders.clone();
     let is_responsive = !partitions.dirs.get(dir).health.is_stalled();
     let is_deleted =
         |path: &Path| is_responsive && matches!(partitions.dirs.disk.stat(path), Ok(None));
@@ -134,7 +128,7 @@ pub(crate) fn existing_in(partitions: &Partitions, dir: DirIndex) -> Vec<KeptFol
     let (gone, existing): (Vec<_>, Vec<_>) = in_dir.partition(|folder| {
         image.topics.get(folder.id.topic_id).is_none() || is_deleted(&folder.path)
     });
-    counts
+    repairs
         .lock()
         .kept_folders
         .retain(|folder| !gone.contains(folder));

@@ -20,9 +20,9 @@ use milena_metadata::Partition as Assigned;
 use tracing::{error, info, warn};
 
 use crate::broker::Broker;
-use crate::counters::repairs::{RepairState, RepairStatus};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::repairs::{RepairState, RepairStatus};
 pub(crate) use describe::describe_repairs;
 use obstacles::{DiskCheck, Obstacle, check_cluster, has_inherited_loss, is_enabled};
 use steps::{Outcome, Repair};
@@ -71,7 +71,7 @@ impl Repairs {
 
     /// Continues the repair of an earlier process. The logs are open, and the kept folders are known.
     pub fn resume(&mut self, now: Instant) {
-        let folders = self.broker.view.counts.repairs.lock().kept_folders.clone();
+        let folders = self.broker.partitions.repairs.lock().kept_folders.clone();
         let mut replicas = folders
             .iter()
             .filter_map(|folder| self.broker.partitions.hosted_if_open(folder.id));
@@ -118,7 +118,7 @@ impl Repairs {
     fn publish_current(&mut self, now: Instant) {
         let current = self.current.as_ref();
         self.step_at = current.map_or(Instant::NEVER, |_| now + STEP_INTERVAL);
-        self.broker.view.counts.repairs.lock().current =
+        self.broker.partitions.repairs.lock().current =
             current.map(|repair| (repair.id, repair.status(now)));
     }
 
@@ -129,7 +129,7 @@ impl Repairs {
             Outcome::Continues(effect) => return effect,
             Outcome::Completed => {
                 info!("Repaired {}: the new copy is in sync.", repair.name);
-                self.broker.view.counts.repairs.lock().completed += 1;
+                self.broker.partitions.repairs.lock().completed += 1;
             }
             Outcome::Cancelled(cause) => {
                 info!("The repair of {} is cancelled: {cause}.", repair.name);
@@ -198,7 +198,7 @@ impl Repairs {
                 }
             }
         }
-        broker.view.counts.repairs.lock().blocked = blocked;
+        broker.partitions.repairs.lock().blocked = blocked;
     }
 
     fn check_may_begin(
@@ -232,8 +232,8 @@ impl Repairs {
             Obstacle::FailingDisk => RepairState::Abandoned,
             _ => RepairState::Waiting,
         };
-        let counts = &self.broker.view.counts.repairs;
-        let previous = counts.lock().blocked.get(&id).map(|status| status.state);
+        let repairs = &self.broker.partitions.repairs;
+        let previous = repairs.lock().blocked.get(&id).map(|status| status.state);
         match state {
             _ if previous == Some(state) => {}
             RepairState::Abandoned => error!("The repair of {name} is abandoned: {obstacle}."),

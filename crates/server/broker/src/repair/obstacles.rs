@@ -217,6 +217,6 @@ pub(super) fn has_inherited_loss(broker: &Broker, id: TopicIdPartition) -> bool 
         let findings = hosted.partition.reader().findings();
         matches!(&findings[..], [only] if only.kind == DamageKind::MissingStart)
     });
-    let repairs = broker.view.counts.repairs.lock();
+    let repairs = broker.partitions.repairs.lock();
     lacks_only_start && repairs.kept_folders.iter().any(|folder| folder.id == id)
 }

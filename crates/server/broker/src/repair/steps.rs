@@ -14,11 +14,11 @@ use tracing::warn;
 use super::RepairEffect;
 use super::obstacles::{Obstacle, check_cluster, is_withdrawn};
 use crate::broker::Broker;
-use crate::counters::repairs::{RepairState, RepairStatus};
 use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::repairs::{RepairState, RepairStatus};
 
 /// The metadata must allow the replacement for this long. Meanwhile the last fetch ends, and a withdrawal that another
 /// replica has sent at the same time becomes visible.

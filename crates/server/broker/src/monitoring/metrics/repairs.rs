@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::counters::repairs::RepairState::{Abandoned, Fetching, Waiting, Withdrawing};
+use crate::partitions::repairs::RepairState::{Abandoned, Fetching, Waiting, Withdrawing};
 
 static COMPLETED: Family = Family::without_bean(
     Kind::Counter,
@@ -17,7 +17,7 @@ static UNFINISHED: Family = Family::without_bean(
 );
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
-    let report = broker.view.counts.repairs.lock().clone();
+    let report = broker.partitions.repairs.lock().clone();
     sink.single(&COMPLETED, report.completed as f64);
     if sink.family(&UNFINISHED) {
         for state in [Waiting, Withdrawing, Fetching, Abandoned] {

@@ -1,4 +1,4 @@
-//! The state of this broker's repairs, which the metadata mailbox publishes for DescribeLogDirs and the metrics.
+//! The state of this broker's repairs, which the metadata mailbox shares with DescribeLogDirs and the metrics.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -70,9 +70,9 @@ impl RepairReport {
 }
 
 #[derive(Debug, Default)]
-pub struct RepairCounts(Mutex<RepairReport>);
+pub struct SharedRepairs(Mutex<RepairReport>);
 
-impl RepairCounts {
+impl SharedRepairs {
     pub(crate) fn lock(&self) -> MutexGuard<'_, RepairReport> {
         self.0.lock().expect("no panic while held")
     }
