@@ -16,7 +16,7 @@ use crate::restore::{
     restore_ok, row, value, wait_for_backup, with_backups, write,
 };
 use crate::schema_registry::{http, register, with_registry};
-use crate::transactional::now_ms;
+use crate::transactional::{fetch_request, now_ms};
 use crate::wire::Wire;
 
 const KEYS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/tiered/testdata");
@@ -68,6 +68,11 @@ fn lost_logs_stay_offline_without_the_bucket_and_then_continue_after_it() {
     write(&mut wire, "intact", 0..1);
     for topic in ["tiered", "table", "plain"] {
         let code = wire.produce(topic, record(0), -1).error_code;
+        assert_eq!(code, ErrorCode::NotLeaderOrFollower.code(), "{topic}");
+
+        // After OFFSET_OUT_OF_RANGE, a consumer would discard its position.
+        let request = fetch_request(&mut wire, topic, 30, 0);
+        let code = wire.call(&request, 17).responses[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::NotLeaderOrFollower.code(), "{topic}");
     }
 

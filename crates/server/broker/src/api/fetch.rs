@@ -14,6 +14,7 @@
 //! epochs. v11: rack. v12: truncation by epoch. v13: topic ids. v15: replica state. v16: leader endpoints. v18: the
 //! fetcher's high watermark.
 
+mod condition;
 mod follower;
 mod limited;
 mod nearby;
@@ -394,7 +395,7 @@ impl Fetch {
             let (id, permit) =
                 self.client
                     .authorize(&self.caller, &mut resolver, &requested.key)?;
-            let hosted = waiting.partitions.find_again(id, &requested.key.hosted)?;
+            let hosted = self.find_replica(&waiting.partitions, id, requested)?;
             let watcher = self.watcher(requested, Some(&hosted));
             waiting
                 .sessions

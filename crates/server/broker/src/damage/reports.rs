@@ -13,6 +13,7 @@ use crate::events::mailbox::Action;
 use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
+use crate::partitions::condition::Defect;
 use crate::partitions::hosted::Hosted;
 
 #[derive(Default)]
@@ -31,11 +32,12 @@ impl Reports {
         let name = &hosted.partition.name;
         let reader = hosted.partition.reader();
         let findings = reader.findings();
+        hosted.condition.update_findings(&reader);
 
         if findings.is_empty() {
             if self.logged.remove(&hosted.partition.id).is_some() {
                 info!("The replica of {name} on broker {node} has no damaged files any more.");
-                hosted.set_uncleanable(false);
+                hosted.condition.set(Defect::FailedCleaning, false);
             }
         } else if reader.needs_repair() {
             // One event covers all replicas of a poll.
@@ -47,13 +49,6 @@ impl Reports {
             }
             let logged = self.logged.entry(hosted.partition.id).or_default();
             for damage in findings {
-                // Compaction would write a segment in which other damage no longer shows.
-                if !matches!(
-                    damage.kind,
-                    DamageKind::MissingStart | DamageKind::LeaderEpoch
-                ) {
-                    hosted.set_uncleanable(true);
-                }
                 if logged.insert((damage.file.clone(), damage.kind)) {
                     error!(
                         "The replica of {name} on broker {node} is damaged: {damage}. See {MANUAL_PAGE}."

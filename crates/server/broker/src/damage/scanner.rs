@@ -32,6 +32,7 @@ use crate::events::maintenance::{HousekeepingTask, ScannerEvent};
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast};
 use crate::partitions::Partitions;
+use crate::partitions::condition::Defect;
 use crate::partitions::hosted::Hosted;
 
 const READ_BYTES: u32 = 256 << 10;
@@ -128,9 +129,12 @@ impl Scanner {
     }
 
     fn poll_logs(&mut self, now: Now, out: &mut Outbox) {
+        // After a move to this directory, only the condition remembers the findings of the previous log.
+        let needs_update =
+            |hosted: &Hosted| was_suspected(hosted) || hosted.condition.has(Defect::Finding);
         let suspected = self
             .partitions
-            .open_partitions_where(|hosted| hosted.dir() == self.dir && was_suspected(hosted));
+            .open_partitions_where(|hosted| hosted.dir() == self.dir && needs_update(hosted));
         self.suspects.poll(&suspected, now.mono);
 
         self.reports.retain(|logged| {
@@ -287,7 +291,7 @@ impl Scanner {
                     .add(rebuilt_indexes as u64);
                 // The cleaner may have stopped at a finding that this check has ended.
                 if rebuilt_indexes > 0 || had_findings && !has_findings(&hosted) {
-                    hosted.set_uncleanable(false);
+                    hosted.condition.set(Defect::FailedCleaning, false);
                 }
             }
             Some(Ok(CheckOutcome::Damaged)) => self.reports.update(&self.partitions, &hosted, out),

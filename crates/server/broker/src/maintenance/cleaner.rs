@@ -27,6 +27,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
+use crate::partitions::condition::{Activity, Defect};
 use crate::partitions::held_tombstones::Observation;
 use crate::partitions::hosted::Hosted;
 use claims::Claims;
@@ -173,7 +174,7 @@ impl Cleaner {
         let uncleanable = self
             .broker
             .partitions
-            .open_partitions_where(Hosted::is_uncleanable);
+            .open_partitions_where(|hosted| !hosted.may(Activity::Compact));
         counts.record_scan(now.mono, uncleanable.iter().map(|(_, hosted)| hosted.dir()));
         let dirtiest_percent = lock(&self.shared.dirtiest_percent).values().copied().max();
         counts.dirtiest_percent.set(dirtiest_percent.unwrap_or(0));
@@ -191,7 +192,7 @@ impl Cleaner {
                 lock(&self.shared.claims).contains(id) || hosted.future_replica().is_some();
             let dir = self.broker.partitions.dirs.get(hosted.dir());
             let is_unavailable = dir.is_offline() || dir.health.is_stalled();
-            if is_busy || is_unavailable || hosted.is_uncleanable() {
+            if is_busy || is_unavailable || !hosted.may(Activity::Compact) {
                 continue;
             }
             self.flush_closed_segments(id, &hosted, now, out);
@@ -479,7 +480,7 @@ impl Cleaner {
             CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
                 warn!(partition = %name, "the log will not be cleaned until it is repaired or reopened: {reason}");
-                hosted.set_uncleanable(true);
+                hosted.condition.set(Defect::FailedCleaning, true);
             }
         }
     }

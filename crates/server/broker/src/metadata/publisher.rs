@@ -285,8 +285,13 @@ impl Publisher {
         }
     }
 
-    /// A follower is fetched by a shard of its log directory.
+    /// A follower is fetched by a shard of its log directory. A move copies only batches, so a loss is marked again.
     fn on_replica_moved(&self, id: TopicIdPartition, out: &mut Outbox) {
+        let hosted = self.broker.partitions.hosted_if_open(id);
+        if let Some(hosted) = hosted.filter(|hosted| hosted.has_lost_records()) {
+            self.store_loss(hosted, out);
+        }
+
         let topics = &self.loader.image().topics;
         let change = topics.get(id.topic_id).map(|topic| PartitionDelta {
             topic_id: id.topic_id,

@@ -7,6 +7,7 @@ use milena_base::{Epoch, ErrorCode, TopicIdPartition};
 use milena_replica::{Lookup, LookupRequester, LookupResult, ReadFailure};
 
 use super::Partitions;
+use super::condition::Activity;
 use super::hosted::Hosted;
 
 /// Proof that a replica may act as the leader. Only [`Partitions::check_leader`] creates one. It borrows the replica, so
@@ -99,7 +100,10 @@ impl Partitions {
     /// Repeats the checks of [`Partitions::find_leader`] for a replica that was found earlier.
     pub(crate) fn check_leader<'a>(&self, hosted: &'a Hosted) -> Result<Leader<'a>, ErrorCode> {
         let epoch = hosted.partition.leader_view()?.leader_epoch;
-        if self.view.is_replaced(&hosted.partition) || self.view.status.is_leadership_in_doubt() {
+        if self.view.is_replaced(&hosted.partition)
+            || self.view.status.is_leadership_in_doubt()
+            || !hosted.may(Activity::Lead)
+        {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(Leader { hosted, epoch })

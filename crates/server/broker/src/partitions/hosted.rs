@@ -8,6 +8,7 @@ use milena_base::Offset;
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
+use super::condition::{Activity, Condition, Defect};
 use super::delayed_removal::DelayedOffset;
 use super::held_tombstones::HeldTombstones;
 use super::load_failure::LoadFailure;
@@ -25,8 +26,7 @@ pub struct Hosted {
     future_replica: ArcSwapOption<FutureReplica>,
     /// The cleaner checkpoint, below which the log is clean. −1 if there is none.
     cleaned_to: AtomicI64,
-    /// Whether a cleaning has failed on the content of the log, so that no other is started.
-    is_uncleanable: AtomicBool,
+    pub(crate) condition: Condition,
     held_tombstones: Mutex<HeldTombstones>,
     pub(crate) load_failure: ArcSwapOption<LoadFailure>,
     pub(super) removable_end: Mutex<DelayedOffset>,
@@ -36,8 +36,6 @@ pub struct Hosted {
     lag: AtomicI64,
     /// The broker whose replica was demoted and has not been in sync since. −1 if there is none.
     pub(super) demoted_replica: AtomicI32,
-    /// See `lost_records`.
-    pub(super) has_lost_records: AtomicBool,
     /// Whether the partition is no longer hosted here.
     is_removed: AtomicBool,
     /// Whether a follower's fetch has posted a check of the ISR that has not begun yet.
@@ -53,20 +51,23 @@ impl Hosted {
         cleaned_to: Option<Offset>,
         traffic: PartitionTraffic,
     ) -> Hosted {
+        let condition = Condition::default();
+        if partition.reader().was_suspected() {
+            condition.update_findings(&partition.reader());
+        }
         Hosted {
             partition,
             topic_rules: ArcSwap::from_pointee(rules),
             dir: AtomicUsize::new(dir.0),
             future_replica: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
-            is_uncleanable: AtomicBool::new(false),
+            condition,
             held_tombstones: Mutex::default(),
             load_failure: ArcSwapOption::empty(),
             removable_end: Mutex::default(),
             retention_changes: AtomicU64::new(0),
             lag: AtomicI64::new(-1),
             demoted_replica: AtomicI32::new(-1),
-            has_lost_records: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
             is_isr_check_posted: AtomicBool::new(false),
             traffic,
@@ -128,12 +129,14 @@ impl Hosted {
         self.cleaned_to.store(offset.0, Ordering::Release);
     }
 
-    pub(crate) fn is_uncleanable(&self) -> bool {
-        self.is_uncleanable.load(Ordering::Acquire)
+    /// Whether the replica's condition allows this. The caller checks the role.
+    pub(crate) fn may(&self, activity: Activity) -> bool {
+        self.condition
+            .allows(activity, || self.partition.role().is_leader)
     }
 
-    pub(crate) fn set_uncleanable(&self, is_uncleanable: bool) {
-        self.is_uncleanable.store(is_uncleanable, Ordering::Release);
+    pub(crate) fn has_lost_records(&self) -> bool {
+        self.condition.has(Defect::LostRecords)
     }
 
     pub(crate) fn held_tombstones(&self) -> MutexGuard<'_, HeldTombstones> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoints;
 mod closing;
+pub(crate) mod condition;
 mod delayed_removal;
 mod deleted_logs;
 pub(crate) mod dir_calls;
@@ -14,7 +15,7 @@ pub(crate) mod io_health;
 pub(crate) mod kept_tails;
 pub(crate) mod load_failure;
 mod log_starts;
-mod lost_records;
+pub(crate) mod marks;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod recovery_points;

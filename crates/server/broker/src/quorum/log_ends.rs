@@ -33,6 +33,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const FETCH_VERSION: i16 = 12;
 /// The replica id of Kafka's debugging tools. Any replica responds to it, up to the log end offset.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
+/// The offset of the fetches that search for an epoch. It is beyond every log, so they read no records.
+pub(crate) const EPOCH_PROBE_OFFSET: i64 = i64::MAX;
 
 /// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]
@@ -351,7 +353,7 @@ impl PendingQuery {
         let topics = group_by_topic(partitions, |queried| FetchPartition {
             partition: queried.id.partition,
             current_leader_epoch: queried.leader_epoch,
-            fetch_offset: i64::MAX,
+            fetch_offset: EPOCH_PROBE_OFFSET,
             last_fetched_epoch: self.searches[&queried.id].probe_epoch,
             ..FetchPartition::default()
         });

@@ -24,6 +24,7 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::ToControllerEvent;
+use crate::partitions::condition::Activity;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
@@ -86,7 +87,7 @@ impl Host for BackupHost {
         let partition = &hosted.partition;
         let leader_epoch = partition.leader_view().ok()?.leader_epoch;
         // A backup would replace the offsets that the log still has to be compared with.
-        if self.broker.view.counts.tiering.is_uncompared(id) {
+        if self.broker.view.counts.tiering.is_uncompared(id) || !hosted.may(Activity::Upload) {
             return None;
         }
         Some(LeaderPartition {

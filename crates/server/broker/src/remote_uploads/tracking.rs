@@ -19,6 +19,7 @@ use super::RemoteLogManager;
 use super::options::Backoff;
 use crate::counters::tiering::{TierStats, TieringActivity};
 use crate::events::reply::Outbox;
+use crate::partitions::condition::Activity;
 use crate::partitions::expiry::describe_newest;
 use crate::partitions::hosted::Hosted;
 
@@ -366,18 +367,15 @@ impl RemoteLogManager {
         }
     }
 
-    /// The partition's replica, if this broker still leads it in this epoch.
+    /// The partition's replica, if this broker still leads it in this epoch and may upload it.
     pub(super) fn hosted_as_leader(
         &self,
         id: TopicIdPartition,
         epoch: Epoch,
     ) -> Option<Arc<Hosted>> {
         let hosted = self.hosted(id)?;
-        hosted
-            .partition
-            .leader_for(epoch.0)
-            .is_ok()
-            .then_some(hosted)
+        let is_leader = hosted.partition.leader_for(epoch.0).is_ok();
+        (is_leader && hosted.may(Activity::Upload)).then_some(hosted)
     }
 
     /// Sets the highest remote offset of a tiered replica. For a leader, also updates the log start and the metrics,

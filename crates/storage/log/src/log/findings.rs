@@ -48,7 +48,7 @@ pub(super) enum FileState {
 }
 
 impl LogReader {
-    /// False if the log has had no finding, suspect segment or fall of its epochs since it was opened. This takes no lock.
+    /// False if the log has had no finding, suspect segment or epoch fall since it was opened. This takes no lock.
     pub fn was_suspected(&self) -> bool {
         self.shared.env.was_suspected.load(Ordering::Acquire)
     }
@@ -95,17 +95,18 @@ impl LogReader {
 
     /// Whether the log has confirmed damage that only a copy from another replica removes.
     pub fn needs_repair(&self) -> bool {
-        let is_damaged = |segment: &Segment| {
-            let status = segment.condition().status;
-            status == Status::Damaged && !self.entries_of(segment).is_empty()
-        };
-        self.missing_start().is_some()
-            || self
-                .shared
-                .segments
-                .load()
-                .iter()
-                .any(|segment| is_damaged(segment))
+        !self.confirmed_damage().is_empty()
+    }
+
+    /// The kinds of the findings that need no further check.
+    pub fn confirmed_damage(&self) -> Vec<DamageKind> {
+        let segments = self.shared.segments.load();
+        let damaged = segments
+            .iter()
+            .filter(|segment| segment.condition().status == Status::Damaged);
+        let entries = damaged.flat_map(|segment| self.entries_of(segment));
+        let start = self.missing_start().map(|missing| missing.kind);
+        entries.map(|entry| entry.kind).chain(start).collect()
     }
 
     /// Writes or removes the file of the findings, if they have changed. This waits for the disk.

@@ -89,7 +89,7 @@ impl Fetch {
         let partitions = &waiting.partitions;
         let parameters = &requested.parameters;
         let offset = Offset(parameters.offset);
-        let hosted = partitions.find_again(id, &requested.key.hosted).ok()?;
+        let hosted = self.find_replica(partitions, id, requested).ok()?;
 
         // A redirect, or a high watermark that a follower's consumers wait for, completes a fetch without records.
         let watcher = self.watcher(requested, Some(&hosted));

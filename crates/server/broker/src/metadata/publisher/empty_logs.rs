@@ -8,30 +8,24 @@
 //! With backups, a replica that is elected uncleanly or after a crash may have lost the end of its log. It waits too, but
 //! only briefly (`remote_uploads/shorter_logs.rs`).
 
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Epoch, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted};
 use milena_config::{TopicSettings, keys};
-use milena_disk::OpenMode;
 use milena_log::Log;
 use milena_metadata::Image;
 use milena_replica::Assignment;
-use tracing::warn;
 
 use super::Publisher;
 use crate::broker::Broker;
 use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::events::tiering::{EmptyLeader, TieringEvent};
+use crate::partitions::condition::Defect;
 use crate::partitions::dir_calls::DirCaller;
-use crate::partitions::dirs::Dirs;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::marks::Mark;
 use crate::view::topics;
-
-/// The name of that file. Writing `partition.metadata` makes it durable, and until then the log is new anyway.
-const MARKER_FILE: &str = "end-offset-unknown";
 
 /// A log that was empty, and at offset 0, when it was opened, or that may have lost its end.
 #[derive(Default)]
@@ -40,14 +34,12 @@ pub(super) struct EmptyLog {
     is_shorter: bool,
     is_new: bool,
     has_marker: bool,
-    /// Whether the mailbox of tiered storage may be changing the log.
-    is_waiting: bool,
     is_resumed: bool,
 }
 
-/// Whether a partition's directory has that file, or may have it.
-pub(super) fn has_marker(dirs: &Dirs, dir: &Path) -> bool {
-    !matches!(dirs.disk.stat(&dir.join(MARKER_FILE)), Ok(None))
+/// Whether the mailbox of tiered storage may be changing the log.
+fn is_waiting(hosted: &Hosted) -> bool {
+    hosted.condition.has(Defect::UnknownEnd)
 }
 
 fn is_store_used(broker: &Broker, image: &Image) -> bool {
@@ -76,30 +68,24 @@ impl Publisher {
         let is_known = || {
             dirs.had_clean_shutdown()
                 && dirs.contains_partition(dir, name)
-                && !has_marker(dirs, &dirs.get(dir).log_dir.partition_path(name))
+                && !Mark::EndOffsetUnknown
+                    .is_in(&*dirs.disk, &dirs.get(dir).log_dir.partition_path(name))
         };
         self.broker.remote.storage.is_none()
             || !settings.remote_storage_enable && (!self.has_backups() || is_known())
     }
 
-    /// Creates or removes the file. A failure is not fatal, because this process has the state in memory.
-    fn set_marker(&self, hosted: &Hosted, exists: bool, out: &mut Outbox) {
-        let dirs = &self.broker.partitions.dirs;
-        let name = &hosted.partition.name;
-        let dir = dirs.get(hosted.dir()).log_dir.partition_path(name);
+    fn set_marker(&self, hosted: &Arc<Hosted>, exists: bool, out: &mut Outbox) {
+        let replica = hosted.clone();
         let update = move |broker: &Broker, _: &mut Outbox| {
-            let disk = &broker.partitions.dirs.disk;
-            let path = dir.join(MARKER_FILE);
-            let result = if exists {
-                disk.open(&path, OpenMode::Create).map(drop)
+            if exists {
+                broker
+                    .partitions
+                    .write_mark(&replica, Mark::EndOffsetUnknown);
             } else {
-                disk.remove_file(&path)
-            };
-            if let Some(error) = result
-                .err()
-                .filter(|it| it.kind() != io::ErrorKind::NotFound)
-            {
-                warn!("Cannot update {}: {error}", path.display());
+                broker
+                    .partitions
+                    .remove_mark(&replica, Mark::EndOffsetUnknown);
             }
         };
         self.call(DirCaller::Metadata, &[hosted.dir()], out, update);
@@ -138,16 +124,15 @@ impl Publisher {
         let partition = &hosted.partition;
         let is_elected = assignment.leader == self.node_id()
             && assignment.leader_epoch > partition.role().leader_epoch;
-        let is_empty = self
-            .empty_logs
-            .get(&partition.id)
-            .is_some_and(|log| log.is_waiting || partition.reader().log_end() == Offset::ZERO);
+        let is_empty = self.empty_logs.contains_key(&partition.id)
+            && (is_waiting(hosted) || partition.reader().log_end() == Offset::ZERO);
         if is_elected && assignment.recovering && !is_empty {
             self.note_shorter_log(partition.id, &partition.name.topic);
         }
     }
 
-    fn forget_empty_log(&mut self, hosted: &Hosted, out: &mut Outbox) {
+    fn forget_empty_log(&mut self, hosted: &Arc<Hosted>, out: &mut Outbox) {
+        hosted.condition.set(Defect::UnknownEnd, false);
         let log = self.empty_logs.remove(&hosted.partition.id);
         if log.is_some_and(|log| log.has_marker) {
             self.set_marker(hosted, false, out);
@@ -174,7 +159,7 @@ impl Publisher {
             let has_lost_nothing = has_records && !log.is_shorter
                 || assignment.leader_epoch == Epoch::ZERO
                 || !is_store_used(&self.broker, image);
-            log.is_resumed || !log.is_waiting && has_lost_nothing
+            log.is_resumed || !is_waiting(hosted) && has_lost_nothing
         } else {
             assignment.leader != BrokerId::NONE && assignment.isr.contains(&node)
         };
@@ -182,7 +167,9 @@ impl Publisher {
             self.forget_empty_log(hosted, out);
             return false;
         }
-        log.is_waiting = assignment.leader == node;
+        hosted
+            .condition
+            .set(Defect::UnknownEnd, assignment.leader == node);
         log.is_resumed = false;
         let is_new_log = log.is_new;
         let event = if log.is_shorter {
@@ -218,8 +205,9 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         // If another broker was elected meanwhile, the log is in doubt again.
-        if let Some(log) = self.empty_logs.get_mut(&id).filter(|log| log.is_waiting)
+        if let Some(log) = self.empty_logs.get_mut(&id)
             && let Some(hosted) = self.broker.partitions.hosted_if_open(id)
+            && is_waiting(&hosted)
             && hosted.partition.role().leader_epoch == epoch
         {
             log.is_resumed = true;

@@ -11,7 +11,7 @@
 //! - The log ends below the high watermark of a clean shutdown.
 //! - The log is empty, and the replica has withdrawn for a repair. This also marks the new log of a running broker.
 //!
-//! Such a replica is marked (`partitions/lost_records.rs`). If the controller still considers it complete, the broker
+//! Such a replica is marked (`partitions/marks.rs`). If the controller still considers it complete, the broker
 //! also registers again before it is unfenced, this time without a clean shutdown. Apache Kafka's controller
 //! understands that too, but it applies to all replicas of the broker.
 //!
@@ -29,9 +29,11 @@ use super::Publisher;
 use crate::broker::Broker;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
+use crate::partitions::condition::Defect;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::dirs::{Dir, Dirs};
 use crate::partitions::hosted::Hosted;
+use crate::partitions::marks::Mark;
 
 /// The maximum number of partitions that a warning names.
 const LOGGED_PARTITIONS_MAX: usize = 10;
@@ -167,6 +169,7 @@ impl Publisher {
         &mut self,
         hosted: &Arc<Hosted>,
         assigned: &Assigned,
+        was_marked: bool,
         out: &mut Outbox,
     ) {
         let id = hosted.partition.id;
@@ -175,17 +178,23 @@ impl Publisher {
             self.note_loss(id, &hosted.partition.name, assigned, Loss::Repair);
         }
 
-        if self.losses.unmarked.remove(&id) {
-            let lost = hosted.clone();
-            let mark =
-                move |broker: &Broker, _: &mut Outbox| broker.partitions.mark_records_lost(&lost);
-            self.call(DirCaller::Metadata, &[hosted.dir()], out, mark);
-        } else if !self.published_once {
-            self.broker.partitions.load_records_lost(hosted);
-            if hosted.has_lost_records() {
-                self.note_loss(id, &hosted.partition.name, assigned, Loss::Marked);
-            }
+        let is_new_loss = self.losses.unmarked.remove(&id);
+        hosted
+            .condition
+            .set(Defect::LostRecords, is_new_loss || was_marked);
+        if is_new_loss {
+            self.store_loss(hosted.clone(), out);
+        } else if was_marked {
+            self.note_loss(id, &hosted.partition.name, assigned, Loss::Marked);
         }
+    }
+
+    pub(super) fn store_loss(&self, hosted: Arc<Hosted>, out: &mut Outbox) {
+        let dir = hosted.dir();
+        let write = move |broker: &Broker, _: &mut Outbox| {
+            broker.partitions.write_mark(&hosted, Mark::RecordsLost)
+        };
+        self.call(DirCaller::Metadata, &[dir], out, write);
     }
 
     /// Reports the losses to the operator and to the controller. This must happen before the broker is unfenced.

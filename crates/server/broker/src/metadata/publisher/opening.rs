@@ -9,7 +9,6 @@ use milena_log::{AppendError, Fault, LogOptions};
 use milena_metadata::{Image, Partition as Assigned};
 
 use super::Publisher;
-use super::empty_logs::has_marker;
 use super::losses::Loss;
 use super::preload::OpenResult;
 use crate::broker::Broker;
@@ -20,13 +19,15 @@ use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::{DirCall, DirCaller};
 use crate::partitions::dirs::Dirs;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::marks::Mark;
 
 pub(super) struct OpenedLog {
     result: OpenResult,
     /// The leftovers of another topic with the same name, which were set aside.
     stray_dir: Option<StrayDir>,
-    /// See `empty_logs`.
-    has_marker: bool,
+    /// The marks that an earlier process has left.
+    is_end_unknown: bool,
+    has_lost_records: bool,
 }
 
 struct StrayDir {
@@ -74,12 +75,12 @@ impl Publisher {
         if log.log.needs_topic_id_write() {
             report_new_log(id, out);
         }
-        self.note_if_empty(id, &log.log, opened.has_marker);
+        self.note_if_empty(id, &log.log, opened.is_end_unknown);
 
         let committed = log.high_watermark;
         let hosted = Arc::new(partitions.new_hosted(id, name, dir, log, &settings));
         self.check_log_end(&hosted, assigned, committed);
-        self.mark_if_lost(&hosted, assigned, out);
+        self.mark_if_lost(&hosted, assigned, opened.has_lost_records, out);
 
         partitions.add_hosted(id, hosted.clone());
         if let Some(size) = self.partitions_per_dir.get_mut(dir.0) {
@@ -201,14 +202,16 @@ impl Publisher {
             let mut stray_dir = None;
             let _io_guard = is_new.then(|| dirs.get(dir).health.begin_io());
             let result = opening.run(dirs, preloaded.map(|it| *it.1), &mut stray_dir);
-            let has_marker = broker.remote.storage.is_some()
-                && result
+            let has_mark = |mark: Mark| {
+                result
                     .as_ref()
-                    .is_ok_and(|it| has_marker(dirs, &it.log.dir()));
+                    .is_ok_and(|it| mark.is_in(&*dirs.disk, &it.log.dir()))
+            };
             OpenedLog {
+                is_end_unknown: broker.remote.storage.is_some() && has_mark(Mark::EndOffsetUnknown),
+                has_lost_records: has_mark(Mark::RecordsLost),
                 result,
                 stray_dir,
-                has_marker,
             }
         };
         match self.call(DirCaller::Metadata, &[dir], out, open) {

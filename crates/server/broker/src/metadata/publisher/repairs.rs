@@ -9,6 +9,7 @@ use super::Publisher;
 use crate::broker::Broker;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
+use crate::partitions::condition::Defect;
 use crate::partitions::dir_calls::{DirCall, DirCaller};
 use crate::partitions::hosted::Hosted;
 use crate::repair::{RepairEffect, kept_folders};
@@ -49,6 +50,13 @@ impl Publisher {
     pub(super) fn is_withdrawn(&self, id: TopicIdPartition, assigned: &Assigned) -> bool {
         assigned.directory(self.node_id()) == Some(Uuid::DIRECTORY_LOST)
             || self.broker.partitions.is_withdrawn(id)
+    }
+
+    /// Only the metadata counts here. Until the controller has acted, the leader redirects consumers to this replica.
+    pub(super) fn note_withdrawal(&self, hosted: &Hosted, assigned: &Assigned) {
+        if assigned.directory(self.node_id()) == Some(Uuid::DIRECTORY_LOST) {
+            hosted.condition.set(Defect::Withdrawn, true);
+        }
     }
 
     /// Lets a follower join the ISR as soon as its withdrawal ends. In an idle partition, no fetch would cause that.

@@ -80,6 +80,7 @@ impl Publisher {
         if partitions.dirs.get(hosted.dir()).is_offline() {
             return; // offline until the next restart
         }
+        self.note_withdrawal(&hosted, assigned);
         let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
         if self.published_once && partitions.is_unresponsive(DirCaller::Metadata, hosted.dir()) {
             return self.retries.defer_election(id, is_new_epoch, now);
@@ -95,7 +96,7 @@ impl Publisher {
         let apply = move |broker: &Broker, out: &mut Outbox| {
             let _io_guard = broker.partitions.begin_io(&hosted);
             if is_in_sync {
-                broker.partitions.clear_records_lost(&hosted);
+                broker.partitions.on_replica_in_sync(&hosted);
             }
             if assignment.leader != broker.view.node() {
                 follow(&hosted.partition, &assignment, should_truncate, now);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Epoch, Offset, Prng, Timestamp, Uuid};
+use milena_base::{BrokerId, Epoch, ErrorCode, Offset, Prng, Timestamp, Uuid};
 use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::Partition;
@@ -209,6 +209,26 @@ impl Cluster {
             ..Default::default()
         };
         self.request(BROKER_LISTENER, 11, &request);
+    }
+
+    /// The error of a consumer's fetch without a current leader epoch.
+    pub fn fetch_error(&mut self, fetch_offset: i64, last_fetched_epoch: i32) -> ErrorCode {
+        let partition = FetchPartition {
+            fetch_offset,
+            last_fetched_epoch,
+            partition_max_bytes: 1,
+            ..Default::default()
+        };
+        let request = FetchRequest {
+            topics: vec![FetchTopic {
+                topic: self.topic.into(),
+                partitions: vec![partition],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let response = self.request(BROKER_LISTENER, 12, &request);
+        ErrorCode::from_code(response.responses[0].partitions[0].error_code).unwrap()
     }
 
     /// Lets the node fetch, and checks that it then has a sound copy.

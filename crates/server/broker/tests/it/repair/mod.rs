@@ -1,6 +1,7 @@
 //! Tests the repair of damaged replicas. The simulator's scene `damage` adds real peers, clients and other kinds of topics.
 
 pub mod cluster;
+mod condition;
 
 use std::io::ErrorKind;
 use std::path::Path;

@@ -1,0 +1,226 @@
+//! Decides what a replica may do while it may lack records.
+//!
+//! The publisher, the scanner and the cleaner each find their own kinds of [`Defect`], and only record them in the
+//! replica's [`Condition`]. Code that is about to use a replica names its [`Activity`], and this table decides. An
+//! activity needs the consent of all rows that apply, and an empty cell consents. The role is checked separately.
+//!
+//! | Defect | Lead | Be preferred | Serve consumers | Serve followers | Compact | Upload | Be a repair's source |
+//! |---|---|---|---|---|---|---|---|
+//! | `UnknownEnd` | no | | no | no | | no | no |
+//! | `Withdrawn` | | | as the leader | | | | no |
+//! | `LostRecords` | | | as the leader | | | | no |
+//! | `DamagedRecords` | | no | | | no | | no |
+//! | `MissingStart` | | no | | | | | no |
+//! | `DamagedIndex` | | | | | no | | no |
+//! | `Finding` | | | | | | | no |
+//! | `FailedCleaning` | | | | | no | | |
+//!
+//! - An incomplete follower would return OFFSET_OUT_OF_RANGE for committed offsets, and consumers would discard their
+//!   positions. If the controller elects it nevertheless, its log defines the partition.
+//! - Damage stops neither reads nor uploads, because those fail only at the affected offsets.
+//! - Compaction would write a segment in which the damage no longer shows.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use milena_log::{DamageKind, LogReader};
+
+/// A row of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    /// It is elected, and waits until remote storage shows where its log continues.
+    UnknownEnd,
+    /// It has left the ISR for a repair, and has not been in sync since.
+    Withdrawn,
+    /// It lacks records that it once had, and has not been in sync since.
+    LostRecords,
+    /// A check has confirmed that batches are invalid or missing.
+    DamagedRecords,
+    /// It has lost its first segments.
+    MissingStart,
+    /// A check has confirmed damage in an index, and cannot rebuild it.
+    DamagedIndex,
+    /// It has a finding of any kind, even an unconfirmed one.
+    Finding,
+    /// A cleaning has failed on the content of its log.
+    FailedCleaning,
+}
+
+/// A column of the table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Activity {
+    Lead,
+    /// Be elected although another replica is just as eligible.
+    BePreferred,
+    ServeConsumers,
+    ServeFollowers,
+    Compact,
+    /// Write segments or backups to remote storage.
+    Upload,
+    BeRepairSource,
+}
+
+impl Activity {
+    fn forbidding_defects(self, is_leader: bool) -> &'static [Defect] {
+        use Defect as D;
+        match self {
+            Activity::Lead | Activity::ServeFollowers | Activity::Upload => &[D::UnknownEnd],
+            Activity::BePreferred => &[D::DamagedRecords, D::MissingStart],
+            Activity::ServeConsumers if is_leader => &[D::UnknownEnd],
+            Activity::ServeConsumers => &[D::UnknownEnd, D::Withdrawn, D::LostRecords],
+            Activity::Compact => &[D::DamagedRecords, D::DamagedIndex, D::FailedCleaning],
+            Activity::BeRepairSource => &[
+                D::UnknownEnd,
+                D::Withdrawn,
+                D::LostRecords,
+                D::DamagedRecords,
+                D::MissingStart,
+                D::DamagedIndex,
+                D::Finding,
+            ],
+        }
+    }
+}
+
+impl Defect {
+    fn of_confirmed(kind: DamageKind) -> Defect {
+        use DamageKind as K;
+        match kind {
+            K::MissingStart => Defect::MissingStart,
+            K::MissingRecords
+            | K::MissingFile
+            | K::Unreadable
+            | K::PartialBatch
+            | K::InvalidHeader
+            | K::Checksum
+            | K::OffsetOrder => Defect::DamagedRecords,
+            K::OffsetIndex | K::TimeIndex | K::TxnIndex => Defect::DamagedIndex,
+            K::LeaderEpoch => Defect::Finding,
+        }
+    }
+
+    fn bit(self) -> u8 {
+        1 << self as u8
+    }
+}
+
+/// The defects of one replica. Every fetch reads them, so they share one atomic value.
+#[derive(Debug, Default)]
+pub(crate) struct Condition(AtomicU8);
+
+impl Condition {
+    pub fn has(&self, defect: Defect) -> bool {
+        self.0.load(Ordering::Acquire) & defect.bit() != 0
+    }
+
+    pub fn set(&self, defect: Defect, is_present: bool) {
+        if is_present {
+            self.0.fetch_or(defect.bit(), Ordering::AcqRel);
+        } else {
+            self.0.fetch_and(!defect.bit(), Ordering::AcqRel);
+        }
+    }
+
+    /// Derives the defects that follow from the findings of the replica's log.
+    pub fn update_findings(&self, log: &LogReader) {
+        let confirmed =
+            Vec::from_iter(log.confirmed_damage().into_iter().map(Defect::of_confirmed));
+        for defect in [
+            Defect::DamagedRecords,
+            Defect::MissingStart,
+            Defect::DamagedIndex,
+        ] {
+            self.set(defect, confirmed.contains(&defect));
+        }
+        self.set(
+            Defect::Finding,
+            !confirmed.is_empty() || !log.findings().is_empty(),
+        );
+    }
+
+    /// `is_leader` is called only if the replica has a defect.
+    pub(super) fn allows(&self, activity: Activity, is_leader: impl FnOnce() -> bool) -> bool {
+        let bits = self.0.load(Ordering::Acquire);
+        let is_absent = |defect: &Defect| bits & defect.bit() == 0;
+        bits == 0
+            || activity
+                .forbidding_defects(is_leader())
+                .iter()
+                .all(is_absent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEFECTS: [Defect; 8] = [
+        Defect::UnknownEnd,
+        Defect::Withdrawn,
+        Defect::LostRecords,
+        Defect::DamagedRecords,
+        Defect::MissingStart,
+        Defect::DamagedIndex,
+        Defect::Finding,
+        Defect::FailedCleaning,
+    ];
+    const ACTIVITIES: [Activity; 7] = [
+        Activity::Lead,
+        Activity::BePreferred,
+        Activity::ServeConsumers,
+        Activity::ServeFollowers,
+        Activity::Compact,
+        Activity::Upload,
+        Activity::BeRepairSource,
+    ];
+
+    /// The cells of a defect's first row in a text.
+    fn row_in(text: &str, defect: Defect) -> Vec<&str> {
+        let name = format!("| `{defect:?}` |");
+        let (_, cells) = text
+            .lines()
+            .find_map(|line| line.split_once(&name))
+            .unwrap();
+        cells.split_terminator('|').map(str::trim).collect()
+    }
+
+    fn consents(cell: &str, is_leader: bool) -> bool {
+        match cell {
+            "" => true,
+            "no" => false,
+            "as the leader" => is_leader,
+            other => panic!("unknown cell: {other}"),
+        }
+    }
+
+    #[test]
+    fn all_combinations_of_defects_follow_the_documented_table() {
+        let manual = include_str!("../../../../../docs/internals/health.md");
+        let table = DEFECTS.map(|defect| row_in(manual, defect));
+        assert_eq!(
+            table,
+            DEFECTS.map(|defect| row_in(include_str!("condition.rs"), defect))
+        );
+
+        // One value passes through all combinations, so each defect is also removed again.
+        let condition = Condition::default();
+        for combination in 0..1u32 << DEFECTS.len() {
+            let rows =
+                Vec::from_iter((0..DEFECTS.len()).filter(|row| combination & (1 << row) != 0));
+            for (row, defect) in DEFECTS.into_iter().enumerate() {
+                condition.set(defect, rows.contains(&row));
+            }
+            for (column, activity) in ACTIVITIES.into_iter().enumerate() {
+                for is_leader in [false, true] {
+                    let expected = rows
+                        .iter()
+                        .all(|row| consents(table[*row][column], is_leader));
+                    let is_allowed = condition.allows(activity, || is_leader);
+                    assert_eq!(
+                        is_allowed, expected,
+                        "{activity:?}, rows {rows:?}, leader: {is_leader}"
+                    );
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! What a replica does while it is damaged, withdrawn or incomplete.
+
+use std::io::ErrorKind;
+
+use milena_base::ErrorCode;
+use milena_disk::{Op, SimDisk};
+use milena_protocol::AlterReplicaLogDirsRequest;
+use milena_protocol::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+
+use super::cluster::{Cluster, ONE_DIR, RECORDS, TOPIC, TWO_DIRS};
+use super::{AS_FOLLOWER, AS_LEADER, is_assignment_of_node};
+use crate::keys::BROKER_LISTENER;
+
+/// Any other error would make the consumer discard its position, or fail.
+fn serves_consumers(cluster: &mut Cluster) -> bool {
+    match cluster.fetch_error(RECORDS, -1) {
+        ErrorCode::None => true,
+        ErrorCode::NotLeaderOrFollower => false,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn consumers_are_sent_to_the_leader_from_the_withdrawal_until_the_copy_is_in_sync() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_LEADER);
+    assert!(serves_consumers(&mut cluster));
+    for state in ["withdrawing", "fetching"] {
+        cluster.advance_to(state);
+        cluster.node.advance_ms(100);
+        assert!(!serves_consumers(&mut cluster), "{state}");
+    }
+    cluster.copy_records();
+    assert!(!serves_consumers(&mut cluster));
+
+    let mut cluster = cluster.restart(SimDisk::kill);
+    assert!(!serves_consumers(&mut cluster));
+    assert_eq!(
+        cluster.fetch_error(i64::MAX, 0),
+        ErrorCode::None,
+        "a controller can compare the log"
+    );
+    cluster.finish();
+    assert!(serves_consumers(&mut cluster));
+}
+
+#[test]
+fn other_followers_serve_consumers() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
+    cluster.node.holds = is_assignment_of_node;
+    cluster.advance_to("withdrawing");
+    for isr in [&[2, 3][..], &[1, 2, 3]] {
+        cluster.set_isr(isr);
+        assert!(serves_consumers(&mut cluster), "{isr:?}");
+    }
+}
+
+#[test]
+fn a_mark_that_cannot_be_examined_counts_as_present() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
+    cluster.advance_to("fetching");
+    cluster.copy_records();
+    let mut cluster = cluster.restart(|disk| {
+        disk.kill();
+        disk.fail(Op::Stat, "t-0/records-lost", ErrorKind::Other, u32::MAX);
+    });
+    assert!(!serves_consumers(&mut cluster));
+}
+
+#[test]
+fn the_mark_follows_a_replica_to_another_log_directory() {
+    let mut cluster = Cluster::damaged(TWO_DIRS, AS_FOLLOWER);
+    cluster.advance_to("fetching");
+    cluster.copy_records();
+    let target = if cluster.folder().starts_with("/one") {
+        "/two"
+    } else {
+        "/one"
+    };
+    let topic = AlterReplicaLogDirTopic {
+        name: TOPIC.into(),
+        partitions: vec![0],
+    };
+    let dirs = vec![AlterReplicaLogDir {
+        path: target.into(),
+        topics: vec![topic],
+    }];
+    cluster.request(BROKER_LISTENER, 2, &AlterReplicaLogDirsRequest { dirs });
+
+    cluster.wait_until(|cluster| cluster.folder().starts_with(target));
+    assert!(cluster.is_marked());
+}
