@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
+use milena_health::Soundness;
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
@@ -53,6 +54,7 @@ impl Controller {
         let image = &self.state.image;
         let env = ChangeEnv {
             can_lead: &can_lead,
+            soundness: &|replica| self.reports.soundness(replica, key),
             default_directory: &|broker| self.state.default_directory(broker),
             version: image.metadata_version(),
             elr_enabled: image.features.elr_enabled(),
@@ -178,17 +180,11 @@ impl Controller {
         let partition = self.state.partition(key);
         let partition = partition
             .ok_or_else(|| unknown(format!("No such partition as {topic}-{partition_id}")))?;
-        let (done, failed) = match election {
-            ElectionKind::Unclean => (
-                partition.has_leader(),
-                ErrorCode::EligibleLeadersNotAvailable,
-            ),
-            _ => (
-                partition.has_preferred_leader(),
-                ErrorCode::PreferredLeaderNotAvailable,
-            ),
+        let is_done = match election {
+            ElectionKind::Unclean => partition.has_leader(),
+            _ => partition.has_preferred_leader() && !self.is_damaged(key, partition.leader),
         };
-        if done {
+        if is_done {
             return Err(with_default_text(ErrorCode::ElectionNotNeeded));
         }
         let change = self.change(key, partition, |change| {
@@ -197,13 +193,49 @@ impl Controller {
                 change.longest = self.longest_live_log(key, partition);
             }
         });
-        change.ok_or_else(|| with_default_text(failed))
+        change.ok_or_else(|| self.election_error(key, partition, election))
     }
 
-    /// Elects preferred replicas again. Returns `true` if there may be more to do.
+    /// The error for a requested election that changes nothing.
+    fn election_error(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+        election: ElectionKind,
+    ) -> ApiError {
+        let preferred = partition.replicas.first();
+        if election == ElectionKind::Unclean {
+            with_default_text(ErrorCode::EligibleLeadersNotAvailable)
+        } else if partition.has_preferred_leader() {
+            with_default_text(ErrorCode::ElectionNotNeeded)
+        } else if preferred.is_some_and(|replica| self.is_damaged(key, *replica)) {
+            let text = "The preferred replica has damaged records.";
+            ApiError::new(ErrorCode::PreferredLeaderNotAvailable, text)
+        } else {
+            with_default_text(ErrorCode::PreferredLeaderNotAvailable)
+        }
+    }
+
+    fn is_damaged(&self, key: TopicIdPartition, replica: BrokerId) -> bool {
+        self.reports.soundness(replica, key) == Soundness::Damaged
+    }
+
+    /// The partitions that their preferred replica leads although it is damaged.
+    fn with_damaged_preferred_leader(&self) -> impl Iterator<Item = TopicIdPartition> {
+        let brokers = self.reports.brokers_with_damage();
+        let led = brokers.flat_map(|broker| self.state.index.with_leader(broker));
+        led.filter(|key| {
+            let partition = self.state.partition(*key);
+            partition
+                .is_some_and(|it| it.has_preferred_leader() && self.is_damaged(*key, it.leader))
+        })
+    }
+
+    /// Elects preferred replicas again, and replaces damaged leaders. Returns `true` if there may be more to do.
     pub(crate) fn balance_leaders(&self) -> (RecordList, bool) {
         let mut records = RecordList::default();
-        for key in self.state.index.imbalanced() {
+        let damaged = self.with_damaged_preferred_leader();
+        for key in damaged.chain(self.state.index.imbalanced()) {
             if records.len() >= ELECTIONS_PER_TICK_MAX {
                 return (records, true);
             }

@@ -21,6 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, Plant, Uuid, planted, reached};
+use milena_health::Soundness;
 use milena_metadata::{
     LeaderRecoveryState, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, Partition,
 };
@@ -53,6 +54,7 @@ pub(crate) enum Handicap {
 pub(crate) struct ChangeEnv<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    pub soundness: &'a dyn Fn(BrokerId) -> Soundness,
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
     pub version: MetadataVersion,
     pub elr_enabled: bool,
@@ -254,7 +256,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// Among equals, this is the preferred replica if the election asks for it, and otherwise the current leader.
+    /// The handicaps decide first, and then damage. Among equals, this is the preferred replica if the election asks for
+    /// it, and otherwise the current leader.
     fn best_in_sync(&self) -> Option<BrokerId> {
         let current = self.partition.leader;
         let handicap = |replica: &BrokerId| {
@@ -267,7 +270,22 @@ impl<'a> PartitionChangeBuilder<'a> {
         let in_order = in_order.chain(self.replicas.iter().copied());
         in_order
             .filter(|r| self.is_in_sync(*r))
-            .min_by_key(handicap)
+            .min_by_key(|replica| (handicap(replica), self.soundness(*replica)))
+    }
+
+    /// How a replica's damage counts in this election.
+    ///
+    /// Each change of the leader can lose records with `acks=1`, so only a preferred election replaces a leader for its
+    /// damage. That also needs the successor's report, or each new controller would return the leadership to a damaged
+    /// replica. If the leader has to change anyway, a missing report delays nothing.
+    fn soundness(&self, replica: BrokerId) -> Soundness {
+        let is_leader = replica == self.partition.leader;
+        let is_preferred_election = self.election == ElectionKind::Preferred;
+        match (self.env.soundness)(replica) {
+            Soundness::Damaged if is_preferred_election || !is_leader => Soundness::Damaged,
+            Soundness::Unreported if is_preferred_election && !is_leader => Soundness::Unreported,
+            _ => Soundness::Sound,
+        }
     }
 
     fn is_in_sync(&self, replica: BrokerId) -> bool {
@@ -391,6 +409,7 @@ mod tests {
         let default_directory = |_| TOPIC;
         let env = ChangeEnv {
             can_lead: &can_lead,
+            soundness: &|_| Soundness::Sound,
             default_directory: &default_directory,
             version: MetadataVersion::LATEST_PRODUCTION,
             elr_enabled: true,

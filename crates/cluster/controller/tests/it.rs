@@ -10,6 +10,7 @@ mod it {
     pub mod restart;
     pub mod rollbacks;
     pub mod script;
+    pub mod sound_leaders;
     pub mod standby;
     pub mod topic_keys;
     pub mod transcripts;

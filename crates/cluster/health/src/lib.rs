@@ -36,7 +36,7 @@ pub use disk::DiskHistory;
 pub use pause::PauseDetector;
 pub use peer_wait::{PEER_WAIT_MAX, PeerWait, WaitChange};
 pub use peers::{Peers, Probe, ProbeKind};
-pub use reports::Reports;
+pub use reports::{DAMAGED_PARTITIONS_MAX, Reports, Soundness};
 pub use status::{Hang, Liveness, NodeFacts, NodeStatus, NotReady, ThreadFacts};
 pub use successors::{DISK_EVIDENCE_AGE_MAX, Successors};
 pub use thresholds::{HEALTH_WINDOW, is_suspicious};

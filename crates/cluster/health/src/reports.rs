@@ -7,12 +7,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{BrokerId, Instant};
+use milena_base::{BrokerId, Instant, TopicIdPartition};
 use milena_metadata::Image;
 use milena_protocol::BrokerHeartbeatRequest;
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
 
 use crate::thresholds::{is_slow, is_suspicious};
+
+/// The number of damaged replicas that a heartbeat lists. A full list may omit any other, so it stands for all.
+pub const DAMAGED_PARTITIONS_MAX: usize = 1000;
+
+/// What a controller knows about the records of a replica, from the best leader to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Soundness {
+    /// Its broker reports no damage. Apache Kafka's brokers never do.
+    Sound,
+    Damaged,
+    /// This controller has no heartbeat of its broker yet.
+    Unreported,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
@@ -22,6 +35,7 @@ pub(crate) struct Report {
     /// `None` for a broker that does not check its peers, such as an Apache Kafka broker.
     unreached: Option<Vec<i32>>,
     is_metadata_disk_full: bool,
+    damaged: BTreeSet<TopicIdPartition>,
     /// `None` for a broker that measures nothing.
     pub health: Option<Health>,
 }
@@ -95,12 +109,19 @@ pub struct Reports {
 impl Reports {
     pub fn on_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now: Instant) {
         let previous = self.get(BrokerId(request.broker_id));
+        let damaged = request
+            .damaged_partitions
+            .iter()
+            .take(DAMAGED_PARTITIONS_MAX);
         let report = Report {
             broker_epoch: request.broker_epoch,
             metadata_offset: request.current_metadata_offset,
             received_at: now,
             unreached: request.unreached_brokers.clone(),
             is_metadata_disk_full: request.is_metadata_disk_full,
+            damaged: damaged
+                .map(|it| TopicIdPartition::new(it.topic_id, it.partition_index))
+                .collect(),
             health: Health::of(request, previous.and_then(|it| it.health.as_ref()), now),
         };
         self.replace(BrokerId(request.broker_id), Some(report));
@@ -149,6 +170,23 @@ impl Reports {
     /// Whether this controller has received a heartbeat since the broker registered.
     pub fn has_heartbeat(&self, broker: BrokerId) -> bool {
         self.latest.contains_key(&broker)
+    }
+
+    pub fn soundness(&self, broker: BrokerId, partition: TopicIdPartition) -> Soundness {
+        match self.get(broker).map(|report| &report.damaged) {
+            None => Soundness::Unreported,
+            Some(damaged)
+                if damaged.len() == DAMAGED_PARTITIONS_MAX || damaged.contains(&partition) =>
+            {
+                Soundness::Damaged
+            }
+            Some(_) => Soundness::Sound,
+        }
+    }
+
+    pub fn brokers_with_damage(&self) -> impl Iterator<Item = BrokerId> + '_ {
+        let reports = self.latest.iter();
+        reports.filter_map(|(id, report)| (!report.damaged.is_empty()).then_some(*id))
     }
 
     /// Whether a broker's latest report may soon lead to a demotion.

@@ -259,12 +259,24 @@ fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut R
     }
 }
 
+/// The controller does not return the leadership to a damaged replica, and the damage has a finding of its own.
+fn is_damaged(snapshot: &Snapshot, broker: BrokerId, topic: &str, index: i32) -> bool {
+    let broker = snapshot.brokers.get(&broker);
+    broker.is_some_and(|broker| {
+        broker
+            .damage
+            .replicas
+            .contains_key(&TopicPartition::new(topic, index))
+    })
+}
+
 fn leader_imbalance(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
-    let displaced = snapshot.partitions().filter(|(_, _, partition)| {
+    let displaced = snapshot.partitions().filter(|(topic, index, partition)| {
         let preferred = partition
             .replicas
             .first()
-            .filter(|id| partition.isr.contains(id) && !snapshot.is_demoted(**id));
+            .filter(|id| partition.isr.contains(id) && !snapshot.is_demoted(**id))
+            .filter(|id| !is_damaged(snapshot, **id, topic, *index));
         preferred
             .zip(partition.leader)
             .is_some_and(|(preferred, leader)| *preferred != leader)
@@ -285,5 +297,34 @@ fn leader_imbalance(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
             ),
             format!("Wait for the automatic leader rebalance, or run `{elect}`."),
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    fn count_imbalances(snapshot: &Snapshot) -> usize {
+        let mut report = Report::default();
+        leader_imbalance(snapshot, &|_, _| String::new(), &mut report);
+        report.findings.len()
+    }
+
+    #[test]
+    fn no_election_of_a_damaged_replica_is_advised() {
+        let mut snapshot = fixtures::cluster(2);
+        let mut partition = fixtures::partition(&[1, 2], &[1, 2]);
+        partition.leader = Some(BrokerId(2));
+        snapshot
+            .topics
+            .insert("t".into(), fixtures::topic(vec![partition], "1"));
+        assert_eq!(count_imbalances(&snapshot), 1);
+
+        let damage = &mut snapshot.brokers.get_mut(&BrokerId(1)).unwrap().damage;
+        damage
+            .replicas
+            .insert(TopicPartition::new("t", 0), Vec::new());
+        assert_eq!(count_imbalances(&snapshot), 0);
     }
 }

@@ -20,13 +20,16 @@ use std::time::Duration;
 
 use milena_base::{Now, Timestamp, TopicIdPartition};
 use milena_config::keys;
+use milena_health::DAMAGED_PARTITIONS_MAX;
 use milena_log::Damage;
 use milena_metrics::Counter;
 use milena_protocol::Str;
+use milena_protocol::broker_heartbeat_request::DamagedPartition;
 use milena_protocol::describe_log_dirs_response::{DamagedFile, DescribeLogDirsResult};
 
 use crate::dir_index::DirIndex;
 use crate::partitions::Partitions;
+use crate::partitions::condition::Activity;
 use crate::partitions::hosted::Hosted;
 pub use scanner::Scanner;
 
@@ -89,6 +92,20 @@ impl Findings {
     pub fn needs_repair(&self, id: TopicIdPartition) -> bool {
         let hosted = self.partitions.hosted_if_open(id);
         hosted.is_some_and(|hosted| hosted.partition.reader().needs_repair())
+    }
+
+    /// The replicas that the controller should avoid as leaders, for a heartbeat.
+    pub(crate) fn partitions_to_report(&self) -> Vec<DamagedPartition> {
+        let damaged = self
+            .partitions
+            .open_partitions_where(|hosted| !hosted.may(Activity::BePreferred));
+        let listed = damaged.iter().take(DAMAGED_PARTITIONS_MAX);
+        listed
+            .map(|(id, _)| DamagedPartition {
+                topic_id: id.topic_id,
+                partition_index: id.partition,
+            })
+            .collect()
     }
 
     /// The number of passes over a log directory that have ended since the start.

@@ -292,6 +292,7 @@ impl HealthMonitor {
             .partitions
             .dirs
             .is_full_at(&view.settings.metadata_dir);
+        request.damaged_partitions = self.broker.damage.partitions_to_report();
         request.awaits_peers = view.status.read(|it| it.awaits_peers());
         if view.settings.peer_logins.can_reach_brokers {
             let mut probes = Vec::new();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_controller::Decision;
 use milena_protocol::BrokerHeartbeatRequest;
-use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
+use milena_protocol::broker_heartbeat_request::{DamagedPartition, LogDirHealth, PeerHealth};
 
 use super::{Args, Script, ids};
 
@@ -16,6 +16,7 @@ impl Script {
             "cluster" => self.cluster(args),
             "healthy" => self.healthy(&ids(args.positional[0], ',')),
             "reports" => self.reports(args),
+            "damaged" => self.damaged(args),
             "silent" => drop(self.health.remove(&args.positional[0].parse().unwrap())),
             "no-reports" => self.no_reports(args),
             "successors" => self.harness.has_successors = true,
@@ -35,6 +36,20 @@ impl Script {
             self.run_line(&format!("heartbeat {id}"));
         }
         self.healthy(&brokers);
+    }
+
+    /// `damaged 1 t 0..2`: from now on, broker 1 reports these partitions of the topic as damaged.
+    fn damaged(&mut self, args: &Args) {
+        let broker = args.positional[0];
+        let topic_id = self.topic_id(args.positional[1]);
+        let bounds = ids(args.positional[2], '.');
+        let damaged = (bounds[0]..bounds[1]).map(|partition_index| DamagedPartition {
+            topic_id,
+            partition_index,
+        });
+        let report = self.health.entry(broker.parse().unwrap()).or_default();
+        report.damaged_partitions = damaged.collect();
+        self.run_line(&format!("heartbeat {broker}"));
     }
 
     /// These brokers probe each other, and report no trouble.

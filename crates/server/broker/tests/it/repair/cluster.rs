@@ -252,8 +252,13 @@ impl Cluster {
     }
 
     pub fn damage(&mut self) {
+        self.damage_at(500);
+    }
+
+    /// Flips a bit of the first segment, and waits until that is confirmed.
+    pub fn damage_at(&mut self, position: u64) {
         let segment = self.folder().join("00000000000000000000.log");
-        self.disk.flip_bit(&segment, 500, 0).unwrap();
+        self.disk.flip_bit(&segment, position, 0).unwrap();
         let is_found = |cluster: &mut Cluster| {
             let results = cluster.describe().results;
             let mut files = results.iter().flat_map(|result| &result.damaged_files);

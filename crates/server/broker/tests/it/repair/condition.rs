@@ -4,10 +4,11 @@ use std::io::ErrorKind;
 
 use milena_base::ErrorCode;
 use milena_disk::{Op, SimDisk};
-use milena_protocol::AlterReplicaLogDirsRequest;
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use milena_protocol::{AlterReplicaLogDirsRequest, ElectLeadersRequest};
+use milena_testkit::layout::{self, low_byte};
 
 use super::cluster::{Cluster, ONE_DIR, RECORDS, TOPIC, TWO_DIRS};
 use super::{AS_FOLLOWER, AS_LEADER, is_assignment_of_node};
@@ -90,4 +91,22 @@ fn the_mark_follows_a_replica_to_another_log_directory() {
 
     cluster.wait_until(|cluster| cluster.folder().starts_with(target));
     assert!(cluster.is_marked());
+}
+
+#[test]
+fn only_damaged_records_move_the_leadership() {
+    for (position, leader) in [(low_byte(layout::LEADER_EPOCH), 1), (layout::RECORDS, 2)] {
+        let mut cluster = Cluster::start(ONE_DIR, None);
+        cluster.create(TOPIC, AS_LEADER);
+        cluster.damage_at(position as u64);
+        cluster.node.advance_ms(5_000);
+        assert_eq!(cluster.partition().leader.0, 1);
+
+        let preferred = ElectLeadersRequest {
+            topic_partitions: None,
+            ..Default::default()
+        };
+        cluster.request(BROKER_LISTENER, 2, &preferred);
+        assert_eq!(cluster.partition().leader.0, leader);
+    }
 }
