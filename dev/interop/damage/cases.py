@@ -154,20 +154,9 @@ def two_replicas(testbed: Testbed) -> None:
         second.check_reports()
 
         first.enable_repair()
-        demote_damaged_leader(testbed, topic)
         first.await_repairs()
         second.await_repairs()
     testbed.verify_replicas(topics)
-
-
-def demote_damaged_leader(testbed: Testbed, topic: str) -> None:
-    """The first new copy cannot get past its leader's damage, so the manual says to move the leadership."""
-    expect("one replica is set aside", lambda: any(kept_folders(node, topic) for node in testbed.running()))
-    leader = testbed.views()[-1][topic].leader
-    if leader != 3:
-        require(f"--broker {leader}`" in testbed.doctor(), "the doctor does not advise a demotion")
-        testbed.tool("demote", "--broker", leader)
-        testbed.tool("demote", "--broker", leader, "--undo")
 
 
 def only_reported(testbed: Testbed) -> None:

@@ -15,6 +15,7 @@ use milena_tiered::store::StoreHealth;
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::dir_index::DirIndex;
+use crate::partitions::condition::Activity;
 use crate::partitions::dirs::absolute;
 use crate::partitions::hosted::Hosted;
 use crate::repair::{describe_repairs, kept_folders};
@@ -245,6 +246,7 @@ fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition
         remote_size: tier_stats.map_or(-1, |tier_stats| tier_stats.remote.bytes as i64),
         pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
         held_tombstones: hosted.held_tombstones().count() as i64,
+        may_lack_records: !hosted.may(Activity::BeRepairSource),
         epoch_fall_offset: epoch_fall.map_or(-1, |offset| offset.0),
         ..DescribeLogDirsPartition::default()
     }

@@ -52,6 +52,8 @@ pub enum MetadataEvent {
     EmptyLogResumed(TopicIdPartition, Epoch),
     /// The scanner has confirmed that a replica needs a repair.
     DamageConfirmed,
+    /// The result of a request to a broker from which a repair could copy.
+    SourceResponse(PeerResponse),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,

@@ -90,6 +90,8 @@ pub enum PeerChannel {
     ShareEndOffsets,
     /// End offset lookups for consumer lag monitoring.
     LagSampler,
+    /// The checks of the replicas from which a repair could copy.
+    Repair,
     /// Fetches of `__remote_log_metadata`, which wait for records.
     RemoteMetadataFetch,
     /// Writes and offset lookups in `__remote_log_metadata`.
@@ -116,6 +118,7 @@ impl PeerChannel {
             | PeerChannel::DeadLetters
             | PeerChannel::ShareEndOffsets => format!("broker-{node}-share-state"),
             PeerChannel::LagSampler => format!("broker-{node}-survey"),
+            PeerChannel::Repair => format!("broker-{node}-repair"),
             PeerChannel::RemoteMetadataFetch => {
                 format!("__remote_log_metadata_client_{node}_consumer")
             }

@@ -416,6 +416,9 @@ impl Mailbox for Publisher {
                 return self.on_empty_log_resumed(id, epoch, now, out);
             }
             MetadataEvent::DamageConfirmed => return self.repairs.on_damage_confirmed(now.mono),
+            MetadataEvent::SourceResponse(response) => {
+                return self.repairs.on_source_response(response, now.mono);
+            }
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));

@@ -3,12 +3,14 @@
 //! An empty log must never be elected, and the other replicas may be damaged too. So the replica first withdraws from
 //! its partition, and its folder is renamed instead of deleted. `docs/internals/repair.md` has the design.
 //!
-//! This file chooses the next replica, `obstacles` says when one must wait, and `steps` carries out one repair. The
-//! metadata mailbox runs all of it, so no role changes between a check of the metadata and the act that it allows.
+//! This file chooses the next replica, `obstacles` and `sources` say when one must wait, and `steps` carries out one
+//! repair. The metadata mailbox runs all of it, so no role changes between a check of the metadata and the act that it
+//! allows.
 
 mod describe;
 pub(crate) mod kept_folders;
 mod obstacles;
+mod sources;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -20,11 +22,16 @@ use milena_metadata::Partition as Assigned;
 use tracing::{error, info, warn};
 
 use crate::broker::Broker;
+use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::repairs::{RepairState, RepairStatus};
 pub(crate) use describe::describe_repairs;
-use obstacles::{DiskCheck, Obstacle, check_cluster, has_inherited_loss, is_enabled};
+use obstacles::{
+    DiskCheck, Obstacle, SourceProblem, check_cluster, has_inherited_loss, is_enabled,
+    others_in_sync,
+};
+use sources::Sources;
 use steps::{Outcome, Repair};
 
 /// How often the replicas that wait for a repair are checked. Without damage, no timer runs.
@@ -54,6 +61,7 @@ pub(crate) struct Repairs {
     broker: Broker,
     current: Option<Repair>,
     backoffs: BTreeMap<TopicIdPartition, Backoff>,
+    sources: Sources,
     step_at: Instant,
     survey_at: Instant,
 }
@@ -64,6 +72,7 @@ impl Repairs {
             broker,
             current: None,
             backoffs: BTreeMap::new(),
+            sources: Sources::default(),
             step_at: Instant::NEVER,
             survey_at: Instant::NEVER,
         }
@@ -84,6 +93,11 @@ impl Repairs {
         if self.survey_at == Instant::NEVER {
             self.survey_at = now;
         }
+    }
+
+    pub fn on_source_response(&mut self, response: PeerResponse, now: Instant) {
+        self.sources.on_response(response);
+        self.survey_at = now;
     }
 
     pub fn on_metadata_changed(&mut self, now: Instant) {
@@ -125,7 +139,7 @@ impl Repairs {
     fn step_current(&mut self, now: Instant, out: &mut Outbox) -> Option<RepairEffect> {
         let repair = self.current.as_mut()?;
         let id = repair.id;
-        match repair.step(now, out) {
+        match repair.step(&mut self.sources, now, out) {
             Outcome::Continues(effect) => return effect,
             Outcome::Completed => {
                 info!("Repaired {}: the new copy is in sync.", repair.name);
@@ -178,6 +192,9 @@ impl Repairs {
         if !is_enabled(&broker) {
             damaged.clear();
         }
+        if damaged.is_empty() {
+            self.sources.clear();
+        }
 
         let mut disks = BTreeMap::new();
         let mut blocked = BTreeMap::new();
@@ -190,8 +207,11 @@ impl Repairs {
             let disk = disks
                 .entry(dir)
                 .or_insert_with(|| DiskCheck::new(&broker, dir, out));
-            match self.check_may_begin(&hosted, disk, now) {
+            let checked = self.check_may_begin(&hosted, disk, now);
+            match checked.and_then(|()| self.check_source(&hosted, now, out)) {
                 Ok(()) => self.current = Some(Repair::begin(&broker, hosted, now)),
+                // Every repair waits for a response, which deserves no warning.
+                Err(Obstacle::UncheckedSource) => {}
                 Err(obstacle) => {
                     let status = self.report_obstacle(id, &hosted.partition.name, obstacle);
                     blocked.insert(id, status);
@@ -219,6 +239,37 @@ impl Repairs {
             None if self.current.is_some() => Err(Obstacle::OtherRepair),
             None => Ok(()),
         }
+    }
+
+    /// A follower would copy from its leader, and a leader from its successor.
+    fn check_source(
+        &mut self,
+        hosted: &Hosted,
+        now: Instant,
+        out: &mut Outbox,
+    ) -> Result<(), Obstacle> {
+        let id = hosted.partition.id;
+        let node = self.broker.view.node();
+        let image = self.broker.view.image();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        let assigned = assigned.ok_or(Obstacle::NoLongerNeeded)?;
+
+        let mut candidates = if assigned.leader == node {
+            others_in_sync(assigned, node)
+        } else {
+            vec![assigned.leader]
+        };
+        // A controller that ignores damage always elects the first one. Two damaged replicas would otherwise keep
+        // handing the leadership to each other.
+        let last_cause = self.backoffs.get(&id).map(|backoff| &backoff.cause);
+        if matches!(
+            last_cause,
+            Some(Obstacle::Source(_, SourceProblem::Damaged))
+        ) {
+            candidates.truncate(1);
+        }
+        self.sources
+            .check_any(&candidates, &hosted.partition.name, now, out)
     }
 
     /// Logs only a change of the state. The reasons can change with every survey.

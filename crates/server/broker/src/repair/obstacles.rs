@@ -41,8 +41,30 @@ pub(super) enum Obstacle {
     FailingDisk,
     InheritedLoss,
     OtherRepair,
+    UncheckedSource,
+    Source(BrokerId, SourceProblem),
     WithdrawalTimeout,
     Backoff(Box<Obstacle>),
+}
+
+/// Why a repair must not copy from a broker.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SourceProblem {
+    Damaged,
+    Offline,
+    NoResponse,
+    Unauthorized,
+}
+
+impl SourceProblem {
+    fn description(self) -> &'static str {
+        match self {
+            SourceProblem::Damaged => "whose replica is damaged or incomplete too",
+            SourceProblem::Offline => "which does not list its replica",
+            SourceProblem::NoResponse => "which does not respond",
+            SourceProblem::Unauthorized => "which denies this broker DESCRIBE on the cluster",
+        }
+    }
 }
 
 impl fmt::Display for Obstacle {
@@ -56,6 +78,11 @@ impl fmt::Display for Obstacle {
             Obstacle::Backoff(cause) => {
                 &format!("it backs off after a cancelled attempt ({cause})")
             }
+            Obstacle::Source(broker, problem) => {
+                let problem = problem.description();
+                &format!("it would copy from broker {broker}, {problem}")
+            }
+            Obstacle::UncheckedSource => "the other replicas are being checked",
             Obstacle::Disabled => "log.repair.enable is false",
             Obstacle::NoLongerNeeded => "the replica or its damaged segments are gone",
             Obstacle::OldMetadataVersion => "metadata.version is below 3.7-IV2",
@@ -90,6 +117,14 @@ pub(super) fn is_withdrawn(assigned: &Assigned, replica: BrokerId) -> bool {
     assigned.directory(replica) == Some(Uuid::DIRECTORY_LOST)
 }
 
+/// In the order in which a controller elects them. A leader can add a withdrawn replica to the ISR by mistake, and its
+/// log may be empty.
+pub(super) fn others_in_sync(assigned: &Assigned, node: BrokerId) -> Vec<BrokerId> {
+    let mut others = assigned.replicas.clone();
+    others.retain(|it| *it != node && assigned.isr.contains(it) && !is_withdrawn(assigned, *it));
+    others
+}
+
 /// Checks all conditions that need no I/O.
 pub(super) fn check_cluster(broker: &Broker, hosted: &Hosted) -> Result<(), Obstacle> {
     let id = hosted.partition.id;
@@ -120,14 +155,7 @@ fn check_other_replicas(
     hosted: &Hosted,
     assigned: &Assigned,
 ) -> Result<(), Obstacle> {
-    // A leader can add a withdrawn replica to the ISR by mistake, and its log may be empty.
-    let others = assigned
-        .isr
-        .iter()
-        .filter(|replica| **replica != broker.view.node());
-    let actual = others
-        .filter(|replica| !is_withdrawn(assigned, **replica))
-        .count();
+    let actual = others_in_sync(assigned, broker.view.node()).len();
     let required = hosted.rules().min_isr.max(1) as usize;
     require(
         actual >= required,

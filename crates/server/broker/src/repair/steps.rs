@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::RepairEffect;
 use super::obstacles::{Obstacle, check_cluster, is_withdrawn};
+use super::sources::Sources;
 use crate::broker::Broker;
 use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
@@ -125,7 +126,7 @@ impl Repair {
         RepairStatus { state, reason }
     }
 
-    pub fn step(&mut self, now: Instant, out: &mut Outbox) -> Outcome {
+    pub fn step(&mut self, sources: &mut Sources, now: Instant, out: &mut Outbox) -> Outcome {
         let image = self.broker.view.image();
         let assigned = image.topics.partition(self.id.topic_id, self.id.partition);
         let Some(assigned) =
@@ -144,7 +145,7 @@ impl Repair {
             Phase::Withdrawing { deadline, .. } if deadline <= now => {
                 Outcome::Cancelled(Obstacle::WithdrawalTimeout)
             }
-            Phase::Withdrawing { .. } => self.await_exclusion(assigned, now, out),
+            Phase::Withdrawing { .. } => self.await_exclusion(assigned, sources, now, out),
             Phase::SettingAside { .. } => self.await_rename(assigned, now, out),
             Phase::Fetching => self.await_copy(assigned, now, out),
             Phase::Rejoining => self.await_isr(assigned),
@@ -160,7 +161,13 @@ impl Repair {
         }
     }
 
-    fn await_exclusion(&mut self, assigned: &Assigned, now: Instant, out: &mut Outbox) -> Outcome {
+    fn await_exclusion(
+        &mut self,
+        assigned: &Assigned,
+        sources: &mut Sources,
+        now: Instant,
+        out: &mut Outbox,
+    ) -> Outcome {
         let Some(damaged) = self.damaged_copy().cloned() else {
             return Outcome::Cancelled(Obstacle::NoLongerNeeded);
         };
@@ -169,17 +176,30 @@ impl Repair {
         }
         self.stay_withdrawn(assigned, now, out);
 
-        let is_excluded = self.is_excluded(assigned);
-        if let Phase::Withdrawing { excluded_since, .. } = &mut self.phase {
-            *excluded_since = is_excluded.then(|| excluded_since.unwrap_or(now));
-            if excluded_since.is_some_and(|since| now.since(since) >= SETTLE_TIME) {
+        let Some(since) = self.track_exclusion(assigned, now) else {
+            return Outcome::Continues(None);
+        };
+        // The controller may have elected another replica than the one that allowed the withdrawal.
+        match sources.check(assigned.leader, &self.name, since, now, out) {
+            Ok(()) if now.since(since) >= SETTLE_TIME => {
                 self.phase = Phase::SettingAside {
                     damaged: damaged.clone(),
                 };
-                return Outcome::Continues(Some(RepairEffect::ReplaceLog(damaged)));
+                Outcome::Continues(Some(RepairEffect::ReplaceLog(damaged)))
             }
+            Ok(()) | Err(Obstacle::UncheckedSource) => Outcome::Continues(None),
+            Err(obstacle) => Outcome::Cancelled(obstacle),
         }
-        Outcome::Continues(None)
+    }
+
+    /// Returns since when the metadata has allowed the replacement.
+    fn track_exclusion(&mut self, assigned: &Assigned, now: Instant) -> Option<Instant> {
+        let is_excluded = self.is_excluded(assigned);
+        let Phase::Withdrawing { excluded_since, .. } = &mut self.phase else {
+            return None;
+        };
+        *excluded_since = is_excluded.then(|| excluded_since.unwrap_or(now));
+        *excluded_since
     }
 
     /// Whether the partition no longer relies on this replica's records.

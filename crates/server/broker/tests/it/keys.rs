@@ -212,7 +212,11 @@ fn respond_with_snapshot_id(call: &PeerCall) -> Result<RawResponse, CallError> {
 
 /// Encodes another node's response to a fetch.
 pub fn fetch_response_bytes(response: &FetchResponse) -> RawResponse {
-    let version = ApiKey::Fetch.max_version();
+    response_bytes::<FetchRequest>(response)
+}
+
+pub fn response_bytes<R: Request>(response: &R::Response) -> RawResponse {
+    let version = R::API_KEY.max_version();
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id: 0 };
     header.encode(&mut writer, 1).unwrap();

@@ -10,7 +10,9 @@ use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::Partition;
 use milena_node_dirs::format::{FormatRequest, format};
-use milena_protocol::describe_log_dirs_response::ReplicaRepair;
+use milena_protocol::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, ReplicaRepair,
+};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -23,7 +25,7 @@ use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
     BROKER_LISTENER, CONTROLLER_LISTENER, LONG_SESSION_CONFIG, create_topic_on, decode_call,
-    fetch_response_bytes, register_broker, set_config,
+    fetch_response_bytes, register_broker, response_bytes, set_config,
 };
 use crate::replica::CLUSTER;
 use crate::test_node::{TestNode, node_config};
@@ -50,8 +52,26 @@ fn batch(offset: i64) -> Bytes {
     batch.to_bytes()
 }
 
+/// The response of a broker that has all topics of these tests and, like Apache Kafka, sets no tagged field.
+pub fn sound_log_dirs() -> DescribeLogDirsResponse {
+    let topics = [TOPIC, "a", "b", &"x".repeat(249)].map(|name| DescribeLogDirsTopic {
+        name: name.to_owned().into(),
+        partitions: vec![DescribeLogDirsPartition::default()],
+    });
+    DescribeLogDirsResponse {
+        results: vec![DescribeLogDirsResult {
+            topics: topics.into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
 /// A leader that has all records, and does not respond to a fetch of `END` or a later offset.
 pub fn serve_below<const END: i64>(call: &PeerCall) -> Result<RawResponse, CallError> {
+    if call.request.api() == ApiKey::DescribeLogDirs {
+        return Ok(response_bytes::<DescribeLogDirsRequest>(&sound_log_dirs()));
+    }
     if call.request.api() != ApiKey::Fetch {
         return Err(CallError::Unknown);
     }
@@ -83,6 +103,7 @@ pub fn serve_below<const END: i64>(call: &PeerCall) -> Result<RawResponse, CallE
 /// Returns as soon as the node serves, because the tests of crashes start many.
 fn start_node(disk: &SimDisk, keys: &str) -> TestNode {
     let mut node = TestNode::start_without_waiting(Arc::new(disk.clone()), Path::new("/one"), keys);
+    node.peer_responder = serve_below::<0>;
     for _ in 0..100 {
         node.advance_ms(100);
         if node.is_serving {

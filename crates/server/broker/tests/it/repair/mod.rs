@@ -2,6 +2,7 @@
 
 pub mod cluster;
 mod condition;
+mod sources;
 
 use std::io::ErrorKind;
 use std::path::Path;
