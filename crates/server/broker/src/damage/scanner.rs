@@ -15,7 +15,7 @@ use std::time::Duration;
 use milena_base::{Instant, Now, Offset};
 use milena_config::keys;
 use milena_coordinator::Owner;
-use milena_log::{CheckOutcome, SegmentCheck};
+use milena_log::{CheckOutcome, Damage, DamageKind, SegmentCheck};
 use tracing::warn;
 
 use super::pace::Pace;
@@ -264,7 +264,7 @@ impl Scanner {
         let Some(hosted) = self.replica(check.place) else {
             return false;
         };
-        let had_findings = has_findings(&hosted);
+        let had_finding = has_txn_index_finding(&hosted);
         match hosted
             .partition
             .with_log(|log| log.finish_check(check.segment, now))
@@ -289,8 +289,8 @@ impl Scanner {
                     .stats(self.dir)
                     .rebuilt_indexes
                     .add(rebuilt_indexes as u64);
-                // The cleaner may have stopped at a finding that this check has ended.
-                if rebuilt_indexes > 0 || had_findings && !has_findings(&hosted) {
+                // The cleaner may have stopped at a failed read of the transaction index.
+                if rebuilt_indexes > 0 || had_finding && !has_txn_index_finding(&hosted) {
                     hosted.condition.set(Defect::FailedCleaning, false);
                 }
             }
@@ -326,8 +326,15 @@ impl Scanner {
     }
 }
 
-fn has_findings(hosted: &Hosted) -> bool {
-    was_suspected(hosted) && !hosted.partition.reader().findings().is_empty()
+fn has_txn_index_finding(hosted: &Hosted) -> bool {
+    let is_txn_index = |damage: &Damage| damage.kind == DamageKind::TxnIndex;
+    was_suspected(hosted)
+        && hosted
+            .partition
+            .reader()
+            .findings()
+            .iter()
+            .any(is_txn_index)
 }
 
 fn route(event: ScannerEvent, count: usize, deliver: DeliverFn<'_, ScannerEvent>) {

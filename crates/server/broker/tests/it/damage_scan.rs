@@ -7,15 +7,17 @@ use std::sync::Arc;
 use milena_base::ErrorCode;
 use milena_broker::mailbox::{Action, ScannerEvent};
 use milena_disk::{Disk, Op, SimDisk};
+use milena_log::AppendOrigin;
 use milena_protocol::DescribeLogDirsRequest;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{
     LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, set_config,
 };
 use crate::memory::TOPIC;
 use crate::metrics::collect_metrics;
-use crate::power::{configure, follower_fetch, produce, send};
+use crate::power::{configure, follower_fetch, hosted, produce, send};
 use crate::test_node::TestNode;
 
 const RATE: &str = "log.scan.max.bytes.per.second";
@@ -244,22 +246,45 @@ fn the_cleaner_reports_damage_and_continues_when_it_is_gone() {
     assert_eq!(fixture.disk.stat(&file(6, "log")).unwrap(), None);
 }
 
+/// Appends an aborted transaction in a closed segment.
+fn abort_transaction(node: &mut TestNode) {
+    let now = node.now;
+    let mut builder = BatchBuilder::new(Codec::NONE)
+        .producer(7, 0, 0)
+        .transactional(true);
+    let record = NewRecord {
+        timestamp: now.wall,
+        key: Some(b"key"),
+        ..Default::default()
+    };
+    builder.append(record).unwrap();
+    let marker = marker_batch(ControlType::Abort, 7, 0, 0, now.wall).unwrap();
+    let partition = &hosted(node, TOPIC).partition;
+    for (batch, origin) in [
+        (builder.build(), AppendOrigin::Client),
+        (marker, AppendOrigin::Coordinator),
+    ] {
+        partition
+            .append_as_leader(batch, false, origin, now)
+            .unwrap();
+    }
+
+    node.advance_ms(10);
+    assert_eq!(produce(node, "key", Some(b"value")), ErrorCode::None);
+    node.advance_ms(2_000);
+}
+
 #[test]
-fn the_cleaner_continues_if_the_check_does_not_confirm_its_finding() {
+fn the_cleaner_continues_after_one_failed_read_of_a_transaction_index() {
     let mut fixture = Fixture::new();
-    // The scanner waits for the end of its first read, so it cannot check the segment in time.
-    fixture.node.holds = |action| matches!(action, Action::Scanner(_));
-    fixture.set(RATE, 10_000_000);
-    fixture.node.advance_ms(6_000);
-    fixture.flip_record(6);
+    abort_transaction(&mut fixture.node);
+    fixture
+        .disk
+        .fail(Op::Read, ".txnindex", ErrorKind::Other, 1);
     configure(&mut fixture.node, "cleanup.policy", "compact");
     fixture.node.advance_ms(40_000);
-    assert_eq!(fixture.metric(UNCLEANABLE), 1);
-
-    fixture.flip_record(6);
-    fixture.node.holds = |_| false;
-    assert!(fixture.node.run_held());
-    fixture.node.advance_ms(80_000);
+    assert!(fixture.metric("milena_log_scan_bytes_total") > 0);
+    assert_eq!(fixture.metric(UNCLEANABLE), 0);
     assert_eq!(fixture.disk.stat(&file(6, "log")).unwrap(), None);
 }
 
