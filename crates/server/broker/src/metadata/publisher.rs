@@ -31,6 +31,7 @@ mod repairs;
 mod retry;
 mod roles;
 mod tiering;
+mod unlocated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -76,6 +77,7 @@ pub struct Publisher {
     cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     partitions_per_dir: Vec<usize>,
+    unlocated: unlocated::UnlocatedReplicas,
     retries: retry::PendingRetries,
     repairs: Repairs,
     empty_logs: BTreeMap<TopicIdPartition, empty_logs::EmptyLog>,
@@ -102,6 +104,7 @@ impl Publisher {
             preloaded: BTreeMap::new(),
             cached_topic: None,
             partitions_per_dir: Vec::new(),
+            unlocated: unlocated::UnlocatedReplicas::default(),
             retries: retry::PendingRetries::default(),
             empty_logs: BTreeMap::new(),
             stray_dirs: Vec::new(),
@@ -159,6 +162,7 @@ impl Publisher {
         self.notify_groups(delta, out);
         self.notify_tiering(delta, out);
         notify_deleted_topics(delta, out);
+        self.report_unlocated_replicas(delta, out);
         self.report_unassigned_replicas(delta, out);
         self.readmit_withdrawn_followers(delta, out);
         self.repairs.on_metadata_changed(now.mono);

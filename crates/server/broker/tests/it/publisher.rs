@@ -9,7 +9,7 @@ use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
 use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
-use milena_disk::{Disk, SimDisk};
+use milena_disk::{Disk, Op, SimDisk};
 use milena_metadata::{ConfigResource, DEMOTION_STATE, Provenance};
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{
@@ -40,7 +40,13 @@ fn topic_records(id: Uuid) -> [MetadataRecord; 2] {
 }
 
 fn start_on(disk: &Arc<dyn Disk>) -> Parts {
-    let (config, _) = NodeConfig::from_properties(&Properties::parse(NODE).unwrap()).unwrap();
+    start_with_dirs(disk, "/data")
+}
+
+fn start_with_dirs(disk: &Arc<dyn Disk>, log_dirs: &str) -> Parts {
+    let mut properties = Properties::parse(NODE).unwrap();
+    properties.set("log.dirs", log_dirs);
+    let (config, _) = NodeConfig::from_properties(&properties).unwrap();
     let request = FormatRequest::new(&config, CLUSTER);
     format(disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
     let host = HostInfo {
@@ -101,6 +107,50 @@ fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
         let mut names = entries.iter().map(|entry| &entry.name);
         let name = names.find(|name| name.starts_with("again-0")).unwrap();
         assert!(name.ends_with(suffix), "{name}");
+    }
+}
+
+/// These records name no directories, as after a migration or a restore.
+#[test]
+fn only_a_new_replica_is_created_beside_a_failed_directory() {
+    for failing_path in ["/second/.lock", "/second/again-0/"] {
+        let sim = SimDisk::new(1);
+        for op in [Op::Lock, Op::Open] {
+            sim.fail(op, failing_path, std::io::ErrorKind::Other, u32::MAX);
+        }
+        let disk: Arc<dyn Disk> = Arc::new(sim);
+        let broker = start_with_dirs(&disk, "/data,/second").broker;
+        let mut publisher = Publisher::new(broker, None, Prng::new(1));
+        let [topic, MetadataRecord::Partition(first)] = topic_records(Uuid::from_parts(1, 1))
+        else {
+            unreachable!("the second record is a partition");
+        };
+        let partition = |partition_id| {
+            PartitionRecord {
+                partition_id,
+                ..first.clone()
+            }
+            .into()
+        };
+        for path in ["/second/again-0", "/second/again-1"] {
+            disk.create_dir_all(Path::new(path)).unwrap();
+        }
+
+        let existing = batch(2, vec![topic, partition(0), partition(1)]);
+        let added = batch(3, vec![partition(2)]);
+        for event in [existing, MetadataEvent::CaughtUp, added] {
+            publisher.step(event, at(1), &mut Outbox::default());
+        }
+        let is_created = |index| {
+            disk.stat(format!("/data/again-{index}").as_ref())
+                .unwrap()
+                .is_some()
+        };
+        assert_eq!(
+            [0, 1, 2].map(is_created),
+            [false, false, true],
+            "{failing_path}"
+        );
     }
 }
 

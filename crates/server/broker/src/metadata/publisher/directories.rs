@@ -12,6 +12,11 @@ use crate::dir_index::DirIndex;
 use crate::events::maintenance::MovesEvent;
 use crate::events::reply::Outbox;
 
+pub(super) fn enables_assignments(delta: &Delta) -> bool {
+    let is_enabled = |image: &Image| image.metadata_version().supports_directory_assignment();
+    !is_enabled(delta.base()) && is_enabled(delta.image())
+}
+
 impl Publisher {
     /// The index of the log directory that the metadata records for a replica. If the replica is older than such
     /// records, the index is known only on a broker with one directory.
@@ -25,8 +30,7 @@ impl Publisher {
 
     /// Does nothing unless the delta enables directory assignments, as the first one after a start does too.
     pub(super) fn report_unassigned_replicas(&self, delta: &Delta, out: &mut Outbox) {
-        let is_enabled = |image: &Image| image.metadata_version().supports_directory_assignment();
-        if is_enabled(delta.base()) || !is_enabled(delta.image()) {
+        if !enables_assignments(delta) {
             return;
         }
 

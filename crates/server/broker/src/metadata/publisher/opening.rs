@@ -82,6 +82,7 @@ impl Publisher {
         self.check_log_end(&hosted, assigned, committed);
         self.mark_if_lost(&hosted, assigned, opened.has_lost_records, out);
 
+        self.unlocated.remove(id);
         partitions.add_hosted(id, hosted.clone());
         if let Some(size) = self.partitions_per_dir.get_mut(dir.0) {
             *size += 1;
@@ -147,6 +148,9 @@ impl Publisher {
         };
         match self.call(DirCaller::Search, &usable, out, search) {
             DirCall::Done(Ok(found)) => {
+                if found.is_none() && self.unlocated.keep_offline(id, &partitions.dirs) {
+                    return None;
+                }
                 let counts = &mut self.partitions_per_dir;
                 return partitions.choose_dir(
                     name,
