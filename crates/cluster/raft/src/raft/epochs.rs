@@ -42,6 +42,11 @@ impl Raft {
         };
         match reachable {
             Some(peer) if epoch > self.epoch || (epoch == self.epoch && follows) => {
+                if self.leader_peer().is_none() {
+                    // `quorum-state` can name a leader whose address is not in the log yet. The owner could not use
+                    // that announcement, so it needs another one.
+                    self.announced = None;
+                }
                 self.become_follower(epoch, peer, now, out)?;
             }
             None if epoch > self.epoch => self.become_unattached(epoch, now, out)?,

@@ -126,6 +126,12 @@ impl Fields<'_> {
                 partitions: vec![partition],
                 ..Default::default()
             }],
+            node_endpoints: Vec::from_iter(self.host.map(|host| fetch_response::NodeEndpoint {
+                node_id: self.leader,
+                host,
+                port: 9093,
+                rack: None,
+            })),
             ..Default::default()
         })
     }
