@@ -52,11 +52,13 @@ impl RestoredQuorum {
         let epochs = advance::Epochs::at(now, Some(last.timestamp));
         let end = OffsetAndEpoch::new(last.offset.0 + 1, last.epoch.0);
         let id = advance::snapshot_id(end, 0, epochs)?;
+        // If the broker's first start is killed, it leaves the ISR. The controller then looks for the last leader.
+        let last_leader = image.features.elr_enabled().then(|| vec![broker.0]);
         let mut records = advance::records(image, now, epochs)?;
         for (record, _) in &mut records {
             if let MetadataRecord::Partition(partition) = record {
                 partition.isr = vec![broker.0];
-                partition.last_known_elr = None;
+                partition.last_known_elr.clone_from(&last_leader);
             }
         }
         let dir = metadata_partition_dir(&self.log_dir);
