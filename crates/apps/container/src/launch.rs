@@ -21,7 +21,10 @@ pub fn serve(
     file: &Path,
 ) -> Result<ExitCode, String> {
     let (config, uses_zookeeper) = configure::node_config(&settings::load(file)?)?;
-    if !uses_zookeeper && !data_dir::is_formatted(&config.log_dirs()[0]) {
+    // An interrupted format can leave only the metadata directory. The server checks and formats the others.
+    let is_formatted = data_dir::is_formatted(&config.log_dirs()[0])
+        || data_dir::is_formatted(config.metadata_log_dir());
+    if !uses_zookeeper && !is_formatted {
         format::format(binary, image, environment, file, &config)?;
     }
     spawn_topic_creation(environment, &config)?;

@@ -9,6 +9,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use milena_disk::OsDisk;
+use milena_node_dirs::format::check_no_leftovers;
 use milena_tools::settings;
 
 use super::{FORMAT_VERSION, check_format};
@@ -111,6 +113,9 @@ pub fn decide(
         }
         return Ok(Start::Resume);
     }
+    // Formatting would refuse too, but the record would then already name a new cluster.
+    let dir = volume.data_dir;
+    check_no_leftovers(&OsDisk, &[dir.to_owned()], dir).map_err(|error| error.to_string())?;
     let id = match cluster.recorded_id()? {
         Some(id) => id,
         None => create_record(cluster, volume, new_id)?,
@@ -202,6 +207,16 @@ mod tests {
         let data_dir = &first.path().join("data");
         Volume { data_dir }.remove_claim().unwrap();
         assert_eq!(start(&cluster, first.path(), Some("c")), join);
+    }
+
+    #[test]
+    fn a_half_restored_volume_does_not_name_a_new_cluster() {
+        let cluster = Fake::default();
+        let temp = empty();
+        fs::create_dir_all(temp.path().join("data/orders-0")).unwrap();
+        let error = start(&cluster, temp.path(), Some("a")).unwrap_err();
+        assert!(error.contains("orders-0"), "{error}");
+        assert_eq!(cluster.recorded_id(), Ok(None));
     }
 
     #[test]

@@ -4,13 +4,16 @@
 //! KIP-1170; Kafka class `Formatter`.
 //!
 //! A directory counts as formatted when it has `meta.properties`, which is written last. After a crash before that, the
-//! directory can be formatted again.
+//! directory can be formatted again. A new node's metadata directory comes first, because the node can start with that
+//! one, and then formats the others itself.
 
 mod directories;
 mod features;
+mod leftovers;
 mod old;
 mod scram;
 mod text;
+mod unfinished;
 mod voters;
 
 use std::fmt;
@@ -30,7 +33,9 @@ use crate::metadata_log::{SnapshotWriter, metadata_partition_dir};
 
 pub use directories::{BYTES_MAX, Ensemble, verify};
 pub use features::{FeatureLevels, parse_feature};
+pub use leftovers::check_no_leftovers;
 pub use old::{OLD_META, OldBroker, OldMetadata};
+pub use unfinished::{Unfinished, check_finished};
 pub use voters::{parse_initial_controllers, standalone_voter};
 
 /// The reason why formatting failed. No directory has changed unless the message states otherwise.
@@ -197,6 +202,10 @@ pub fn format(
 ) -> Result<Formatted, FormatError> {
     let plan = plan(request, prng)?;
     let mut ensemble = Ensemble::load(&**disk, &request.directories())?;
+    match request.old {
+        Some(_) => check_finished(&**disk, &request.directories())?,
+        None => check_no_leftovers(&**disk, &request.directories(), &request.metadata_dir)?,
+    }
     let verified = verify(&ensemble, Some(&request.cluster_id), Some(request.node));
     verified.map_err(FormatError::Rejected)?;
     let mut old = Vec::new();
@@ -212,12 +221,20 @@ pub fn format(
             dir.display()
         ));
     }
+
     let mut formatted = Vec::new();
+    let mut writes = Vec::new();
     for dir in old.iter().map(|(dir, _)| dir).chain(&ensemble.empty) {
         let kind = directory_type(dir, request, plan.voters.as_ref());
         let id = directory_id(request.node, kind, plan.voters.as_ref(), &ensemble, prng);
-        write_directory(disk, request, &plan, dir, id, now)?;
+        writes.push((dir, id));
         formatted.push((dir.clone(), kind));
+    }
+    if request.old.is_none() {
+        writes.sort_by_key(|(dir, _)| **dir != request.metadata_dir);
+    }
+    for (dir, id) in writes {
+        write_directory(disk, request, &plan, dir, id, now)?;
     }
     Ok(Formatted {
         records: plan.records,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use milena_base::{BrokerId, Prng, Timestamp};
 use milena_disk::{Disk, OpenMode, SimDisk, read_all};
-use milena_node_dirs::format::{DirectoryType, FormatRequest, InitialControllers, format};
+use milena_node_dirs::format::{
+    DirectoryType, FormatRequest, InitialControllers, Unfinished, format,
+};
 use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_protocol::MetadataRecord;
 
@@ -216,4 +218,70 @@ fn a_legacy_bootstrap_file_is_read() {
         .unwrap();
     file.write_all_at(&[&bytes], 0).unwrap();
     assert_eq!(bootstrap_records(&*disk, &first_dir).unwrap().len(), 6);
+}
+
+#[test]
+fn a_new_node_is_not_formatted_over_partitions() {
+    let request = request(Path::new("/data"), InitialControllers::Standalone);
+    for (folder, is_refused) in [
+        ("/data/two/orders-0", true),
+        ("/data/one/__cluster_metadata-0", true),
+        ("/data/one/lost+found", false),
+    ] {
+        let disk = disk();
+        let segment = Path::new(folder).join("00000000000000000000.log");
+        disk.create_dir_all(folder.as_ref()).unwrap();
+        disk.open(&segment, OpenMode::Create).unwrap();
+        let error = format_lines(&disk, &request).err().unwrap_or_default();
+        assert_eq!(
+            error.contains("contains the partition"),
+            is_refused,
+            "{folder}"
+        );
+        let meta = disk.stat("/data/one/meta.properties".as_ref()).unwrap();
+        assert_eq!(meta.is_none(), is_refused, "{folder}");
+    }
+}
+
+#[test]
+fn a_further_directory_with_partitions_is_formatted_unless_a_restore_is_unfinished() {
+    let disk = disk();
+    let mut request = request(Path::new("/data"), InitialControllers::Standalone);
+    format_lines(&disk, &request).unwrap();
+    let third = Path::new("/data/three");
+    disk.create_dir_all(&third.join("orders-0")).unwrap();
+    request.log_dirs.push(third.to_owned());
+    request.ignore_formatted = true;
+
+    Unfinished::Restore.mark(&*disk, third, "").unwrap();
+    let error = format_lines(&disk, &request).unwrap_err();
+    assert!(error.contains("run `milena restore` again"), "{error}");
+    Unfinished::Restore.unmark(&*disk, third).unwrap();
+    assert!(format_lines(&disk, &request).unwrap()[1].contains("/data/three"));
+}
+
+#[test]
+fn an_interrupted_format_has_begun_with_the_metadata_directory_and_can_be_repeated() {
+    let mut request = request(Path::new("/data"), InitialControllers::Standalone);
+    request.metadata_dir = "/data/two".into();
+    request.ignore_formatted = true;
+    let run = |disk: &SimDisk| format_lines(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &request);
+    let complete = SimDisk::new(1);
+    run(&complete).unwrap();
+
+    for nth in 1..=complete.mutations() {
+        let disk = SimDisk::new(nth);
+        let formatted = || {
+            let files = disk.files(Path::new("/data"));
+            ["one", "two"].map(|dir| files.contains_key(&format!("{dir}/meta.properties")))
+        };
+        disk.create_dir_all(Path::new("/data")).unwrap();
+        disk.crash_at(nth);
+        let _ = run(&disk);
+        disk.kill();
+        disk.disarm();
+        assert_ne!(formatted(), [true, false], "{nth}");
+        run(&disk).unwrap();
+        assert_eq!(formatted(), [true, true], "{nth}");
+    }
 }

@@ -14,7 +14,7 @@ use milena_log::{Fault, LogDir};
 use tracing::{error, info};
 
 use super::{StartError, fail, unmounted};
-use milena_node_dirs::format::OLD_META;
+use milena_node_dirs::format::{OLD_META, check_finished};
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 
 pub(super) struct LockedDirs {
@@ -43,6 +43,7 @@ pub(super) fn lock_dirs(
     if is_metadata_separate {
         paths.push(metadata.clone());
     }
+    check_finished(&**disk, &paths).map_err(|error| StartError::Other(error.to_string()))?;
     let lock = |path: &PathBuf| lock_dir(disk, path, path == &metadata);
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check_dir_identities(config, &**disk, &locked)?;
