@@ -31,6 +31,7 @@ mod foreign_files;
 mod generations;
 mod hangup;
 mod idle_consumer;
+mod interrupted_restore;
 mod jmx_exporter;
 mod json_session;
 mod keys;

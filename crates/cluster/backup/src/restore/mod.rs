@@ -13,6 +13,7 @@ mod deleted_groups;
 mod deleted_records;
 mod deleted_search;
 mod deleted_topic;
+mod directories;
 mod former_leaders;
 mod generations;
 mod liveness;
@@ -28,7 +29,6 @@ mod removal;
 mod segments;
 mod takeover;
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Prng, Uuid};
@@ -42,6 +42,7 @@ use milena_tiered::RemoteStorage;
 pub use deleted_groups::{GroupOffsets, ShareProgress};
 pub use deleted_search::Search;
 pub use deleted_topic::DeletedTopic;
+pub use directories::require_empty_dirs;
 pub use generations::{Backup, choose};
 pub use liveness::require_stopped;
 pub use offsets::DroppedOffsets;
@@ -121,14 +122,31 @@ impl Target {
         }
         copy_id(&plan.backup.cluster_id)
     }
+
+    fn is_writable(&self, config: &NodeConfig) -> bool {
+        !self.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY)
+    }
+
+    /// The lines that identify this restore in the markers of its directories.
+    fn options(&self, plan: &Plan, config: &NodeConfig) -> String {
+        let brokers: Vec<String> = self.brokers.iter().map(BrokerId::to_string).collect();
+        format!(
+            "cluster.id={}\ngeneration={}\nas.of={}\nbrokers={}\nwritable={}\n",
+            self.cluster_id(plan),
+            plan.backup.generation.id,
+            plan.backup.layout.until().map_or(-1, |time| time.0),
+            brokers.join(","),
+            self.is_writable(config)
+        )
+    }
 }
 
 fn reject<T>(reason: impl Into<String>) -> Result<T, Error> {
     Err(Error::Refused(reason.into()))
 }
 
-/// Writes this node's part of the restored cluster to its empty directories. They are formatted last, so a node never
-/// starts from an interrupted restore.
+/// Writes this node's part of the restored cluster to its empty directories. After an interruption, the node does not
+/// start until this has been called again.
 pub async fn restore(
     storage: &RemoteStorage,
     plan: &Plan,
@@ -141,8 +159,49 @@ pub async fn restore(
         return reject("an earlier time can only be restored as a copy, with --read-only");
     }
 
+    let mut dirs = directories::lock(&disk, config)?;
+    let takeover = Takeover::new(storage, &plan.backup, config, target.is_repeated).resumed();
+    let is_writable = target.is_writable(config);
+    if dirs.iter().all(|dir| dir.meta().is_some()) {
+        directories::require_same_options(&*disk, &dirs, &target.options(plan, config))?;
+        if is_writable {
+            require_stopped(storage, &plan.backups).await?;
+            takeover.begin().await?;
+        }
+    } else {
+        write_dirs(
+            storage,
+            plan,
+            target,
+            disk.clone(),
+            config,
+            &mut dirs,
+            progress,
+        )
+        .await?;
+    }
+
+    // The node may start even if the bucket cannot record the restore.
+    let recorded = if is_writable {
+        takeover.complete().await
+    } else {
+        Ok(())
+    };
+    directories::finish(&*disk, &dirs)?;
+    recorded
+}
+
+/// Writes the logs and the metadata, and then formats the directories.
+async fn write_dirs(
+    storage: &RemoteStorage,
+    plan: &Plan,
+    target: &Target,
+    disk: Arc<dyn Disk>,
+    config: &NodeConfig,
+    dirs: &mut [LogDir],
+    progress: &Progress,
+) -> Result<(), Error> {
     let mut prng = Prng::new(seed(storage));
-    let mut dirs = lock_empty_dirs(&disk, config)?;
     let ids: Vec<Uuid> = dirs.iter().map(|_| Uuid::random(&mut prng)).collect();
     let metadata_dir = dirs
         .iter()
@@ -159,7 +218,7 @@ pub async fn restore(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
         );
     }
-    let is_writable = !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY);
+    let is_writable = target.is_writable(config);
     let takeover = Takeover::new(storage, &plan.backup, config, target.is_repeated);
     if is_writable {
         takeover.check().await?;
@@ -168,6 +227,7 @@ pub async fn restore(
         require_stopped(storage, &plan.backups).await?;
     }
 
+    directories::begin(&*disk, dirs, &target.options(plan, config))?;
     if config.is_broker() {
         let log_dirs = &dirs[..config.log_dirs().len()];
         logs::write_all(storage, plan, &disk, log_dirs, progress).await?;
@@ -187,7 +247,7 @@ pub async fn restore(
             .map_err(Error::local)?;
     }
 
-    // Formatting lets the node start, so a concurrent restore on another node has to be ruled out first.
+    // Formatted directories count as complete, so a concurrent restore on another node has to be ruled out first.
     if is_writable {
         takeover.begin().await?;
     }
@@ -200,9 +260,6 @@ pub async fn restore(
         };
         dir.write_meta(meta, now).map_err(Error::local)?;
     }
-    if is_writable {
-        takeover.complete().await?;
-    }
     Ok(())
 }
 
@@ -210,47 +267,4 @@ fn seed(storage: &RemoteStorage) -> u64 {
     let mut bytes = [0; 8];
     storage.runtime().fill_random(&mut bytes);
     u64::from_be_bytes(bytes)
-}
-
-/// Finds a directory that is in use before the whole backup is read. It changes nothing, and [`restore`] checks again.
-pub fn require_empty_dirs(disk: &dyn Disk, config: &NodeConfig) -> Result<(), Error> {
-    let exists = |path: &&PathBuf| matches!(disk.stat(path), Ok(Some(_)));
-    let paths = dir_paths(config);
-    let mut existing = paths.iter().filter(exists);
-    existing.try_for_each(|path| require_empty(disk, path))
-}
-
-fn lock_empty_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Vec<LogDir>, Error> {
-    let lock = |path: &PathBuf| {
-        let dir = LogDir::lock(disk.clone(), path).map_err(Error::local)?;
-        require_empty(&**disk, path).map(|()| dir)
-    };
-    dir_paths(config).iter().map(lock).collect()
-}
-
-/// The log directories in their configured order, and then the metadata directory if it is another one.
-fn dir_paths(config: &NodeConfig) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = config.log_dirs().to_vec();
-    if !paths.iter().any(|path| path == config.metadata_log_dir()) {
-        paths.push(config.metadata_log_dir().to_owned());
-    }
-    paths
-}
-
-fn require_empty(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    let failed = |error| Error::Local(format!("cannot list {}: {error}", path.display()));
-    let entries = disk.list(path).map_err(failed)?;
-    let mut names = entries.iter().map(|entry| &*entry.name);
-    match names.find(|name| ![".lock", "lost+found"].contains(name)) {
-        // The operator may have named the properties of a running node, and must not be led to empty its directory.
-        Some(_) if entries.iter().any(|it| &*it.name == "meta.properties") => reject(format!(
-            "{} belongs to an existing node, but a restore needs empty, unformatted directories",
-            path.display()
-        )),
-        Some(name) => reject(format!(
-            "{} contains {name}, but a restore needs empty, unformatted directories",
-            path.display()
-        )),
-        None => Ok(()),
-    }
 }

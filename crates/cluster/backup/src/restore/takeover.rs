@@ -86,6 +86,14 @@ impl<'a> Takeover<'a> {
         }
     }
 
+    /// For the last steps of a restore, which may have been interrupted after it was recorded as done.
+    pub(super) fn resumed(self) -> Takeover<'a> {
+        Takeover {
+            may_redo: true,
+            ..self
+        }
+    }
+
     /// Fails if another attempt is done.
     pub async fn check(&self) -> Result<(), Error> {
         let is_other = |it: &Marker| it.is_done && !(self.may_redo && it.node == self.node);
