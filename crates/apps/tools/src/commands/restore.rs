@@ -172,8 +172,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Action::Restore(restoration) => as_of(restoration, remote.storage.runtime().now().wall)?,
         Action::List | Action::RemoveGeneration(_) => None,
     };
-    if writes_node {
+    // The guard precedes the check, because a restore can be interrupted when only the owners remain to be set.
+    let owners = writes_node.then(|| OwnershipGuard::new(&config));
+    if let Some(owners) = &owners {
         require_empty_dirs(&OsDisk, &config).map_err(failed)?;
+        owners.create_dirs();
     }
     let cluster_id = cluster_id?;
     let mut backups = remote
@@ -261,7 +264,6 @@ fn restore_plan(
     if !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY) {
         remote.storage.gate().open_for_command();
     }
-    let _owners = OwnershipGuard::new(config);
     let disk = Arc::new(OsDisk);
     let progress = print_progress();
     let restored = restore(&remote.storage, plan, &target, disk, config, &progress);

@@ -12,8 +12,9 @@ use milena_config::NodeConfig;
 /// Gives root's files in a node's directories to the directories' owners when it is dropped, so also after an error.
 pub struct OwnershipGuard(Vec<OwnedDir>);
 
-/// A node's directory, or the first of its ancestors that the command has to create.
 struct OwnedDir {
+    node_dir: PathBuf,
+    /// That directory, or the first of its ancestors that the command has to create.
     path: PathBuf,
     user: u32,
     group: u32,
@@ -30,6 +31,15 @@ impl OwnershipGuard {
                 .collect(),
         )
     }
+
+    /// Creates the missing directories with their owners. An interrupted command drops no guard, so it would leave
+    /// them to root, and the next command would take that for the operator's choice.
+    pub fn create_dirs(&self) {
+        for dir in self.0.iter().filter(|dir| !dir.node_dir.exists()) {
+            // The command reports a failure to create the directory, and `drop` a failure to change its owner.
+            let _ = fs::create_dir_all(&dir.node_dir).and_then(|()| dir.apply(&dir.path));
+        }
+    }
 }
 
 impl OwnedDir {
@@ -44,7 +54,12 @@ impl OwnedDir {
         let metadata = fs::metadata(existing).ok()?;
         let user = metadata.uid();
         let group = metadata.gid();
-        (user != 0).then_some(OwnedDir { path, user, group })
+        (user != 0).then_some(OwnedDir {
+            node_dir: dir,
+            path,
+            user,
+            group,
+        })
     }
 
     /// Links are not followed, and a file with several names is left alone: it may also be outside of the directory.
@@ -86,6 +101,20 @@ impl Drop for OwnershipGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_directory_has_its_owner_even_if_the_command_is_interrupted() {
+        let temp = tempfile::tempdir().unwrap();
+        // Only root can give a file away.
+        if lchown(temp.path(), Some(4242), Some(4243)).is_err() {
+            return;
+        }
+        let dir = temp.path().join("new/data");
+        let guard = OwnershipGuard(Vec::from_iter(OwnedDir::for_dir(&dir)));
+        guard.create_dirs();
+        fs::create_dir_all(dir.join("t-0")).unwrap();
+        assert_eq!(fs::metadata(&dir).unwrap().uid(), 4242);
+    }
 
     #[test]
     fn new_files_get_the_owner_of_the_directory() {

@@ -37,7 +37,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         NodeConfig::from_properties(&properties)
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
+    let owners = crate::shared::ownership::OwnershipGuard::new(&config);
     let mut request = storage::request(parsed, &config)?;
     if let Some(node) = storage::known_node(&request)?
         && is_old_file
@@ -58,6 +58,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         out("Nothing was changed.\n".to_owned());
         return Ok(0);
     }
+    owners.create_dirs();
     if is_old_file {
         cluster.enter_cluster()?;
         out(format_args!(

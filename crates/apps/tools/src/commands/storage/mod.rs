@@ -132,7 +132,8 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     }
     let config = config(parsed)?;
     let request = request(parsed, &config)?;
-    let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
+    let owners = crate::shared::ownership::OwnershipGuard::new(&config);
+    owners.create_dirs();
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let now = Timestamp(milena_client::now_millis());
     let formatted = format(&disk, &request, &mut connect::seed(), now);
