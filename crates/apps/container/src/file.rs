@@ -148,6 +148,24 @@ pub fn create_private(path: &Path) -> io::Result<fs::File> {
     options.write(true).create_new(true).mode(MODE).open(path)
 }
 
+/// Like [`create_private`], but the file appears only with its content. Without its first line, the next start would
+/// take it for the user's file.
+fn create_atomically(
+    path: &Path,
+    write: impl FnOnce(&mut fs::File) -> io::Result<()>,
+) -> io::Result<()> {
+    if path.symlink_metadata().is_ok() {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
+    let staged = path.with_extension("milena-tmp");
+    // If this fails, so does the creation.
+    let _ = fs::remove_file(&staged);
+    let mut file = create_private(&staged)?;
+    write(&mut file)?;
+    file.sync_all()?;
+    fs::rename(&staged, path)
+}
+
 /// Writes the server's file, and returns its path.
 pub fn write(keys: &Keys) -> Result<PathBuf, String> {
     write_to_first(&paths(), keys)
@@ -162,7 +180,7 @@ pub fn write_to_first(paths: &[PathBuf], keys: &Keys) -> Result<PathBuf, String>
             // If this fails, so does the creation.
             let _ = fs::remove_file(path);
         }
-        match create_private(path).and_then(|mut file| file.write_all(text.as_bytes())) {
+        match create_atomically(path, |file| file.write_all(text.as_bytes())) {
             Ok(()) => return Ok(path.clone()),
             Err(error) => errors.push(format!("{}: {error}", path.display())),
         }
@@ -193,6 +211,15 @@ mod tests {
         assert!(write_to_first(&paths[..2], &Keys::new()).is_err());
         assert_eq!(fs::read_to_string(&paths[0]).unwrap(), user_text);
         assert!(paths[1].is_symlink());
+    }
+
+    #[test]
+    fn a_failed_write_does_not_block_the_next_one() {
+        let temp = tempfile::tempdir().unwrap();
+        let paths = [temp.path().join(NAME)];
+        create_atomically(&paths[0], |_| Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+        assert_eq!(write_to_first(&paths, &pairs("a=1")), Ok(paths[0].clone()));
+        assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 1);
     }
 
     #[test]
