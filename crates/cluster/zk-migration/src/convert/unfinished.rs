@@ -1,6 +1,6 @@
 //! The marker for a migration from ZooKeeper that can still be rolled back: a key in the cluster-wide broker config.
-//! While it is `true`, all data is written so that the old brokers can read it. Finalizing the migration deletes the
-//! key (with IncrementalAlterConfigs).
+//! While it is `true`, all data is written so that the old brokers can read it. Finalizing the migration sets the
+//! key to `false` (with IncrementalAlterConfigs), and deletes it once the features are upgraded.
 //!
 //! Apache Kafka 3.4 to 3.9 used the same key in the properties file. Apache Kafka 4 preserves it like any unknown key.
 

@@ -1,5 +1,8 @@
 //! `kafka-cluster finalize-migration`: finalizes the migration from ZooKeeper. Afterwards, the cluster cannot be rolled
 //! back.
+//!
+//! The migration's marker blocks the feature upgrades while it is `true`. So the command first sets it to `false`,
+//! which records that the upgrades are due, and deletes it after them. A cluster without the marker is never changed.
 
 use std::time::Duration;
 
@@ -44,16 +47,21 @@ pub async fn finalize(mut client: Client) -> Result<(), Error> {
         );
         return Ok(());
     }
-    config_resources::alter(&mut client, kind, name, [], [unfinished::KEY]).await?;
+
+    config_resources::alter(&mut client, kind, name, [(unfinished::KEY, "false")], []).await?;
     out("The migration from ZooKeeper was finalized.\n".to_owned());
+    let mut is_complete = true;
     for name in FEATURES {
-        upgrade_feature(&mut client, name).await?;
+        is_complete &= upgrade_feature(&mut client, name).await;
+    }
+    if is_complete {
+        config_resources::alter(&mut client, kind, name, [], [unfinished::KEY]).await?;
     }
     Ok(())
 }
 
-/// Upgrades a feature to its level in a new cluster.
-async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), Error> {
+/// Upgrades a feature to its level in a new cluster. Returns whether that succeeded.
+async fn upgrade_feature(client: &mut Client, name: &'static str) -> bool {
     let version = MetadataVersion::LATEST_PRODUCTION;
     let level = feature(name).map_or(0, |feature| feature.default_level(version));
     let request = UpdateFeaturesRequest {
@@ -76,7 +84,7 @@ async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), 
         match result.await {
             Ok(()) => {
                 out(format!("{name} was upgraded to {level}.\n"));
-                return Ok(());
+                return true;
             }
             Err(error)
                 if error.code() == Some(ErrorCode::InvalidUpdateVersion) && tries < TRIES_MAX =>
@@ -89,7 +97,7 @@ async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), 
                     "{name} was not upgraded: {error}. Upgrade it later: kafka-features.sh upgrade --feature \
                      {name}={level}\n"
                 ));
-                return Ok(());
+                return false;
             }
         }
     }
