@@ -10,7 +10,7 @@ use milena_node_dirs::format::{FormatRequest, Formatted};
 
 use crate::convert::{MigratedMetadata, Options};
 use crate::error::AccessError;
-use crate::membership::BrokerEndpoints;
+use crate::membership::{BrokerEndpoints, DirState};
 use crate::properties::ZooKeeperStart;
 
 /// Connects to the ZooKeeper in a properties file.
@@ -52,13 +52,14 @@ pub trait OldCluster {
     ) -> Result<(Arc<MigratedMetadata>, Formatted), AccessError>;
 
     /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `report`
-    /// reports that wait.
+    /// reports that wait. Returns `false` if ZooKeeper already belongs to the old brokers.
     fn write_final_metadata(
         &mut self,
         request: &FormatRequest,
         image: Option<&Image>,
+        dirs: DirState,
         report: &dyn Fn(&str),
-    ) -> Result<(), AccessError>;
+    ) -> Result<bool, AccessError>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
     fn record_rollback(

@@ -6,7 +6,7 @@ use std::path::Path;
 use milena_disk::{Disk, read_all, replace};
 use milena_log::meta_properties;
 use milena_log::names::{DirectoryKind, PARTITION_METADATA};
-use milena_node_dirs::format::{BYTES_MAX, Ensemble, OLD_META};
+use milena_node_dirs::format::{BYTES_MAX, Ensemble, OLD_META, Unfinished};
 use milena_node_dirs::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 use milena_raft::Fault;
 
@@ -14,7 +14,8 @@ use milena_raft::Fault;
 const KRAFT_FILES: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];
 
 /// Restores each directory's old `meta.properties`; a directory that was added later gets a copy. Then deletes the
-/// metadata log, which an old broker would mistake for a topic. It is safe to repeat after an interruption.
+/// metadata log, which an old broker would mistake for a topic. After an interruption, the node does not start until
+/// this has been repeated.
 ///
 /// The partitions' topic ids are removed. Kafka 2.8 and later write them again. Older brokers drop them from ZooKeeper
 /// but not from disk, so the next migration would find partitions with unknown topic ids.
@@ -29,6 +30,10 @@ pub fn roll_back_dirs(
     let partitions = ensemble.partitions(disk, DirectoryKind::Current)?;
     let undo = || -> io::Result<()> {
         let old = old_meta(disk, ensemble)?;
+        for (dir, _) in &ensemble.formatted {
+            Unfinished::Rollback.mark(disk, dir, "")?;
+        }
+
         for partition in &partitions {
             remove_files(disk, &partition.path, &[PARTITION_METADATA])?;
         }
@@ -39,8 +44,16 @@ pub fn roll_back_dirs(
         if disk.stat(&metadata)?.is_some() {
             disk.remove_dir_all(&metadata)?;
         }
+        // An interrupted migration may not have formatted its new metadata directory.
+        if disk.stat(metadata_dir)?.is_some() {
+            remove_files(disk, metadata_dir, &KRAFT_FILES)?;
+        }
+        for (dir, _) in &ensemble.formatted {
+            remove_files(disk, dir, &KRAFT_FILES)?;
+        }
+
         let mut dirs = ensemble.formatted.iter();
-        dirs.try_for_each(|(dir, _)| remove_files(disk, dir, &KRAFT_FILES))
+        dirs.try_for_each(|(dir, _)| Unfinished::Rollback.unmark(disk, dir))
     };
     undo().map_err(|error| Fault::io(metadata_dir.display().to_string(), error))
 }

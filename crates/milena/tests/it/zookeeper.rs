@@ -1,5 +1,6 @@
 //! Tests nodes that are configured with only a ZooKeeper address. The ZooKeeper is simulated behind a socket.
 
+mod interruptions;
 mod restarts;
 
 use std::collections::BTreeSet;

@@ -42,8 +42,17 @@ pub(super) fn unknown_topics(
 }
 
 impl NodeStorage {
-    /// Refuses to repeat a migration if the cluster that it replaces has removed any topic from the tree.
+    /// Refuses to repeat a migration if the cluster that it replaces has removed any topic from the tree, or if this
+    /// node has that cluster's metadata log. The log would override the new bootstrap snapshot and its voter.
     pub(super) fn check_repeatable(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
+        if self.has_joined_quorum()? {
+            return Err(MembershipError::Rejected(format!(
+                "{} still has the cluster's metadata log, so the migration cannot be repeated. Remove \
+                 zookeeper.forget.cluster. If a rollback was interrupted, run `kafka-storage.sh back-to-zookeeper` \
+                 again",
+                self.metadata_dir.display()
+            )));
+        }
         match unknown_topics(tree, &*self.disk, &self.load_ensemble()?, 0)? {
             None => Ok(()),
             Some(unknown) => Err(MembershipError::Rejected(format!(

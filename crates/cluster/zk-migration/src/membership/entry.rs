@@ -239,7 +239,8 @@ pub(super) fn may_replace(
 pub(super) fn unfinished_migration(cluster: &Cluster) -> String {
     format!(
         "broker {} has not finished migrating cluster {}. If it has stopped, start Milena on the directories of one \
-         of the old brokers, with all of its disks mounted",
+         of the old brokers, with all of its disks mounted. To return to them instead, run \
+         `kafka-storage.sh back-to-zookeeper`",
         cluster.founder_id, cluster.id
     )
 }
@@ -284,7 +285,7 @@ pub(super) fn join(
 }
 
 /// Succeeds if a controller of the cluster responds. A disk that is bound to a cluster without one could never start.
-fn await_controller(
+pub(super) fn await_controller(
     new_node: &NewNode,
     cluster: &Cluster,
     controllers: &Addresses,

@@ -22,6 +22,11 @@ pub struct LocalState {
     pub founding: Option<String>,
 }
 
+/// Whether the node with this metadata directory has begun to enter a cluster, and has not served in it yet.
+pub fn is_entering_cluster(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    Ok(LocalState::read(disk, dir)?.is_some_and(|state| state.founding.is_some()))
+}
+
 impl LocalState {
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<LocalState>> {
         let path = dir.join(FILE);

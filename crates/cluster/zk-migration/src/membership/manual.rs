@@ -15,6 +15,7 @@ use milena_zookeeper::nodes::{Running, State};
 use super::entry::{
     Member, MembershipError, TRIES_MAX, contention_error, read_cluster, unfinished_migration,
 };
+use super::rollback::record_conversion;
 use super::takeover::{check_stopped, cluster_id_of, preview};
 use crate::convert::{self, MigratedMetadata, Options};
 use crate::error::StorageError;
@@ -54,6 +55,11 @@ pub fn format_manually(
         metadata: Some(migrated.clone()),
         writes_topic_ids: true,
     });
+    let ensemble =
+        Ensemble::load(&**disk, &request.directories()).map_err(StorageError::Unreadable)?;
+    if ensemble.formatted.iter().any(|(_, meta)| meta.version == 0) {
+        record_conversion(tree, request.node)?;
+    }
     let formatted = format(disk, &request, prng, now.wall).map_err(StorageError::Format)?;
     Ok((migrated, formatted))
 }

@@ -18,8 +18,9 @@ mod tests;
 mod used_ids;
 
 pub use entry::{Addresses, ControllerProbe, Member, MembershipError};
+pub use local_state::is_entering_cluster;
 pub use manual::{cluster_id, format_manually};
 pub use register::{NextSync, NodeListener, Registration, RunningNode};
-pub use rollback::{record_rollback, write_final_metadata};
+pub use rollback::{DirState, record_rollback, write_final_metadata};
 pub use storage::NodeStorage;
 pub use takeover::{BrokerEndpoints, broker_endpoints, preview, running_brokers};

@@ -1,5 +1,5 @@
-//! Migrates the directories of a ZooKeeper-mode broker. Until the migrated cluster runs, the old broker can be
-//! restarted on them at any time and finds its data unchanged.
+//! Migrates the directories of a ZooKeeper-mode broker. Until the migrated cluster runs, their logs are
+//! unchanged, and a rollback only has to remove the files that the migration has added.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use milena_zookeeper::Tree;
 use tracing::{info, warn};
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
+use super::rollback::{forget_written_metadata, record_conversion};
 use super::storage::NodeStorage;
 use super::takeover::{check_cluster, check_stopped, enter, preview, remove_fence};
 use crate::convert::{MigratedMetadata, Options};
@@ -66,11 +67,13 @@ impl NodeStorage {
         if join_result.is_founder {
             // After a change of the metadata directory, an earlier attempt's directories are recognized only now.
             self.undo_unless_resumable(tree)?;
+            forget_written_metadata(tree)?;
             let metadata = Arc::new(self.read_fenced_tree(tree, &join_result.member, &options)?);
             old.metadata = Some(metadata.clone());
             migrated = Some(metadata);
         }
         self.migrated = migrated;
+        record_conversion(tree, node)?;
         self.format(&join_result, Some(old), prng, now)?;
         drop(locked);
         self.complete_entry(tree, join_result.member, now)
@@ -122,7 +125,7 @@ impl NodeStorage {
         locked.collect()
     }
 
-    fn has_joined_quorum(&self) -> Result<bool, StorageError> {
+    pub(super) fn has_joined_quorum(&self) -> Result<bool, StorageError> {
         let state = metadata_partition_dir(&self.metadata_dir).join(QUORUM_STATE_FILE);
         Ok(self.disk.stat(&state)?.is_some())
     }

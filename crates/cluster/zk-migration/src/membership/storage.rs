@@ -9,7 +9,8 @@ use milena_config::{ConfigError, NodeConfig, Warning};
 use milena_disk::Disk;
 use milena_log::meta_properties::{self, MetaProperties};
 use milena_node_dirs::format::{
-    Ensemble, FormatRequest, InitialControllers, OldBroker, format, verify,
+    Ensemble, FormatRequest, InitialControllers, OldBroker, check_finished, check_no_leftovers,
+    format, verify,
 };
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
@@ -84,16 +85,21 @@ impl NodeStorage {
             disk,
             start,
         };
+        check_finished(&*storage.disk, &storage.all_dirs()).map_err(StorageError::Format)?;
         storage.load_ensemble()?;
         Ok(storage)
     }
 
-    pub(super) fn load_ensemble(&self) -> Result<Ensemble, StorageError> {
+    fn all_dirs(&self) -> Vec<PathBuf> {
         let mut all = self.dirs.clone();
         all.push(self.metadata_dir.clone());
         all.sort();
         all.dedup();
-        let ensemble = Ensemble::load(&*self.disk, &all)?;
+        all
+    }
+
+    pub(super) fn load_ensemble(&self) -> Result<Ensemble, StorageError> {
+        let ensemble = Ensemble::load(&*self.disk, &self.all_dirs())?;
         verify(&ensemble, None, None).map_err(StorageError::Inconsistent)?;
         Ok(ensemble)
     }
@@ -185,6 +191,8 @@ impl NodeStorage {
             return self.take_over(tree, cluster_id, node, prng, now);
         }
         self.check_no_replaced_migration(tree)?;
+        check_no_leftovers(&*self.disk, &self.all_dirs(), &self.metadata_dir)
+            .map_err(StorageError::Format)?;
         let cluster_id = match &self.local_state.founding {
             // With the id of a lost cluster, the new one would accept that cluster's disks if they reappeared.
             Some(id) if self.start.lost_cluster_id.as_ref() != Some(id) => id.clone(),

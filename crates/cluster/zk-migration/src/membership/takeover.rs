@@ -10,14 +10,15 @@
 use milena_config::KAFKA_MIGRATION_ERROR;
 use milena_disk::Disk;
 use milena_node_dirs::format::Ensemble;
-use milena_zookeeper::nodes::{self, MIGRATION, State};
+use milena_zookeeper::nodes::{self, Cluster, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
 use super::disk_contents::unknown_topics;
 use super::entry::{
-    JoinResult, MembershipError, NewNode, TRIES_MAX, contention_error, join, may_replace,
-    read_cluster, read_cluster_id, resume_founding,
+    JoinResult, MembershipError, NewNode, TRIES_MAX, await_controller, contention_error, join,
+    may_replace, read_cluster, read_cluster_id, read_running, resume_founding,
 };
+use super::rollback::has_rollback_begun;
 use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
 
 impl From<TreeReadError> for MembershipError {
@@ -163,6 +164,7 @@ pub(super) fn enter(
                 _ => may_replace(tree, new_node, cluster)?,
             };
             if !may_migrate {
+                check_no_pending_rollback(tree, new_node, cluster)?;
                 return join(tree, new_node, cluster);
             }
         }
@@ -179,6 +181,26 @@ pub(super) fn enter(
         }
     }
     Err(contention_error())
+}
+
+/// If no controller responds after a rollback has begun, the disks are not lost, but the voters may be rolled back.
+fn check_no_pending_rollback(
+    tree: &mut dyn Tree,
+    new_node: &NewNode,
+    cluster: &Cluster,
+) -> Result<(), MembershipError> {
+    if cluster.state != State::Running
+        || !has_rollback_begun(tree)?
+        || await_controller(new_node, cluster, &read_running(tree)?).is_ok()
+    {
+        return Ok(());
+    }
+    Err(MembershipError::Retriable(format!(
+        "the rollback of cluster {} is unfinished, and none of its controllers responds. If a majority of the voters \
+         is not rolled back, start them. Otherwise run `kafka-storage.sh back-to-zookeeper` on every node, after which \
+         Milena can migrate the cluster again",
+        cluster.id
+    )))
 }
 
 /// Removes the fence, so that the old brokers can run again.

@@ -17,6 +17,7 @@ use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::error::StorageError;
 use crate::properties::ZooKeeperStart;
 
+mod interrupted_rollback;
 mod interrupted_takeover;
 mod registration;
 mod rollback;

@@ -12,11 +12,11 @@ use crate::cluster::{all_caught_up, create, describe, until};
 use crate::node::NodeDir;
 use crate::wire::Wire;
 
-const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
+pub const CLUSTER: &str = "264ArAIOSASfhPoEOzGEVA";
 const AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 
 /// Creates a znode and its parents.
-fn put(tree: &Tree, path: &str, data: &str) {
+pub fn put(tree: &Tree, path: &str, data: &str) {
     let mut tree = tree.lock().expect("no panic while held");
     let session = tree.begin_session();
     let slashes = path.match_indices('/').skip(1).map(|(at, _)| at);
@@ -31,7 +31,7 @@ fn put(tree: &Tree, path: &str, data: &str) {
     }
 }
 
-fn put_cluster_id(tree: &Tree) {
+pub fn put_cluster_id(tree: &Tree) {
     let id = format!(r#"{{"version":"1","id":"{CLUSTER}"}}"#);
     put(tree, "/kafka/cluster/id", &id);
 }

@@ -8,8 +8,8 @@ use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
-    AccessError, BrokerEndpoints, MembershipError, MigratedMetadata, MigrationPreview, OldCluster,
-    Options, ZooKeeperStart, broker_endpoints, cluster_id, format_manually, preview,
+    AccessError, BrokerEndpoints, DirState, MembershipError, MigratedMetadata, MigrationPreview,
+    OldCluster, Options, ZooKeeperStart, broker_endpoints, cluster_id, format_manually, preview,
     record_rollback, running_brokers, write_final_metadata,
 };
 
@@ -112,14 +112,15 @@ impl OldCluster for ZooKeeperCluster {
         &mut self,
         request: &FormatRequest,
         image: Option<&Image>,
+        dirs: DirState,
         report: &dyn Fn(&str),
-    ) -> Result<(), AccessError> {
+    ) -> Result<bool, AccessError> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
         let id = id.map_err(|error| self.client.error_with_address(error))?;
         let started_at = self.clock.now().mono;
         let mut is_reported = false;
         loop {
-            let result = write_final_metadata(&mut self.client, &id, image);
+            let result = write_final_metadata(&mut self.client, &id, image, dirs);
             let is_expired =
                 self.clock.now().mono.since(started_at) > self.start.session_timeout * 2;
             match result {

@@ -1,20 +1,22 @@
 //! `kafka-storage back-to-zookeeper`: rolls the log directories of a stopped node back to ZooKeeper mode.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
-use milena_base::Offset;
+use milena_base::{BrokerId, Offset};
 use milena_cli::output::out;
 use milena_cli::settings;
 use milena_cli::subcommands::Parsed;
 use milena_config::{NodeConfig, keys};
-use milena_disk::{Disk, OsDisk};
+use milena_disk::{DirLock, Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};
-use milena_node_dirs::format::Ensemble;
+use milena_node_dirs::format::{Ensemble, OLD_META, Unfinished};
 use milena_node_dirs::metadata_log::{bootstrap_records, check_snapshot, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 use milena_zk_migration::{
-    FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished,
+    DirState, FindOldCluster, NodeSettings, ZooKeeperStart, is_entering_cluster, roll_back_dirs,
+    unfinished,
 };
 
 use crate::commands::storage;
@@ -36,22 +38,29 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
     let mut request = storage::request(parsed, &config)?;
     let dirs = request.directories();
-    let locks = dirs.iter().map(|dir| {
-        let locked = OsDisk.lock(&dir.join(".lock"));
-        locked.map_err(|_| format!("{} is in use: stop the node first", dir.display()))
-    });
-    let _locks = locks.collect::<Result<Vec<_>, _>>()?;
+    let _locks = dirs
+        .iter()
+        .map(|dir| lock(dir))
+        .collect::<Result<Vec<_>, _>>()?;
     let node =
         storage::known_node(&request)?.ok_or("the log directories do not belong to any node")?;
     request.node = node;
     let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
-    let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
+    let (state, image) = inspect(&ensemble, &request.metadata_dir, node, &config)?;
     reject_strays(&ensemble)?;
+
     let mut cluster = zookeeper::connect(find, start, "Check zookeeper.connect")?;
-    cluster.write_final_metadata(&request, image.as_ref(), &|reason| {
+    let is_fenced = cluster.write_final_metadata(&request, image.as_ref(), state, &|reason| {
         out(format_args!("Waiting: {reason}\n"))
     })?;
-    roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
+    let is_untouched = state == DirState::Unused
+        && has_only_old_dirs(&ensemble)
+        && !metadata_partition_dir(&request.metadata_dir).exists();
+    if is_fenced || !is_untouched {
+        roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir)
+            .map_err(|fault| fault.to_string())?;
+    }
+
     let remaining = cluster.record_rollback(node, parsed.has("last"))?;
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
@@ -72,22 +81,74 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     Ok(0)
 }
 
-/// The metadata to write to ZooKeeper. Returns `None` if the node never had metadata, or an earlier run already wrote
-/// it.
-fn metadata_to_write(
+fn lock(dir: &Path) -> Result<Box<dyn DirLock>, String> {
+    OsDisk
+        .lock(&dir.join(".lock"))
+        .map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => format!("{} is in use: stop the node first", dir.display()),
+            _ => format!("cannot lock {}: {error}", dir.display()),
+        })
+}
+
+fn has_only_old_dirs(ensemble: &Ensemble) -> bool {
+    ensemble.formatted.iter().all(|(_, meta)| meta.version == 0)
+}
+
+/// The state of the directories, and the metadata to write to ZooKeeper. That is `None` if the node never had metadata,
+/// or an earlier run already wrote it. `dir` is the metadata directory.
+fn inspect(
     ensemble: &Ensemble,
+    dir: &Path,
+    node: BrokerId,
+    config: &NodeConfig,
+) -> Result<(DirState, Option<Image>), String> {
+    let mut formatted = ensemble.formatted.iter();
+    if formatted.any(|(dir, _)| Unfinished::Rollback.is_marked(&OsDisk, dir)) {
+        return Ok((DirState::PartlyRestored, None));
+    }
+    if has_only_old_dirs(ensemble) {
+        return Ok((DirState::Unused, None));
+    }
+
+    let log = metadata_partition_dir(dir);
+    if !log.exists() {
+        if is_entering_cluster(&OsDisk, dir).map_err(|error| error.to_string())? {
+            return Ok((DirState::Unused, None));
+        }
+        // A node that is only a broker has no metadata log before its first start, but it may also have lost that log.
+        if ensemble.empty.is_empty() {
+            return Ok((DirState::Used, None));
+        }
+    }
+
+    let image = last_metadata(&log)?;
+    // A broker opens its logs only after its own registration has reached its metadata log.
+    // A controller without old directories has no registration, but its metadata log may be the cluster's last copy.
+    let was_converted = ensemble
+        .formatted
+        .iter()
+        .any(|(dir, _)| dir.join(OLD_META).exists());
+    let has_served = image.cluster.broker(node).is_some()
+        || (!was_converted && !image.cluster.brokers.is_empty());
+    let state = if has_served {
+        DirState::Used
+    } else {
+        DirState::Unused
+    };
+    Ok((state, metadata_to_write(image, dir, config)?))
+}
+
+/// `image` is the content of the metadata log.
+fn metadata_to_write(
+    mut image: Image,
     dir: &Path,
     config: &NodeConfig,
 ) -> Result<Option<Image>, String> {
-    if ensemble.formatted.iter().all(|(_, meta)| meta.version == 0) {
-        return Ok(None);
-    }
-    let mut image = last_metadata(&metadata_partition_dir(dir))?;
-    let has_served = !image.cluster.brokers.is_empty();
-    if !has_served {
+    let has_cluster_run = !image.cluster.brokers.is_empty();
+    if !has_cluster_run {
         image = first_metadata(dir)?;
     }
-    match (unfinished::is_unfinished(&image), has_served) {
+    match (unfinished::is_unfinished(&image), has_cluster_run) {
         (true, _) => remove_copied_min_isr(&mut image, config).map(|()| Some(image)),
         (false, false) => Ok(None),
         (false, true) => Err("cannot roll back: the cluster was not migrated from ZooKeeper, or the migration has been finalized".into()),

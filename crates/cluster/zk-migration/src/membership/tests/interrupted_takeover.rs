@@ -13,14 +13,14 @@ use super::takeover::{
 use super::*;
 use crate::convert::Options;
 use crate::membership::entry::set;
+use crate::membership::format_manually;
 use crate::membership::takeover::remove_fence;
-use crate::membership::{format_manually, write_final_metadata};
 use crate::properties::NodeSettings;
 
 const SAVED_META: &str = "/b/meta.properties.zookeeper";
 
 /// Calls `check` with each state that a founder can leave between its fence and the end of its migration.
-fn for_each_interruption(check: impl Fn(&Shared, &Machine, &str)) {
+pub(super) fn for_each_interruption(check: impl Fn(&Shared, &Machine, &str)) {
     let mut client = SimClient::new(&old_zookeeper());
     let booted = old_machine_with_new_dir(1).boot(&mut client);
     booted.expect("nothing is in its way");
@@ -101,15 +101,6 @@ fn a_replaced_founder_does_not_start_after_a_failed_attempt_to_forget_the_cluste
         forgetting.crash_at_request(zookeeper, 2, false);
         old_machine(2).run(zookeeper);
         check_rejected(zookeeper, first, "empty /a");
-    });
-}
-
-#[test]
-fn a_rollback_without_metadata_names_the_interrupted_takeover() {
-    for_each_interruption(|zookeeper, _, context| {
-        let result = write_final_metadata(&mut SimClient::new(zookeeper), CLUSTER, None);
-        let reason = result.expect_err(context).to_string();
-        assert!(reason.contains("not finished migrating"), "{reason}");
     });
 }
 

@@ -12,7 +12,7 @@ use super::takeover::{CLUSTER, files, old_machine, old_zookeeper};
 use super::*;
 use crate::convert::Options;
 use crate::membership::mirror::Mirror;
-use crate::membership::{preview, record_rollback, write_final_metadata};
+use crate::membership::{DirState, preview, record_rollback, write_final_metadata};
 use crate::rollback::roll_back_dirs;
 
 const BROKER: &str = "/config/brokers/1";
@@ -22,7 +22,7 @@ const LOGIN: &str = "listener.name.inner.scram-sha-256.sasl.jaas.config";
 const ENCRYPTED: &str = "encryptedPassword:S5kqbXrtwi/tWi0NrPKLYg==,keyLength:128,cipherAlgorithm:AES/CBC/PKCS5Padding,initializationVector:Ep5eB8zK8ZN3uD+48aZZkw==,keyFactoryAlgorithm:PBKDF2WithHmacSHA512,salt:CaI2W6RLSHBIFmoAowJ3eT0HRh06Tq5tfiuBKNaVeeXLRr/rYbHigb4N7U+Nq/ThaHDuwqnM05suEw4DypBbYt46a9aK9IebZXgmpXgHWfIEGb/+eftUC2bP+bI6f8DYt3Q7io9euDnLvTZSyDeEqw5WP/JPmn1i15owOSlbi7Oa6L281Qz3vASpV+8qZYiNiz4Lyk5Igfcls1Mj1igvkQwzFqd5ctYZ6bRJY52l1tz7+8pKwpWzf4uEhsnuFarjF7O8uxcWi6Iqfaf49sCor1AAQ9SMTYuQEE9nJkPrr3In+xjAz0ypICO+z3pYlBcRTSM2mB+fO+jWFrZlryPtRA==,iterations:4096,passwordLength:6";
 
 /// The metadata image after the migration.
-fn migrated_image(zookeeper: &Shared) -> Image {
+pub(super) fn migrated_image(zookeeper: &Shared) -> Image {
     let options = Options {
         password_secrets: vec![Secret::new("sesame")],
         has_token_key: false,
@@ -106,7 +106,12 @@ fn epochs_and_producer_ids_never_decrease() {
     old_machine(1).run(&zookeeper);
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
-    let result = write_final_metadata(&mut SimClient::new(&zookeeper), CLUSTER, Some(&image));
+    let result = write_final_metadata(
+        &mut SimClient::new(&zookeeper),
+        CLUSTER,
+        Some(&image),
+        DirState::Used,
+    );
     assert!(
         matches!(result, Err(MembershipError::Retriable(_))),
         "{result:?}"
@@ -115,25 +120,27 @@ fn epochs_and_producer_ids_never_decrease() {
     let mut tree = SimClient::new(&zookeeper);
     let before = zookeeper.borrow().dump();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
-        let result = write_final_metadata(&mut tree, cluster, image);
+        let result = write_final_metadata(&mut tree, cluster, image, DirState::Used);
         assert!(
             matches!(result, Err(MembershipError::Rejected(_))),
             "{result:?}"
         );
     }
     assert_eq!(zookeeper.borrow().dump(), before);
-    write_final_metadata(&mut tree, CLUSTER, Some(&image)).expect("no node is running");
+    write_final_metadata(&mut tree, CLUSTER, Some(&image), DirState::Used)
+        .expect("no node is running");
     // A node that stopped earlier has older metadata.
     let mut older = image.clone();
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
-    write_final_metadata(&mut tree, CLUSTER, Some(&older)).expect("no node is running");
+    write_final_metadata(&mut tree, CLUSTER, Some(&older), DirState::Used)
+        .expect("no node is running");
     assert_eq!(
         record_rollback(&mut tree, BrokerId(1), false).ok(),
         Some(vec![BrokerId(2)])
     );
     // The other node is lost, and this one has already deleted its metadata.
-    write_final_metadata(&mut tree, CLUSTER, None).expect("the tree has it");
+    write_final_metadata(&mut tree, CLUSTER, None, DirState::Unused).expect("the tree has it");
     assert_eq!(
         record_rollback(&mut tree, BrokerId(1), true).ok(),
         Some(vec![])
