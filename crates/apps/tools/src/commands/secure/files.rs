@@ -1,9 +1,6 @@
-//! The files that `milena secure` writes. It never overwrites a file.
+//! The files that `milena secure` writes.
 
 use std::fmt::Write as _;
-use std::fs::{DirBuilder, OpenOptions};
-use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use milena_base::address::is_loopback;
@@ -56,9 +53,9 @@ impl Admin {
 
 /// A file that is to be written.
 pub struct NewFile {
-    path: PathBuf,
-    text: String,
-    mode: u32,
+    pub path: PathBuf,
+    pub text: String,
+    pub mode: u32,
 }
 
 impl NewFile {
@@ -71,29 +68,6 @@ impl NewFile {
         let mode = PUBLIC;
         NewFile { path, text, mode }
     }
-}
-
-/// Writes all files, or none if one exists already.
-pub fn write(files: &[NewFile]) -> Result<(), String> {
-    if let Some(old) = files.iter().find(|file| file.path.exists()) {
-        return Err(format!(
-            "{} already exists, so nothing was written: choose another directory or file",
-            old.path.display()
-        ));
-    }
-    for NewFile { path, text, mode } in files {
-        let with_path = |error: std::io::Error| format!("{}: {error}", path.display());
-        let folder = path.parent().unwrap_or(path);
-        let mut builder = DirBuilder::new();
-        let created = builder.recursive(true).mode(0o700).create(folder);
-        created.map_err(with_path)?;
-        let mut options = OpenOptions::new();
-        let opened = options.write(true).create_new(true).mode(*mode).open(path);
-        let mut file = opened.map_err(with_path)?;
-        let written = file.write_all(text.as_bytes());
-        written.and_then(|()| file.sync_all()).map_err(with_path)?;
-    }
-    Ok(())
 }
 
 /// `server.properties` of one of these nodes, whose files are in this folder.

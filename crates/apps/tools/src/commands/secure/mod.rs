@@ -5,6 +5,7 @@ mod existing;
 mod files;
 #[cfg(test)]
 mod tests;
+mod writing;
 
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -105,14 +106,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     if let Some(paths) = options.value("existing")? {
         options.exclude("existing", &["nodes"])?;
         let members = existing::read(paths, options.number("port")?.unwrap_or(SECURED_PORT))?;
-        files::write(&existing::new_files(
+        writing::write(&existing::new_files(
             &directory, &members, &names, &admin, &cluster,
         )?)?;
         out(existing::instructions(&directory, &members, &admin));
         return Ok(0);
     }
     let nodes = parse_nodes(&node_hosts(&options)?)?;
-    files::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
+    writing::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
     out(instructions(
         &directory,
         &nodes,
@@ -287,7 +288,7 @@ fn issue_certificate(directory: &Path, file: &Path, names: &[String]) -> Result<
     let authority = Authority::read(&read(CA)?, &read(CA_KEY)?)?;
     let file = std::path::absolute(file).map_err(|error| error.to_string())?;
     let pem = authority.sign(&with_localhost(names))?;
-    files::write(&[NewFile::secret(file.clone(), pem)])?;
+    writing::write(&[NewFile::secret(file.clone(), pem)])?;
     out(format_args!(
         "{} contains a key and a certificate that is valid {}. Set ssl.keystore.location to it, \
          or move it to that location, and restart the node.\n",

@@ -56,6 +56,29 @@ fn files_are_never_overwritten_and_keys_are_private() {
 }
 
 #[test]
+fn only_the_files_of_an_interrupted_run_are_replaced() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let directory = temp.path().display().to_string();
+    let generate = |nodes| secure(&["--nodes", nodes, "--directory", &directory]);
+    let read = |name: &str| std::fs::read(temp.path().join(name)).expect(name);
+    let obstacle = temp.path().join("node-2");
+    std::fs::write(&obstacle, "").expect("it is written");
+    generate("a,b").expect_err("a file has the name of the second directory");
+    std::fs::remove_file(&obstacle).expect("it exists");
+    let first_ca = read("node-1/ca.pem");
+
+    std::fs::create_dir(temp.path().join("node-3")).expect("it is created");
+    std::fs::write(temp.path().join("node-3/node.pem"), "").expect("it is written");
+    let error = generate("a,b,c").expect_err("the interrupted run had no third node");
+    assert!(error.contains("node-3/node.pem already exists"), "{error}");
+    assert_eq!(read("node-1/ca.pem"), first_ca);
+
+    assert_eq!(generate("a,b"), Ok(0));
+    assert_eq!(read("node-1/ca.pem"), read("node-2/ca.pem"));
+    generate("a,b").expect_err("the files are complete");
+}
+
+#[test]
 fn invalid_node_hosts_are_rejected() {
     let ports = |text: &str| {
         let nodes = parse_nodes(text)?;
