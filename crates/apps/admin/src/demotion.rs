@@ -100,14 +100,16 @@ pub async fn undo(client: &mut Client, broker: BrokerId) -> Result<bool, Error> 
     };
     let own = all.iter().filter(|it| it.broker_id == broker.0);
     let changes: BTreeMap<_, _> = own.map(change).collect();
-    if changes.is_empty() {
-        return Ok(false);
+    let was_demoted = !changes.is_empty();
+    if was_demoted {
+        configs::alter(client, &Changes::from([(Resource::Cluster, changes)])).await?;
     }
-    configs::alter(client, &Changes::from([(Resource::Cluster, changes)])).await?;
+
+    // An earlier call may have been interrupted here, so the election does not depend on a demotion.
     let snapshot = snapshot(client).await?;
     let preferred = partitions(&snapshot, |it| it.replicas.first() == Some(&broker));
     elect_preferred_leaders(client, &preferred).await?;
-    Ok(true)
+    Ok(was_demoted)
 }
 
 async fn snapshot(client: &mut Client) -> Result<Snapshot, Error> {

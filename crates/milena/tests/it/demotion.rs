@@ -75,6 +75,16 @@ fn milena_demote_moves_leaderships_and_returns_them() {
     );
     wait_for_state(&nodes, 2, &[1, 2, 3]);
     assert_eq!(demote("--status"), "No broker is demoted.\n");
+
+    // An interrupted --undo has removed the demotion, but has not requested the election.
+    demote("--broker 2");
+    wait_for_state(&nodes, 3, &[1, 2, 3]);
+    run(
+        &nodes[0],
+        "kafka-configs --alter --entity-type brokers --entity-default --delete-config demoted.brokers",
+    );
+    assert_eq!(demote("--broker 2 --undo"), "Broker 2 is not demoted.\n");
+    wait_for_state(&nodes, 2, &[1, 2, 3]);
 }
 
 #[test]
