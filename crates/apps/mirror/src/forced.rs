@@ -22,10 +22,12 @@ use crate::schemas::NOT_COMPARED;
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
-use crate::{Config, Error, Gap};
+use crate::{Config, Error, Gap, Registry};
 
 /// How long a forced promotion waits for a source that is presumed lost, and for the ledger.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// How long it searches the registry. The topics are writable by then.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A mirror's contact with the source counts only this long after the command has started, because clocks differ.
 const CLOCK_MARGIN_MS: i64 = 1_000;
 /// A live source responds to a mirror's fetches twice a second.
@@ -45,9 +47,11 @@ pub struct ForcedPromotion {
 }
 
 /// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing. Unless
-/// topics are selected or `abandons_source` is set, it refuses if the source still serves any of them.
+/// topics are selected or `abandons_source` is set, it refuses if the source still serves any of them. `registry` is
+/// the target's.
 pub async fn force_promote(
     config: &Config,
+    registry: Option<&Registry>,
     abandons_source: bool,
 ) -> Result<ForcedPromotion, Error> {
     let started_at = Timestamp(now_millis());
@@ -63,7 +67,7 @@ pub async fn force_promote(
     let cluster_id = reachable_cluster_id(&mut session.source, &topics).await;
     let mirrors = select(&topics, cluster_id.as_deref())?;
     if mirrors.is_empty() {
-        return Ok(ForcedPromotion::default());
+        return Ok(repeat(&mut session, topics, registry).await);
     }
 
     // Find the topics that the source still has. If it does not respond, a running mirror may still reach it.
@@ -103,6 +107,52 @@ pub async fn force_promote(
         );
     }
 
+    // A mirror that was still running may have recorded more.
+    let is_promoted = |name: &str| mirrors.contains_key(name);
+    let current = catalog::list(Side::Target, &mut session.target, &is_promoted).await;
+    let mut topics = current.map_or(topics, |(_, current)| current);
+    topics.retain(|name, _| is_promoted(name));
+    prepare_registry(&shared, &topics, registry).await;
+    let entries = load_ledger(&mut session).await;
+    Ok(summarize(partitions, topics.iter(), &entries))
+}
+
+/// Repeats the steps after the promotion, which an interrupted command has not reached. Producers may have extended the
+/// logs since, so the copied offsets come from the ledger. They can be lower than the real ones, but not higher.
+async fn repeat(
+    session: &mut Session<'_>,
+    mut topics: BTreeMap<Str, Listed>,
+    registry: Option<&Registry>,
+) -> ForcedPromotion {
+    topics.retain(|_, topic| topic.mark().source.is_some());
+    prepare_registry(session.shared, &topics, registry).await;
+
+    let entries = load_ledger(session).await;
+    let recorded = entries
+        .iter()
+        .filter(|((topic, _), _)| topics.contains_key(topic));
+    let partitions = recorded.map(|((topic, partition), entry)| Promoted {
+        topic: topic.clone(),
+        partition: *partition,
+        copied: Some(entry.position),
+        was_promoted: true,
+        ..Promoted::default()
+    });
+    summarize(partitions.collect(), topics.iter(), &entries)
+}
+
+async fn load_ledger(session: &mut Session<'_>) -> Entries {
+    let entries = ledger::load(&mut session.target).await;
+    let entries = entries.inspect_err(|error| session.shared.warn(ledger::describe_failure(error)));
+    entries.unwrap_or_default()
+}
+
+/// Makes the target's registry ready for the producers of the promoted topics, or warns of what may keep them out.
+async fn prepare_registry(
+    shared: &Shared<'_>,
+    topics: &BTreeMap<Str, Listed>,
+    registry: Option<&Registry>,
+) {
     if timeout(TIMEOUT, shared.warn_of_global_settings())
         .await
         .is_err()
@@ -110,14 +160,33 @@ pub async fn force_promote(
         shared.warn(format!("{NOT_COMPARED}: a request timed out"));
     }
 
-    // A mirror that was still running may have recorded more.
-    let is_promoted = |name: &str| mirrors.contains_key(name);
-    let current = catalog::list(Side::Target, &mut session.target, &is_promoted).await;
-    let topics = current.map_or(topics, |(_, current)| current);
-    let entries = ledger::load(&mut session.target).await;
-    let entries = entries.inspect_err(|error| shared.warn(ledger::describe_failure(error)));
-    let topics = topics.iter().filter(|(name, _)| is_promoted(name));
-    Ok(summarize(partitions, topics, &entries.unwrap_or_default()))
+    let warn = |reason: &str| {
+        shared.warn(format!(
+            "A killed mirror may have left a subject in the mode IMPORT, which rejects new schemas: {reason}"
+        ));
+    };
+    let Some(registry) = registry else {
+        if topics
+            .values()
+            .filter_map(Listed::settings)
+            .any(|it| it.copies_schemas)
+        {
+            warn("repeat this command with --to-registry");
+        }
+        return;
+    };
+
+    // With --topics, a mirror of the other topics may still be importing.
+    let names: Vec<Str> = topics.keys().cloned().collect();
+    let ending = registry.end_imports(&names, shared.config.topics.is_none());
+    match timeout(REGISTRY_TIMEOUT, ending).await {
+        Ok(Ok(subjects)) if subjects.is_empty() => {}
+        Ok(Ok(subjects)) => {
+            shared.info(format!("Ended the mode IMPORT of {}", subjects.join(", ")))
+        }
+        Ok(Err(error)) => warn(&error.to_string()),
+        Err(_) => warn("the search for it timed out"),
+    }
 }
 
 async fn close_and_promote(

@@ -2,14 +2,15 @@
 //!
 //! A record names its schema by id, so a consumer can decode a copied record only if that id means the same in the
 //! target. Each round lists the source's versions, and registers the missing ones in the mode `IMPORT`, in which the
-//! caller chooses the id. A subject is in that mode only during the registration, so the target's registry needs no
-//! change at a failover.
+//! caller chooses the id. A subject is in that mode only during the registration, unless the mirror is killed then
+//! (`import_mode.rs`).
 //!
 //! Soft-deleted versions are copied too, because old records use their ids. Soft deletions are followed, because they
 //! decide which version is the latest. A permanent deletion becomes a soft one, so an id never disappears from the
 //! target.
 
 mod configs;
+mod import_mode;
 mod pacing;
 mod registry;
 mod subjects;
@@ -262,7 +263,7 @@ impl<'a> SchemaCopier<'a> {
             }
         }
         for subject in imported.keys() {
-            if let Err(error) = self.finish_subject(subject).await {
+            if let Err(error) = self.target.end_import(subject).await {
                 self.copied.retain(|(other, _), _| other != subject);
                 failure = failure.or(Some(error));
             }
@@ -310,7 +311,7 @@ impl<'a> SchemaCopier<'a> {
         }
         self.begin_import(&key.0).await?;
         let found = self.has_version(key, version).await;
-        self.finish_subject(&key.0).await?;
+        self.target.end_import(&key.0).await?;
         Ok(found? == Some(true))
     }
 
@@ -321,16 +322,6 @@ impl<'a> SchemaCopier<'a> {
             .require(Method::PUT, &path, Some(&body))
             .await
             .map(drop)
-    }
-
-    /// Ends the mode `IMPORT`, which a mirror that was killed may also have left behind.
-    async fn finish_subject(&self, subject: &str) -> Result<(), Error> {
-        let path = format!("/mode/{}", percent::encode(subject));
-        let mode = self.target.get(&path).await?.unwrap_or_default();
-        if mode["mode"] == "IMPORT" {
-            self.target.call(Method::DELETE, &path, None).await?;
-        }
-        Ok(())
     }
 
     /// Soft-deletes the versions that are deleted in the source. Returns a warning for each that the target keeps.

@@ -162,12 +162,16 @@ impl Registry {
 
     /// All versions, including the soft-deleted ones.
     pub(crate) async fn list(&self) -> Result<BTreeSet<VersionKey>, Error> {
+        self.versions_of(self.subjects().await?, true).await
+    }
+
+    /// All subjects that have a version, even a soft-deleted one.
+    pub(super) async fn subjects(&self) -> Result<Vec<String>, Error> {
         let subjects = self
             .require(Method::GET, "/subjects?deleted=true", None)
             .await?;
         let subjects = self.items(&subjects)?.iter().filter_map(Value::as_str);
-        self.versions_of(subjects.map(String::from).collect(), true)
-            .await
+        Ok(subjects.map(String::from).collect())
     }
 
     pub(super) async fn versions_of(

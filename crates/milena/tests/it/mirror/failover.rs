@@ -346,6 +346,38 @@ fn a_limited_offset_follows_the_log_and_a_forced_promotion_closes_the_gap() {
     assert_eq!(committed(&mut target, "g"), Some(6));
     write(&mut target, "t", "e");
     assert_eq!(read(&pair.target, "t", 2), "Offset:3 d Offset:6 e");
+    // A repetition does not count the producer's record as copied.
+    assert_contains(&pair.run("--promote --force", 0), "t 0 6 - -");
+}
+
+#[test]
+fn a_forced_promotion_ends_the_imports_of_a_killed_mirror() {
+    let [from, to] = free_ports();
+    let pair = Pair::start(|dir, index| with_registry(dir, [from, to][index]));
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a");
+    let to_registry = format!("--to-registry http://127.0.0.1:{to}");
+    let mut mirror = pair.mirror(&format!(
+        "--from-registry http://127.0.0.1:{from} {to_registry}"
+    ));
+    pair.wait_for_offset("t", LATEST, 1);
+    mirror.kill();
+    import_schema(to, "Listed", 1, None);
+    call(to, "PUT /mode/t-value", "", r#"{"mode": "IMPORT"}"#);
+    call(to, "PUT /mode/t-key", "", r#"{"mode": "READONLY"}"#);
+
+    let promote = "--promote --force --abandon-source";
+    assert_contains(
+        &pair.run(promote, 0),
+        "repeat this command with --to-registry",
+    );
+    assert_contains(
+        &pair.run(&format!("{promote} {to_registry}"), 0),
+        "IMPORT of Listed, t-value",
+    );
+    assert_eq!(register(to, "t-value", "", "a")["id"], 2);
+    assert_eq!(call(to, "GET /mode/t-key", "", "")["mode"], "READONLY");
 }
 
 #[test]

@@ -133,6 +133,8 @@ pub(super) struct Command {
     pub action: Action,
     pub is_json: bool,
     pub config: Config,
+    /// A forced promotion uses it even without the source's registry.
+    pub target_registry: Option<Registry>,
     /// Serves the metrics until it is dropped.
     _server: Option<milena_web::Server>,
 }
@@ -143,7 +145,7 @@ impl Command {
         help_to_stdout(&options)?;
         let action = action(&options)?;
         let latest = metrics::LatestReport::default();
-        let config = config(&options, running::listener(latest.clone()))?;
+        let (config, target_registry) = config(&options, running::listener(latest.clone()))?;
         let server = options
             .value("metrics")?
             .map(|address| metrics::serve(address, latest));
@@ -151,6 +153,7 @@ impl Command {
             action,
             is_json: options.has("json"),
             config,
+            target_registry,
             _server: server.transpose()?,
         })
     }
@@ -170,7 +173,8 @@ fn action(options: &Options) -> Result<Action, String> {
     if options.has("json") && options.count_of(&["status", "verify", "promote"]) == 0 {
         return Err("--json requires --status, --verify or --promote".into());
     }
-    if options.count_of(&["from-registry", "to-registry"]) == 1 {
+    let needs_both = options.has("from-registry") || !options.has("force");
+    if needs_both && options.count_of(&["from-registry", "to-registry"]) == 1 {
         return Err("--from-registry and --to-registry must be given together".into());
     }
     let url = |flag| Ok::<_, String>(options.value(flag)?.map(|url| url.trim_end_matches('/')));
@@ -193,17 +197,16 @@ fn action(options: &Options) -> Result<Action, String> {
     Ok(given.map_or(Action::Copy, |(_, action)| action))
 }
 
+/// Also returns the target's registry.
 fn config(
     options: &Options,
     listener: Box<dyn Fn(milena_mirror::Event)>,
-) -> Result<Config, String> {
+) -> Result<(Config, Option<Registry>), String> {
     let source = properties(options, "from")?;
     let target = properties(options, "to")?;
-    let registries = registry(options, "from-registry", &source)?.zip(registry(
-        options,
-        "to-registry",
-        &target,
-    )?);
+    let source_registry = registry(options, "from-registry", &source)?;
+    let target_registry = registry(options, "to-registry", &target)?;
+    let registries = source_registry.zip(target_registry.clone());
     let target = client(options, "to", &target)?;
     let source = if options.has("from") {
         client(options, "from", &source)?
@@ -212,7 +215,7 @@ fn config(
         unreachable.bootstrap.clear();
         unreachable
     };
-    Ok(Config {
+    let config = Config {
         source,
         target,
         topics: pattern(options, "topics", Pattern::of_topics)?,
@@ -235,7 +238,8 @@ fn config(
         },
         seed: connect::seed().below(u64::MAX),
         listener,
-    })
+    };
+    Ok((config, target_registry))
 }
 
 /// A mirror outlives its certificates, so each new connection reads them again, also if the properties contain them.

@@ -69,7 +69,8 @@ async fn execute(command: &Command) -> Result<bool, Error> {
             Ok(print_promotion(command, &promoted, None))
         }
         Action::ForcePromote { abandons_source } => {
-            let forced = milena_mirror::force_promote(config, abandons_source).await?;
+            let registry = command.target_registry.as_ref();
+            let forced = milena_mirror::force_promote(config, registry, abandons_source).await?;
             Ok(print_promotion(command, &forced.partitions, Some(&forced)))
         }
     }

@@ -264,7 +264,12 @@ pub(super) fn promotion(promoted: &[Promoted], forced: Option<&ForcedPromotion>)
         ""
     };
     if promoted.iter().all(|partition| partition.was_promoted) {
-        return format!("{text}The selected topics are already promoted.\n");
+        let origin = if forced.is_some() {
+            " COPIED is the last offset that a mirror has recorded, so some later records may be copied too."
+        } else {
+            ""
+        };
+        return format!("{text}The selected topics are already promoted.{origin}\n");
     }
     format!(
         "{text}The topics are promoted and writable.{caveat} Restart their clients on the target.\n"
