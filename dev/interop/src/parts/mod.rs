@@ -226,7 +226,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "way-back",
-        "rollback of migrated 1.0.2, 2.5.0 and 3.9.2 clusters to their old brokers, keeping newer writes",
+        "migration of three 2.5.0 brokers, and the rollback to them, keeping newer writes",
         rollback::run,
     ),
     (
@@ -236,7 +236,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "takeover",
-        "migration of ZooKeeper clusters: a Docker Compose volume from 2.5.0, and three nodes from 3.9.2",
+        "migration of a Docker Compose volume from 2.5.0 with ZooKeeper",
         takeover::run,
     ),
     (
@@ -427,6 +427,16 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
         "embedded --long",
         "a broker for each of 100 tests, with confluent-kafka under pytest-xdist and with kafkajs; nothing is left",
         embedded::run_long,
+    ),
+    (
+        "way-back --long",
+        "migration and rollback of 1.0.2 and 3.9.2",
+        rollback::run_long,
+    ),
+    (
+        "takeover --long",
+        "migration of three nodes from 3.9.2 with ZooKeeper",
+        takeover::run_long,
     ),
     (
         "chains --long",

@@ -137,8 +137,11 @@ pub fn start_all(version: &str, nodes: &mut [OldBroker]) -> Result<(), String> {
 }
 
 pub fn run() -> Result<(), String> {
-    three_nodes()?;
     compose_volume()
+}
+
+pub fn run_long() -> Result<(), String> {
+    three_nodes()
 }
 
 pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(), String> {
