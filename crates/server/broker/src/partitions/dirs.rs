@@ -487,6 +487,17 @@ impl Partitions {
         replicas: &[(TopicIdPartition, DirIndex)],
         out: &mut Outbox,
     ) {
+        let replicas = replicas
+            .iter()
+            .map(|(id, dir)| (*id, self.dirs.get(*dir).id));
+        self.report_directory_ids(replicas.collect(), out);
+    }
+
+    pub(crate) fn report_directory_ids(
+        &self,
+        mut replicas: Vec<(TopicIdPartition, Uuid)>,
+        out: &mut Outbox,
+    ) {
         if !self
             .view
             .image()
@@ -495,20 +506,20 @@ impl Partitions {
         {
             return;
         }
-        let mut replicas = replicas.to_vec();
         replicas.retain(|(id, _)| !self.is_withdrawn(*id));
         for replicas in replicas.chunks(REQUEST_ASSIGNMENTS_MAX) {
-            let directories = self.dirs.indexed().map(|(index, dir)| {
-                let in_dir = replicas.iter().filter(|(_, dir)| *dir == index);
+            let dir_ids = BTreeSet::from_iter(replicas.iter().map(|(_, dir)| *dir));
+            let directories = dir_ids.into_iter().map(|dir_id| {
+                let in_dir = replicas.iter().filter(|(_, dir)| *dir == dir_id);
                 assign::DirectoryData {
-                    id: dir.id,
+                    id: dir_id,
                     topics: assigned_topics(in_dir.map(|(id, _)| *id)),
                 }
             });
             let request = AssignReplicasToDirsRequest {
                 broker_id: self.view.node().0,
                 broker_epoch: self.view.broker_epoch(),
-                directories: directories.filter(|dir| !dir.topics.is_empty()).collect(),
+                directories: directories.collect(),
             };
             self.view.call_controller(request, None, out);
         }

@@ -5,15 +5,18 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
-use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
+use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher, QuorumEvent};
+use milena_broker::peers::QuorumRequest;
 use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
+use milena_controller::ControllerRequest;
 use milena_disk::{Disk, Op, SimDisk};
-use milena_metadata::{ConfigResource, DEMOTION_STATE, Provenance};
+use milena_metadata::{ConfigResource, DEMOTION_STATE, MetadataVersion, Provenance};
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{
-    ConfigRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, RemoveTopicRecord,
+    TopicRecord,
 };
 use milena_raft::{SnapshotBuilder, SnapshotId};
 use milena_records::{BatchBuilder, Codec, NewRecord};
@@ -110,6 +113,14 @@ fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
     }
 }
 
+/// Creates a log with a file that the broker has to open. The rename avoids the faults that are planned for `path`.
+fn create_log(disk: &dyn Disk, path: &str) {
+    let staged = Path::new(path).with_file_name("staged");
+    disk.create_dir_all(&staged).unwrap();
+    milena_disk::replace(disk, &staged.join("00000000000000000000.log"), b"0").unwrap();
+    disk.rename(&staged, path.as_ref()).unwrap();
+}
+
 /// These records name no directories, as after a migration or a restore.
 #[test]
 fn only_a_new_replica_is_created_beside_a_failed_directory() {
@@ -133,7 +144,7 @@ fn only_a_new_replica_is_created_beside_a_failed_directory() {
             .into()
         };
         for path in ["/second/again-0", "/second/again-1"] {
-            disk.create_dir_all(Path::new(path)).unwrap();
+            create_log(&*disk, path);
         }
 
         let existing = batch(2, vec![topic, partition(0), partition(1)]);
@@ -152,6 +163,52 @@ fn only_a_new_replica_is_created_beside_a_failed_directory() {
             "{failing_path}"
         );
     }
+}
+
+#[test]
+fn the_metadata_gets_no_guess_between_two_failed_directories() {
+    let sim = SimDisk::new(1);
+    let paths = ["/second/again-0/", "/third/again-1/"];
+    for path in paths {
+        sim.fail(Op::Open, path, std::io::ErrorKind::Other, u32::MAX);
+    }
+    let disk: Arc<dyn Disk> = Arc::new(sim);
+    let broker = start_with_dirs(&disk, "/data,/second,/third").broker;
+    for path in paths {
+        create_log(&*disk, path.trim_end_matches('/'));
+    }
+    let [topic, MetadataRecord::Partition(first)] = topic_records(Uuid::from_parts(1, 1)) else {
+        unreachable!("the second record is a partition");
+    };
+    // The first two fail their directories, and the third could be in either.
+    let partitions = (0..3).map(|partition_id| PartitionRecord {
+        partition_id,
+        ..first.clone()
+    });
+    let version = FeatureLevelRecord {
+        name: "metadata.version".into(),
+        feature_level: MetadataVersion::LATEST_PRODUCTION.level(),
+    };
+
+    let mut publisher = Publisher::new(broker, None, Prng::new(1));
+    let mut out = Outbox::default();
+    let mut records = vec![version.into(), topic];
+    records.extend(partitions.map(MetadataRecord::from));
+    for event in [batch(4, records), MetadataEvent::CaughtUp] {
+        publisher.step(event, at(1), &mut out);
+    }
+    let reported = Vec::from_iter(out.actions.iter().flat_map(reported_directories));
+    assert_eq!(reported, [Uuid::DIRECTORY_LOST]);
+}
+
+fn reported_directories(action: &Action) -> Vec<Uuid> {
+    if let Action::Quorum(QuorumEvent::Call(call)) = action
+        && let QuorumRequest::Controller(request, _) = &call.request
+        && let ControllerRequest::AssignReplicasToDirs(request) = &**request
+    {
+        return request.directories.iter().map(|dir| dir.id).collect();
+    }
+    Vec::new()
 }
 
 #[test]

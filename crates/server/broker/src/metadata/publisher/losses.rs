@@ -57,7 +57,7 @@ impl Loss {
                 "partition.metadata names another topic id. This is expected if the topic was recreated"
             }
             Loss::ShorterLog => "their logs are shorter than at the last shutdown",
-            Loss::Repair => "a repair has set their damaged logs aside",
+            Loss::Repair => "a repair has set their logs aside, or their directory is lost",
             Loss::Marked => "they have not been in sync since an earlier loss",
         }
     }

@@ -14,13 +14,12 @@ use milena_metadata::Delta;
 
 use super::Publisher;
 use super::directories::enables_assignments;
-use crate::dir_index::DirIndex;
 use crate::events::reply::Outbox;
 use crate::partitions::dirs::Dirs;
 
-/// The unlocated replicas. One that is kept offline has the failed directory that may hold its log.
+/// The unlocated replicas. One that is kept offline has the id of the failed directory that may hold its log.
 #[derive(Default)]
-pub(super) struct UnlocatedReplicas(BTreeMap<TopicIdPartition, Option<DirIndex>>);
+pub(super) struct UnlocatedReplicas(BTreeMap<TopicIdPartition, Option<Uuid>>);
 
 impl UnlocatedReplicas {
     pub(super) fn remove(&mut self, id: TopicIdPartition) {
@@ -32,7 +31,13 @@ impl UnlocatedReplicas {
         let Some(failed_dir) = self.0.get_mut(&id) else {
             return false;
         };
-        *failed_dir = dirs.indexes().find(|dir| dirs.get(*dir).is_offline());
+        let offline = Vec::from_iter(dirs.all().iter().filter(|dir| dir.is_offline()));
+        *failed_dir = match offline[..] {
+            [] => None,
+            [dir] => Some(dir.id),
+            // The metadata would keep a wrong guess, and the log would be created there after that directory's repair.
+            _ => Some(Uuid::DIRECTORY_LOST),
+        };
         failed_dir.is_some()
     }
 }
@@ -44,7 +49,7 @@ impl Publisher {
             return;
         }
         for change in delta.partitions() {
-            // `LOST` is what an earlier process has reported if it could not read the failed directory's id.
+            // `LOST` is what an earlier process has reported if it did not know the failed directory's id.
             let recorded = change.new.and_then(|it| it.directory(self.node_id()));
             if matches!(
                 recorded,
@@ -81,6 +86,6 @@ impl Publisher {
                 _ => {}
             }
         }
-        self.broker.partitions.report_directories(&offline, out);
+        self.broker.partitions.report_directory_ids(offline, out);
     }
 }
