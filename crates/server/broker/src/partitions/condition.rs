@@ -10,6 +10,7 @@
 //! | `Withdrawn` | | | as the leader | | | | no |
 //! | `LostRecords` | | | as the leader | | | | no |
 //! | `DamagedRecords` | | no | | | no | | no |
+//! | `StoredDamage` | | no | | | | | no |
 //! | `MissingStart` | | no | | | | | no |
 //! | `DamagedIndex` | | | | | no | | no |
 //! | `Finding` | | | | | | | no |
@@ -20,7 +21,7 @@
 //! - Damage stops neither reads nor uploads, because those fail only at the affected offsets.
 //! - Compaction would write a segment in which the damage no longer shows.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use milena_log::{DamageKind, LogReader};
 
@@ -35,6 +36,8 @@ pub(crate) enum Defect {
     LostRecords,
     /// A check has confirmed that batches are invalid or missing.
     DamagedRecords,
+    /// An earlier process has found such damage. Checking a large segment again takes minutes.
+    StoredDamage,
     /// It has lost its first segments.
     MissingStart,
     /// A check has confirmed damage in an index, and cannot rebuild it.
@@ -64,7 +67,7 @@ impl Activity {
         use Defect as D;
         match self {
             Activity::Lead | Activity::ServeFollowers | Activity::Upload => &[D::UnknownEnd],
-            Activity::BePreferred => &[D::DamagedRecords, D::MissingStart],
+            Activity::BePreferred => &[D::DamagedRecords, D::StoredDamage, D::MissingStart],
             Activity::ServeConsumers if is_leader => &[D::UnknownEnd],
             Activity::ServeConsumers => &[D::UnknownEnd, D::Withdrawn, D::LostRecords],
             Activity::Compact => &[D::DamagedRecords, D::DamagedIndex, D::FailedCleaning],
@@ -73,6 +76,7 @@ impl Activity {
                 D::Withdrawn,
                 D::LostRecords,
                 D::DamagedRecords,
+                D::StoredDamage,
                 D::MissingStart,
                 D::DamagedIndex,
                 D::Finding,
@@ -98,16 +102,26 @@ impl Defect {
         }
     }
 
-    fn bit(self) -> u8 {
+    fn bit(self) -> u16 {
         1 << self as u8
     }
 }
 
 /// The defects of one replica. Every fetch reads them, so they share one atomic value.
 #[derive(Debug, Default)]
-pub(crate) struct Condition(AtomicU8);
+pub(crate) struct Condition(AtomicU16);
 
 impl Condition {
+    pub fn of_opened_log(log: &LogReader) -> Condition {
+        let condition = Condition::default();
+        if log.was_suspected() {
+            // The update keeps this only if the log has such a finding.
+            condition.set(Defect::StoredDamage, true);
+            condition.update_findings(log);
+        }
+        condition
+    }
+
     pub fn has(&self, defect: Defect) -> bool {
         self.0.load(Ordering::Acquire) & defect.bit() != 0
     }
@@ -131,10 +145,16 @@ impl Condition {
         ] {
             self.set(defect, confirmed.contains(&defect));
         }
-        self.set(
-            Defect::Finding,
-            !confirmed.is_empty() || !log.findings().is_empty(),
+
+        let found = Vec::from_iter(
+            log.findings()
+                .iter()
+                .map(|it| Defect::of_confirmed(it.kind)),
         );
+        self.set(Defect::Finding, !confirmed.is_empty() || !found.is_empty());
+        if !found.contains(&Defect::DamagedRecords) {
+            self.set(Defect::StoredDamage, false);
+        }
     }
 
     /// `is_leader` is called only if the replica has a defect.
@@ -153,11 +173,12 @@ impl Condition {
 mod tests {
     use super::*;
 
-    const DEFECTS: [Defect; 8] = [
+    const DEFECTS: [Defect; 9] = [
         Defect::UnknownEnd,
         Defect::Withdrawn,
         Defect::LostRecords,
         Defect::DamagedRecords,
+        Defect::StoredDamage,
         Defect::MissingStart,
         Defect::DamagedIndex,
         Defect::Finding,

@@ -51,10 +51,7 @@ impl Hosted {
         cleaned_to: Option<Offset>,
         traffic: PartitionTraffic,
     ) -> Hosted {
-        let condition = Condition::default();
-        if partition.reader().was_suspected() {
-            condition.update_findings(&partition.reader());
-        }
+        let condition = Condition::of_opened_log(&partition.reader());
         Hosted {
             partition,
             topic_rules: ArcSwap::from_pointee(rules),

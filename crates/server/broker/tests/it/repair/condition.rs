@@ -7,12 +7,12 @@ use milena_disk::{Op, SimDisk};
 use milena_protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
-use milena_protocol::{AlterReplicaLogDirsRequest, ElectLeadersRequest};
+use milena_protocol::{AlterReplicaLogDirsRequest, ElectLeadersRequest, Str};
 use milena_testkit::layout::{self, low_byte};
 
 use super::cluster::{Cluster, ONE_DIR, RECORDS, TOPIC, TWO_DIRS};
 use super::{AS_FOLLOWER, AS_LEADER, is_assignment_of_node};
-use crate::keys::BROKER_LISTENER;
+use crate::keys::{BROKER_LISTENER, set_config};
 
 /// Any other error would make the consumer discard its position, or fail.
 fn serves_consumers(cluster: &mut Cluster) -> bool {
@@ -101,12 +101,58 @@ fn only_damaged_records_move_the_leadership() {
         cluster.damage_at(position as u64);
         cluster.node.advance_ms(5_000);
         assert_eq!(cluster.partition().leader.0, 1);
-
-        let preferred = ElectLeadersRequest {
-            topic_partitions: None,
-            ..Default::default()
-        };
-        cluster.request(BROKER_LISTENER, 2, &preferred);
+        elect_preferred_leader(&mut cluster);
         assert_eq!(cluster.partition().leader.0, leader);
     }
+}
+
+#[test]
+fn a_restart_does_not_return_the_leadership_to_a_damaged_replica() {
+    let mut cluster = Cluster::start(ONE_DIR, None);
+    cluster.create(TOPIC, AS_LEADER);
+    cluster.damage();
+    cluster.node.advance_ms(120_000);
+    assert_eq!(elect_preferred_leader(&mut cluster), None);
+
+    // Without background passes, one failed read delays the next check by a minute.
+    let connection = cluster.node.connect();
+    set_config(
+        &mut cluster.node,
+        connection,
+        4,
+        "",
+        "log.scan.max.bytes.per.second",
+        "0".into(),
+    );
+    let mut cluster = cluster.restart(|disk| {
+        disk.kill();
+        disk.fail(
+            Op::Read,
+            "/t-0/00000000000000000000.log",
+            ErrorKind::Other,
+            1,
+        );
+    });
+    cluster.node.advance_ms(5_000);
+    assert_eq!(cluster.isr(), [1, 2, 3]);
+    let reason = elect_preferred_leader(&mut cluster).unwrap();
+    assert!(reason.contains("damaged records"), "{reason}");
+    assert_eq!(cluster.partition().leader.0, 2);
+    let finding = &cluster.describe().results[0].damaged_files[0];
+    assert!(
+        !finding.needs_repair,
+        "the election must precede the next check"
+    );
+}
+
+/// Returns the message of an error.
+fn elect_preferred_leader(cluster: &mut Cluster) -> Option<Str> {
+    let request = ElectLeadersRequest {
+        topic_partitions: None,
+        ..Default::default()
+    };
+    let mut topics = cluster
+        .request(BROKER_LISTENER, 2, &request)
+        .replica_election_results;
+    topics.pop()?.partition_result.pop()?.error_message
 }
