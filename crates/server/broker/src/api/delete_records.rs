@@ -19,6 +19,8 @@ use tracing::{debug, info};
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::dir_index::DirIndex;
 use crate::view::topics;
+use crate::waiting::sessions::PartitionChange;
+use crate::waiting::wakeups::Wakeups;
 use parked::{ParkedDeletion, PendingDeletion};
 
 /// Kafka Streams deletes the records that it has processed from these topics, by default every 30 seconds.
@@ -90,10 +92,22 @@ pub(super) fn handle(
         topics,
         ..DeleteRecordsResponse::default()
     };
+    wake_fetches(broker, &deletions, out);
     let pending = flush_log_starts(broker, deletions, &mut response, out);
     let deadline = caller.now.mono + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let parked = ParkedDeletion::new(caller.to, response, pending, deadline);
     parked.respond_or_park(&broker.waiting, caller.now, out)
+}
+
+/// Lets the followers receive the new log start offsets. A parked fetch reads all changed partitions whenever it is
+/// woken, so it is woken only once.
+fn wake_fetches(broker: &Broker, deletions: &[Deletion], out: &mut Outbox) {
+    let waiting = &broker.waiting;
+    let mut wakeups = Wakeups::default();
+    for deletion in deletions {
+        waiting.record_change(deletion.pending.id, PartitionChange::Any, &mut wakeups);
+    }
+    waiting.wake_all(wakeups, out);
 }
 
 /// Writes the checkpoint of each directory with a flushed topic once. Returns the partitions that have not failed.
@@ -190,8 +204,6 @@ fn delete_partition_records(
     let epoch = broker.partitions.check_leader(&hosted)?.epoch();
     let old_start = hosted.partition.offsets().log_start;
     let deleted = hosted.partition.delete_records(before_offset);
-    // Wake the followers' fetches so that they receive the new log start offset.
-    broker.waiting.wake(id, out);
     let new_start = deleted.map_err(|error| broker.partitions.append_error(error, out).0)?;
     let required_offset = match before_offset {
         Offset::NONE => new_start,
