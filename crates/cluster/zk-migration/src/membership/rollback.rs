@@ -114,7 +114,8 @@ pub fn write_final_metadata(
         if dirs == DirState::Used {
             return Err(MembershipError::Rejected(
                 "it has no record of this cluster's migration to Milena, and may lack the metadata of this node's \
-                 logs. If the rollback was completed with --last, start this broker with empty directories".into(),
+                 logs. If the rollback was completed with --last, move the directories aside, and start this broker \
+                 with empty ones".into(),
             ));
         }
         return Ok(false);

@@ -110,6 +110,33 @@ fn after_a_completed_rollback_only_a_node_that_never_served_is_restored() {
 }
 
 #[test]
+fn a_rollback_waits_for_an_unmounted_disk() {
+    let (zookeeper, tree) = old_zookeeper();
+    let node_dir = old_broker(&zookeeper, 1);
+    let [second, unmounted] = ["second", "unmounted"].map(|name| node_dir.path().join(name));
+    fs::create_dir_all(second.join("t-0")).unwrap();
+    fs::write(second.join("meta.properties"), old_meta(1)).unwrap();
+    let dirs = format!("{},{}", node_dir.data().display(), second.display());
+    let node_dir = node_dir.with("log.dirs", &dirs);
+    node_dir.start().stop();
+    tree.lock().unwrap().end_all_sessions();
+
+    fs::rename(&second, &unmounted).unwrap();
+    fs::create_dir(&second).unwrap();
+    let printed = roll_back(&node_dir, &[]);
+    assert!(printed.contains("mount its disk"), "{printed}");
+
+    fs::remove_dir_all(&second).unwrap();
+    fs::rename(&unmounted, &second).unwrap();
+    let printed = roll_back(&node_dir, &[]);
+    assert!(printed.contains("is complete"), "{printed}");
+    assert_eq!(
+        fs::read_to_string(second.join("meta.properties")).unwrap(),
+        old_meta(1)
+    );
+}
+
+#[test]
 fn a_finalization_raises_features_until_it_has_succeeded() {
     let (zookeeper, _) = old_zookeeper();
     let node_dir = old_broker(&zookeeper, 1)

@@ -48,6 +48,14 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
     let (state, image) = inspect(&ensemble, &request.metadata_dir, node, &config)?;
     reject_strays(&ensemble)?;
+    if state == DirState::Used
+        && let Some(dir) = ensemble.empty.first()
+    {
+        return Err(format!(
+            "{} has no meta.properties: mount its disk, or remove it from log.dirs if it is lost",
+            dir.display()
+        ));
+    }
 
     let mut cluster = zookeeper::connect(find, start, "Check zookeeper.connect")?;
     let is_fenced = cluster.write_final_metadata(&request, image.as_ref(), state, &|reason| {
