@@ -32,7 +32,7 @@ pub fn write(image: Image, environment: &Environment) -> Result<PathBuf, String>
     }
     let scripts = commands::files_in(Path::new(commands::INIT_SCRIPTS_DIR));
     let dirs = data_dir::log_dirs(&keys, image, environment)?;
-    let is_first_start = !data_dir::any_formatted(&dirs);
+    let is_first_start = !data_dir::any_in_use(&dirs);
     if is_first_start && !scripts.is_empty() {
         path = run_init_scripts(&scripts, &path)?;
     }
@@ -122,7 +122,7 @@ fn set_log_dirs(
             ));
         }
         let default = image.data_dir(&data_dir::host_name(environment));
-        if dirs != default && data_dir::any_formatted(&dirs) {
+        if dirs != default && data_dir::any_in_use(&dirs) {
             milena_tools::err(format_args!(
                 "using the data of an earlier container: {dirs}\n"
             ));

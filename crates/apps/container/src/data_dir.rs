@@ -5,6 +5,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf};
 
+use milena_disk::OsDisk;
+use milena_node_dirs::format::Unfinished;
+
 use crate::variables::{Environment, Image, Keys, get};
 
 /// The owner of a new directory. Containers on OpenShift run as an arbitrary user with group 0.
@@ -41,7 +44,7 @@ pub fn host_name(environment: &Environment) -> String {
 /// Returns `log.dirs`, or else the place at which the old image or an earlier container would have stored the data.
 pub fn log_dirs(keys: &Keys, image: Image, environment: &Environment) -> Result<String, String> {
     let log_dir = get(keys, "log.dir");
-    if let Some(dirs) = get(keys, "log.dirs").or(log_dir.filter(|dirs| any_formatted(dirs))) {
+    if let Some(dirs) = get(keys, "log.dirs").or(log_dir.filter(|dirs| any_in_use(dirs))) {
         return Ok(dirs.to_owned());
     }
     let data = image.data_dir(&host_name(environment));
@@ -58,7 +61,7 @@ pub fn log_dirs(keys: &Keys, image: Image, environment: &Environment) -> Result<
 
 /// Returns the first candidate with data, or else the first with a volume, or else the first.
 fn choose<'a>(candidates: &[&'a str], mounts: &str) -> &'a str {
-    let with_data = candidates.iter().find(|dirs| any_formatted(dirs));
+    let with_data = candidates.iter().find(|dirs| any_in_use(dirs));
     let with_volume = candidates.iter().find(|dir| has_data_volume(dir, mounts));
     with_data.or(with_volume).copied().unwrap_or(candidates[0])
 }
@@ -69,10 +72,9 @@ fn has_data_volume(dir: &str, mounts: &str) -> bool {
         .any(|mount| !mount.is_anonymous && mount.mount_point != Path::new("/tmp"))
 }
 
-/// Whether one of these comma-separated directories is formatted.
-pub fn any_formatted(dirs: &str) -> bool {
-    dirs.split(',')
-        .any(|dir| is_formatted(Path::new(dir.trim())))
+/// Whether one of these comma-separated directories is formatted or being restored.
+pub fn any_in_use(dirs: &str) -> bool {
+    dirs.split(',').any(|dir| is_in_use(Path::new(dir.trim())))
 }
 
 /// Returns the warnings for data and volumes that a node with these directories does not use.
@@ -93,7 +95,7 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
         {
             continue;
         }
-        if is_formatted(Path::new(dir)) {
+        if is_in_use(Path::new(dir)) {
             warnings.push(format!(
                 "the data in {dir} is ignored, because log.dirs is {dirs}"
             ));
@@ -166,7 +168,12 @@ pub fn hand_over(data: &Path, owner: Owner) -> io::Result<()> {
 
 /// Whether a broker has left data in this directory, or in that of an earlier container.
 pub fn has_data(data: &Path) -> bool {
-    is_formatted(data) || find_earlier_data(data) != Ok(None)
+    is_in_use(data) || find_earlier_data(data) != Ok(None)
+}
+
+/// A search must also find an unfinished restore. Otherwise an empty cluster would start in another directory.
+fn is_in_use(dir: &Path) -> bool {
+    is_formatted(dir) || Unfinished::Restore.is_marked(&OsDisk, dir)
 }
 
 pub fn is_formatted(dir: &Path) -> bool {
@@ -203,7 +210,7 @@ pub fn has_volume(data: &Path, mounts: &str) -> bool {
 /// # Errors
 /// There are several such directories, so the user must choose.
 pub fn find_earlier_data(data: &Path) -> Result<Option<PathBuf>, String> {
-    if is_formatted(data) {
+    if is_in_use(data) {
         return Ok(None);
     }
     let Some(parent) = data.parent() else {
@@ -214,7 +221,7 @@ pub fn find_earlier_data(data: &Path) -> Result<Option<PathBuf>, String> {
     let mut found: Vec<PathBuf> = siblings
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
         .map(|entry| entry.path())
-        .filter(|dir| is_formatted(dir))
+        .filter(|dir| is_in_use(dir))
         .collect();
     found.sort();
     match found.len() {
@@ -257,6 +264,18 @@ mod tests {
             Ok(None),
             "the new container has its own data"
         );
+    }
+
+    #[test]
+    fn an_unfinished_restore_is_not_passed_over() {
+        let temp = tempfile::tempdir().unwrap();
+        let [new, restored] =
+            ["kafka-logs-new", "kafka-logs-old"].map(|name| temp.path().join(name));
+        fs::create_dir(&restored).unwrap();
+        Unfinished::Restore.mark(&OsDisk, &restored, "").unwrap();
+        let candidates = [&new, &restored].map(|dir| dir.to_str().unwrap());
+        assert_eq!(choose(&candidates, ""), candidates[1]);
+        assert_eq!(find_earlier_data(&new), Ok(Some(restored)));
     }
 
     #[test]

@@ -131,7 +131,7 @@ fn abandons_data(rival: Image, environment: &Environment, mounts: &str) -> bool 
     let has_data = as_bitnami
         .0
         .as_ref()
-        .is_ok_and(|dirs| data_dir::any_formatted(dirs));
+        .is_ok_and(|dirs| data_dir::any_in_use(dirs));
     let has_volume = || uses_log_dirs(Image::Bitnami, environment, mounts, true);
     (has_data && as_bitnami != as_rival) || (as_bitnami.0 != as_rival.0 && has_volume())
 }

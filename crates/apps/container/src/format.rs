@@ -8,11 +8,13 @@ use milena_config::NodeConfig;
 use milena_tools::settings;
 
 use crate::bitnami::Bitnami;
+use crate::data_dir::is_formatted;
 use crate::variables::{Environment, Image, Keys, get};
 use crate::{Binary, configure, file, listeners, warn};
 
 /// The default cluster id of Apache's image. It is fixed because all nodes of a cluster must agree on it.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+const FLAGS_VARIABLE: &str = "STORAGE_FORMAT_ARGS";
 const STANDALONE: &str = "--standalone";
 
 /// Runs `kafka-storage` with the server's file, and returns its exit status.
@@ -39,6 +41,16 @@ pub fn back_to_zookeeper(binary: Binary, args: &[&str], file: &Path) -> Result<i
     Ok(status)
 }
 
+/// An interrupted format can leave only the metadata directory. The server checks and formats the others, but refuses a
+/// replaced disk. The user can ask to format that one too.
+pub fn is_needed(first_log_dir: &Path, metadata_dir: &Path, environment: &Environment) -> bool {
+    let mut flags = get(environment, FLAGS_VARIABLE)
+        .unwrap_or_default()
+        .split_whitespace();
+    let ignores_formatted = flags.any(|flag| ["--ignore-formatted", "-g"].contains(&flag));
+    !is_formatted(first_log_dir) && (ignores_formatted || !is_formatted(metadata_dir))
+}
+
 pub fn format(
     binary: Binary,
     image: Image,
@@ -47,7 +59,7 @@ pub fn format(
     config: &NodeConfig,
 ) -> Result<(), String> {
     let keys = file::read(file)?;
-    let quorum = match environment.get("STORAGE_FORMAT_ARGS") {
+    let quorum = match environment.get(FLAGS_VARIABLE) {
         Some(flags) => flags.split_whitespace().collect(),
         None if config.is_controller() => quorum_flags(image, environment, &keys),
         None => Vec::new(),
@@ -103,6 +115,17 @@ fn quorum_flags<'a>(image: Image, environment: &'a Environment, keys: &Keys) -> 
 mod tests {
     use super::*;
     use crate::variables::pairs;
+
+    #[test]
+    fn a_replaced_disk_is_formatted_only_on_request() {
+        let temp = tempfile::tempdir().unwrap();
+        let needs_format =
+            |variables| is_needed(&temp.path().join("new"), temp.path(), &pairs(variables));
+        assert!(needs_format(""));
+        std::fs::write(temp.path().join("meta.properties"), "").unwrap();
+        assert!(!needs_format(""));
+        assert!(needs_format("STORAGE_FORMAT_ARGS=--ignore-formatted"));
+    }
 
     #[test]
     fn only_the_single_known_controller_founds_a_quorum() {

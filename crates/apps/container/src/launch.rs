@@ -8,7 +8,7 @@ use milena_config::NodeConfig;
 use milena_tools::settings;
 
 use crate::variables::{Environment, Image};
-use crate::{Binary, binary, configure, data_dir, format, listeners, log_levels, topics, warn};
+use crate::{Binary, binary, configure, format, listeners, log_levels, topics, warn};
 
 /// A container's first process inherits orphaned processes. If it ignores this signal, the kernel reaps them.
 const IGNORE_SIGCHLD: &str = "trap '' CHLD; exec \"$0\" \"$@\"";
@@ -21,10 +21,13 @@ pub fn serve(
     file: &Path,
 ) -> Result<ExitCode, String> {
     let (config, uses_zookeeper) = configure::node_config(&settings::load(file)?)?;
-    // An interrupted format can leave only the metadata directory. The server checks and formats the others.
-    let is_formatted = data_dir::is_formatted(&config.log_dirs()[0])
-        || data_dir::is_formatted(config.metadata_log_dir());
-    if !uses_zookeeper && !is_formatted {
+    if !uses_zookeeper
+        && format::is_needed(
+            &config.log_dirs()[0],
+            config.metadata_log_dir(),
+            environment,
+        )
+    {
         format::format(binary, image, environment, file, &config)?;
     }
     spawn_topic_creation(environment, &config)?;
