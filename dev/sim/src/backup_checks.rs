@@ -60,7 +60,7 @@ impl Command {
         let mut target = Target::new(plan, config, None, false)?;
         adjust(&mut target);
         let (disk, progress) = (Arc::new(disk.clone()), Progress::new(drop));
-        let restored = restore(&self.storage, plan, &target, disk, config, &progress);
+        let restored = restore(&self.storage, plan, &target, disk, config, &progress, || {});
         self.runtime.run(restored)
     }
 

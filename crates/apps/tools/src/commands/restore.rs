@@ -172,11 +172,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Action::Restore(restoration) => as_of(restoration, remote.storage.runtime().now().wall)?,
         Action::List | Action::RemoveGeneration(_) => None,
     };
-    // The guard precedes the check, because a restore can be interrupted when only the owners remain to be set.
-    let owners = writes_node.then(|| OwnershipGuard::new(&config));
-    if let Some(owners) = &owners {
+    if writes_node {
         require_empty_dirs(&OsDisk, &config).map_err(failed)?;
-        owners.create_dirs();
     }
     let cluster_id = cluster_id?;
     let mut backups = remote
@@ -266,7 +263,17 @@ fn restore_plan(
     }
     let disk = Arc::new(OsDisk);
     let progress = print_progress();
-    let restored = restore(&remote.storage, plan, &target, disk, config, &progress);
+    let owners = OwnershipGuard::new(config);
+    owners.create_dirs();
+    let restored = restore(
+        &remote.storage,
+        plan,
+        &target,
+        disk,
+        config,
+        &progress,
+        || drop(owners),
+    );
     remote.block_on(restored).map_err(failed)?;
     report(plan, &target, config);
     Ok(0)

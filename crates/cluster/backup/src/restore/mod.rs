@@ -146,7 +146,7 @@ fn reject<T>(reason: impl Into<String>) -> Result<T, Error> {
 }
 
 /// Writes this node's part of the restored cluster to its empty directories. After an interruption, the node does not
-/// start until this has been called again.
+/// start until this has been called again. `on_written` is called just before the node may start.
 pub async fn restore(
     storage: &RemoteStorage,
     plan: &Plan,
@@ -154,6 +154,7 @@ pub async fn restore(
     disk: Arc<dyn Disk>,
     config: &NodeConfig,
     progress: &Progress,
+    on_written: impl FnOnce(),
 ) -> Result<(), Error> {
     if plan.backup.layout.until().is_some() && !target.is_read_only {
         return reject("an earlier time can only be restored as a copy, with --read-only");
@@ -187,6 +188,7 @@ pub async fn restore(
     } else {
         Ok(())
     };
+    on_written();
     directories::finish(&*disk, &dirs)?;
     recorded
 }

@@ -166,6 +166,7 @@ impl TemporaryNode {
             Arc::new(OsDisk),
             &config,
             &progress,
+            || {},
         );
         remote.block_on(restored).map_err(|it| failed(&it))?;
         copy.run(node, &properties).map_err(|it| failed(&it))?;
