@@ -37,7 +37,7 @@ impl OwnershipGuard {
     pub fn create_dirs(&self) {
         for dir in self.0.iter().filter(|dir| !dir.node_dir.exists()) {
             // The command reports a failure to create the directory, and `drop` a failure to change its owner.
-            let _ = fs::create_dir_all(&dir.node_dir).and_then(|()| dir.apply(&dir.path));
+            let _ = dir.create();
         }
     }
 }
@@ -60,6 +60,25 @@ impl OwnedDir {
             user,
             group,
         })
+    }
+
+    /// Creates the directories under another name, so that they never have their own without the right owner.
+    fn create(&self) -> io::Result<()> {
+        let missing = self.node_dir.ancestors().take_while(|path| !path.exists());
+        for dir in Vec::from_iter(missing).into_iter().rev() {
+            let unfinished = dir.with_added_extension("unfinished");
+            // An interrupted command may have left it. Only an empty directory can be removed.
+            let _ = fs::remove_dir(&unfinished);
+            fs::create_dir(&unfinished)?;
+            let created = self
+                .apply(&unfinished)
+                .and_then(|()| fs::rename(&unfinished, dir));
+            if created.is_err() {
+                fs::remove_dir(&unfinished)?;
+                return created;
+            }
+        }
+        Ok(())
     }
 
     /// Links are not followed, and a file with several names is left alone: it may also be outside of the directory.
@@ -111,7 +130,10 @@ mod tests {
         }
         let dir = temp.path().join("new/data");
         let guard = OwnershipGuard(Vec::from_iter(OwnedDir::for_dir(&dir)));
+        let leftover = temp.path().join("new.unfinished");
+        fs::create_dir(&leftover).unwrap();
         guard.create_dirs();
+        assert!(!leftover.exists());
         fs::create_dir_all(dir.join("t-0")).unwrap();
         assert_eq!(fs::metadata(&dir).unwrap().uid(), 4242);
     }
