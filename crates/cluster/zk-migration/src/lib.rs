@@ -39,7 +39,7 @@ pub use membership::{
     Addresses, BrokerEndpoints, ControllerProbe, DirState, Member, MembershipError, NextSync,
     NodeListener, NodeStorage, Registration, RunningNode, broker_endpoints, cluster_id,
     format_manually, is_entering_cluster, preview, record_rollback, running_brokers,
-    write_final_metadata,
+    save_topic_ids, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
 pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys, trim_lists};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_base::BrokerId;
 use milena_config::NodeConfig;
 use milena_metadata::Image;
-use milena_node_dirs::format::{FormatRequest, Formatted};
+use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted};
 
 use crate::convert::{MigratedMetadata, Options};
 use crate::error::AccessError;
@@ -60,6 +60,9 @@ pub trait OldCluster {
         dirs: DirState,
         report: &dyn Fn(&str),
     ) -> Result<bool, AccessError>;
+
+    /// Keeps the topic ids of a node's logs in ZooKeeper until the rollback is complete.
+    fn save_topic_ids(&mut self, ensemble: &Ensemble, node: BrokerId) -> Result<(), AccessError>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
     fn record_rollback(

@@ -15,6 +15,7 @@ mod storage;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod topic_ids;
 mod used_ids;
 
 pub use entry::{Addresses, ControllerProbe, Member, MembershipError};
@@ -24,3 +25,4 @@ pub use register::{NextSync, NodeListener, Registration, RunningNode};
 pub use rollback::{DirState, record_rollback, write_final_metadata};
 pub use storage::NodeStorage;
 pub use takeover::{BrokerEndpoints, broker_endpoints, preview, running_brokers};
+pub use topic_ids::save_topic_ids;

@@ -18,6 +18,7 @@ use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
 use super::rollback::{forget_written_metadata, record_conversion};
 use super::storage::NodeStorage;
 use super::takeover::{check_cluster, check_stopped, enter, preview, remove_fence};
+use super::topic_ids::{forget_topic_ids, restore_topic_ids};
 use crate::convert::{MigratedMetadata, Options};
 use crate::error::StorageError;
 use crate::properties::NodeSettings;
@@ -68,12 +69,14 @@ impl NodeStorage {
             // After a change of the metadata directory, an earlier attempt's directories are recognized only now.
             self.undo_unless_resumable(tree)?;
             forget_written_metadata(tree)?;
+            forget_topic_ids(tree)?;
             let metadata = Arc::new(self.read_fenced_tree(tree, &join_result.member, &options)?);
             old.metadata = Some(metadata.clone());
             migrated = Some(metadata);
         }
         self.migrated = migrated;
         record_conversion(tree, node)?;
+        restore_topic_ids(tree, &*self.disk, &self.load_ensemble()?, node)?;
         self.format(&join_result, Some(old), prng, now)?;
         drop(locked);
         self.complete_entry(tree, join_result.member, now)

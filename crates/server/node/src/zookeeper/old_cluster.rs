@@ -6,11 +6,11 @@ use milena_base::{BrokerId, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
-use milena_node_dirs::format::{FormatRequest, Formatted};
+use milena_node_dirs::format::{Ensemble, FormatRequest, Formatted};
 use milena_zk_migration::{
     AccessError, BrokerEndpoints, DirState, MembershipError, MigratedMetadata, MigrationPreview,
     OldCluster, Options, ZooKeeperStart, broker_endpoints, cluster_id, format_manually, preview,
-    record_rollback, running_brokers, write_final_metadata,
+    record_rollback, running_brokers, save_topic_ids, write_final_metadata,
 };
 
 use super::SYNC_INTERVAL;
@@ -134,6 +134,11 @@ impl OldCluster for ZooKeeperCluster {
                 result => return result.map_err(|error| self.client.error_with_address(error)),
             }
         }
+    }
+
+    fn save_topic_ids(&mut self, ensemble: &Ensemble, node: BrokerId) -> Result<(), AccessError> {
+        let saved = save_topic_ids(&mut self.client, &*self.disk, ensemble, node);
+        saved.map_err(|error| self.client.error_with_address(error))
     }
 
     fn record_rollback(

@@ -61,6 +61,9 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let is_fenced = cluster.write_final_metadata(&request, image.as_ref(), state, &|reason| {
         out(format_args!("Waiting: {reason}\n"))
     })?;
+    if state == DirState::Used {
+        cluster.save_topic_ids(&ensemble, node)?;
+    }
     let is_untouched = state == DirState::Unused
         && has_only_old_dirs(&ensemble)
         && !metadata_partition_dir(&request.metadata_dir).exists();

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use milena_metadata::Image;
+use milena_node_dirs::format::Ensemble;
 use milena_protocol::RegisterBrokerRecord;
 
 use super::interrupted_takeover::for_each_interruption;
@@ -12,13 +13,15 @@ use super::takeover::{
 };
 use super::*;
 use crate::membership::rollback::has_rollback_begun;
-use crate::membership::{DirState, record_rollback, write_final_metadata};
+use crate::membership::{DirState, record_rollback, save_topic_ids, write_final_metadata};
 use crate::rollback::roll_back_dirs;
 
+fn load_dirs(machine: &Machine) -> Result<Ensemble, milena_raft::Fault> {
+    Ensemble::load(&machine.disk, &["/a".into(), "/b".into()])
+}
+
 fn restore_dirs(machine: &Machine) -> Result<(), milena_raft::Fault> {
-    let ensemble =
-        milena_node_dirs::format::Ensemble::load(&machine.disk, &["/a".into(), "/b".into()])?;
-    roll_back_dirs(&machine.disk, &ensemble, Path::new("/a"))
+    roll_back_dirs(&machine.disk, &load_dirs(machine)?, Path::new("/a"))
 }
 
 /// Stops all nodes, and takes the steps of the command. Returns the ids of the remaining nodes.
@@ -27,8 +30,13 @@ fn roll_back(zookeeper: &Shared, machine: &Machine, image: Option<&Image>) -> Ve
     let tree = &mut SimClient::new(zookeeper);
     let dirs = image.map_or(DirState::Unused, |_| DirState::Used);
     write_final_metadata(tree, CLUSTER, image, dirs).expect("it is permitted");
+    let node = BrokerId(machine.seed as i32);
+    if dirs == DirState::Used {
+        let ensemble = load_dirs(machine).expect("the disk works");
+        save_topic_ids(tree, &machine.disk, &ensemble, node).expect("they are saved");
+    }
     restore_dirs(machine).expect("the disk works");
-    let remaining = record_rollback(tree, BrokerId(machine.seed as i32), false);
+    let remaining = record_rollback(tree, node, false);
     BrokerId::to_wire(&remaining.expect("it is recorded"))
 }
 
@@ -92,6 +100,27 @@ fn a_node_that_joins_again_must_be_rolled_back_again() {
     first.run(&zookeeper);
     second.run(&zookeeper);
     assert_eq!(roll_back(&zookeeper, &first, Some(&image)), [2]);
+}
+
+#[test]
+fn logs_get_their_topic_ids_back_only_if_the_rollback_is_abandoned() {
+    let (zookeeper, [first, second], image) = migrated_cluster();
+    let path = Path::new("/b/orders-0/partition.metadata");
+    let id = milena_log::partition_metadata::format(milena_base::Uuid([7; 16])).into_bytes();
+    milena_disk::replace(&second.disk, path, &id).expect("it is written");
+    let stored_id = || milena_disk::read_all(&second.disk, path, 100).expect("the disk works");
+
+    roll_back(&zookeeper, &second, Some(&image));
+    assert_eq!(stored_id(), None);
+    first.run(&zookeeper);
+    second.run(&zookeeper);
+    assert_eq!(stored_id(), Some(id));
+
+    roll_back(&zookeeper, &second, Some(&image));
+    assert!(roll_back(&zookeeper, &first, Some(&image)).is_empty());
+    first.run(&zookeeper);
+    second.run(&zookeeper);
+    assert_eq!(stored_id(), None);
 }
 
 #[test]
