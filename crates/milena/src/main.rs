@@ -65,6 +65,7 @@ fn main() -> ExitCode {
         "mirror" => run_command(commands::mirror::main, &args),
         "adopt-store" => run_command(commands::adopt_store::main, &args),
         "certs" => run_command(commands::certs::main, &args),
+        "clients" => run_command(commands::clients::main, &args),
         "doctor" => run_command(|args| commands::doctor::main(args, server::dry_run), &args),
         "jmx-rules" => run_command(commands::jmx_rules::main, &args),
         "restore" => run_command(commands::restore::main, &args),

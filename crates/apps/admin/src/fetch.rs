@@ -122,7 +122,7 @@ async fn unreachable_bypassed(overrides: BTreeMap<Address, Address>) -> BTreeMap
     unreachable
 }
 
-fn lists_fenced_brokers(connection: &Connection) -> bool {
+pub(crate) fn lists_fenced_brokers(connection: &Connection) -> bool {
     connection.version(ApiKey::DescribeCluster) >= Some(FENCED_BROKERS_SINCE)
 }
 

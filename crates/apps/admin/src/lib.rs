@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod balance;
+pub mod clients;
 pub mod configs;
 pub mod controller;
 pub mod damage;

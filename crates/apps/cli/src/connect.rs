@@ -49,6 +49,21 @@ pub fn properties_from_flags(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
+/// Like [`properties_from_flags`], with defaults for the addresses and the client id.
+pub fn properties_with_defaults(options: &Options, client_id: &str) -> Result<Properties, String> {
+    let mut properties = load_flag(options, &["command-config"])?;
+    if options.has("bootstrap-server") {
+        set_servers(&mut properties, options)?;
+    }
+    for (key, value) in [
+        ("bootstrap.servers", "localhost:9092"),
+        ("client.id", client_id),
+    ] {
+        properties.entry(key.into()).or_insert_with(|| value.into());
+    }
+    Ok(properties)
+}
+
 /// Like [`properties_from_flags`], for a command line with subcommands.
 pub fn properties_from_subcommand(parsed: &Parsed) -> Result<Properties, String> {
     let mut properties = match parsed.value("command-config").or(parsed.value("config")) {

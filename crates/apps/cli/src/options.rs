@@ -81,6 +81,12 @@ pub const BOOTSTRAP_SERVER: Flag = value(
     "server to connect to",
     "REQUIRED: connect to these brokers, host:port[,host:port…].",
 );
+/// The same flag for the commands that use `connect::properties_with_defaults`.
+pub const LOCAL_BOOTSTRAP_SERVER: Flag = value(
+    "bootstrap-server",
+    "host:port",
+    "Connect to these brokers. The default is bootstrap.servers of --command-config, or else localhost:9092.",
+);
 pub const COMMAND_CONFIG: Flag = value(
     "command-config",
     "command config property file",

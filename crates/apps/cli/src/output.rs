@@ -44,6 +44,13 @@ impl From<String> for Stop {
     }
 }
 
+/// Prints the error of one of Milena's own commands as a sentence, and returns the exit status.
+pub fn report_failure(error: impl Display) -> i32 {
+    let text = error.to_string();
+    err(format_args!("Error: {}.\n", text.trim_end_matches('.')));
+    1
+}
+
 /// Handles `--help` for a command that Kafka does not have: the help goes to stdout, and the status is 0.
 pub fn help_to_stdout(options: &Options) -> Result<(), Stop> {
     if options.has("help") {

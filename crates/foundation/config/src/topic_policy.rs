@@ -25,6 +25,11 @@ const INTERNAL_TOPICS: [&str; 5] = [
     "_schemas",
 ];
 
+/// Whether a topic holds the state of the brokers or of the schema registry.
+pub fn is_internal_topic(topic: &str) -> bool {
+    INTERNAL_TOPICS.contains(&topic)
+}
+
 /// A property of a topic that can have bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
@@ -176,7 +181,7 @@ impl TopicPolicy {
     /// Whether the name pattern and the bounds do not apply to a topic. It can still be protected.
     pub fn is_exempt(&self, topic: &str) -> bool {
         let exempt = self.exempt.as_ref();
-        INTERNAL_TOPICS.contains(&topic) || exempt.and_then(|it| it.matches(topic)) == Some(true)
+        is_internal_topic(topic) || exempt.and_then(|it| it.matches(topic)) == Some(true)
     }
 
     /// An invalid pattern protects every topic, because it is unknown which ones it was meant for.

@@ -253,15 +253,10 @@ fn the_commands_list_of_mbeans_is_current() {
     );
     produce(&node, "1");
     let consume = "--topic orders --from-beginning --max-messages 1";
-    assert_eq!(
-        tool(
-            &node,
-            "kafka-console-consumer",
-            &Vec::from_iter(consume.split(' '))
-        )
-        .0,
-        0
-    );
+    let consume = Vec::from_iter(consume.split(' '));
+    assert_eq!(tool(&node, "kafka-console-consumer", &consume).0, 0);
+    let mut open_connection = crate::wire::Wire::connect(&node.address);
+    assert!(open_connection.is_served());
     let open_keys = std::cell::RefCell::new(BTreeSet::new());
     let listed = milena_jmx_exporter::known_attributes(&|key, example| {
         open_keys.borrow_mut().insert(key.to_owned());

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod acl;
+mod activity;
 mod audit_event;
 mod audit_log;
 mod authorizer;
@@ -32,6 +33,7 @@ pub const GSSAPI: &str = "GSSAPI";
 const MECHANISMS: [&str; 5] = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER, GSSAPI];
 
 pub use acl::{AuthorizerOptions, StandardAuthorizer, pattern_warning};
+pub use activity::{AccessedTopics, Activity, TopicAccess};
 pub use audit_event::{Actor, AuditEvent, EventKind, Outcome};
 pub use audit_log::AuditLog;
 pub use authorizer::{AccessRequest, Authorizer, Operation, Resource};

@@ -14,7 +14,7 @@ use milena_metadata::Security;
 use milena_protocol::ApiKey;
 
 use crate::server::{Authenticated, Exchange, ExchangeContext, Failure, ServerLogins, Step};
-use crate::{ForwardedClient, GSSAPI, Principal};
+use crate::{Activity, ForwardedClient, GSSAPI, Principal};
 
 /// The minimum time between two re-authentications.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -30,6 +30,7 @@ thread_local! {
 pub struct Session {
     /// `None` for the anonymous principal.
     principal: ArcSwapOption<Principal>,
+    pub activity: Activity,
     /// The optional parts are boxed, because every idle connection has a session.
     software: OnceLock<Box<Software>>,
     /// Set if a console opened the connection on behalf of a user.
@@ -134,6 +135,7 @@ impl Session {
         let principal = (principal != Principal::ANONYMOUS).then(|| Arc::new(principal));
         Session {
             principal: ArcSwapOption::new(principal),
+            activity: Activity::default(),
             software: OnceLock::new(),
             forwarded: OnceLock::new(),
             login: None,
@@ -144,6 +146,7 @@ impl Session {
     pub fn with_login(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
         Session {
             principal: ArcSwapOption::empty(),
+            activity: Activity::default(),
             software: OnceLock::new(),
             forwarded: OnceLock::new(),
             login: Some(Box::new(Login {
@@ -164,6 +167,11 @@ impl Session {
     pub fn principal(&self) -> Arc<Principal> {
         let principal = self.principal.load_full();
         principal.unwrap_or_else(|| ANONYMOUS.with(Arc::clone))
+    }
+
+    /// Whether the listener requires a login, and none has succeeded yet.
+    pub fn awaits_first_login(&self) -> bool {
+        self.has_login() && self.principal.load().is_none()
     }
 
     /// Attributes the connection to the client of a verified claim. Returns false, and changes nothing, if the

@@ -28,7 +28,7 @@ use crate::view::settings::Settings;
 use crate::waiting::Waiting;
 
 /// How the client ids of Milena's and Apache Kafka's brokers begin.
-const BROKER_CLIENT_ID_PREFIXES: [&str; 4] = [
+pub(crate) const BROKER_CLIENT_ID_PREFIXES: [&str; 4] = [
     "broker-",
     "__remote_log_metadata_client_",
     "AddPartitionsManager-client-",
@@ -132,6 +132,9 @@ impl Broker {
         incoming: &IncomingRequest,
         now: Now,
     ) -> Caller {
+        if let Some(id) = &incoming.client_id {
+            client.session.activity.record_client_id(id);
+        }
         let mut caller = Caller::new(client, incoming, now);
         caller.authorizer = self.security.acls.authorizer(client.connection);
         caller

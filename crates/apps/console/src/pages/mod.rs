@@ -5,6 +5,7 @@ mod balance;
 mod broker;
 mod broker_damage;
 mod brokers;
+mod clients;
 mod dashboard;
 mod group;
 mod group_next_record;
@@ -56,6 +57,7 @@ pub const PAGES: &[&Page] = &[
     &group_offsets::PAGE,
     &queues::PAGE,
     &queue::PAGE,
+    &clients::PAGE,
     &users::PAGE,
     &acls::PAGE,
     &quotas::PAGE,

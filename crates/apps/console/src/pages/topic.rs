@@ -12,7 +12,7 @@ use milena_web::path;
 use super::mirror_marks::Mirrors;
 use super::topic_policy::PolicyMarks;
 use super::topics::format_rate;
-use super::{brokers, topic_groups};
+use super::{brokers, clients, topic_groups};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
@@ -62,20 +62,24 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
-    // A refresh of the chart shows neither the groups nor the mark.
+    // A refresh of the chart shows neither the clients nor the marks.
     let outside_chart = async {
         if ctx.query.get("refresh").is_some() {
             return Default::default();
         }
         let mut client = new_client(&ctx.session);
-        let groups = topic_groups::section(&mut client, &ctx.commands, &name).await;
+        let mut second_client = new_client(&ctx.session);
+        let (groups, producers) = tokio::join!(
+            topic_groups::section(&mut client, &ctx.commands, &name),
+            clients::producers_section(&mut second_client, &name),
+        );
         (
-            groups,
+            html! { (groups) (producers) },
             Mirrors::fetch(&mut client, vec![Str::copy(&name)]).await,
             PolicyMarks::fetch(&mut client, &[&topic]).await,
         )
     };
-    let (details, (groups, mirrors, policy)) =
+    let (details, (clients, mirrors, policy)) =
         tokio::join!(fetch_details(&mut ctx.client, &topic), outside_chart);
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers = ctx.client.node_ids();
@@ -101,7 +105,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 (parts::throughput_chart(&load))
                 @for omission in load.omission_notices() { p.soft { (omission) } }
             }
-            (groups)
+            (clients)
             h2 { "Partitions" }
             (partitions_table(&topic, &details))
             h2 { "Add partitions" }

@@ -4,11 +4,10 @@ use milena_admin::demotion;
 use milena_admin::health::{abbreviated, pluralize};
 use milena_base::BrokerId;
 use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value};
-use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::output::{Stop, help_to_stdout, out, report_failure};
 use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
 
-const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;
 
 const SPEC: Spec = Spec {
@@ -43,11 +42,7 @@ pub fn main(args: &[String]) -> i32 {
     };
     match progress::run(command.run(&mut client)) {
         Ok(()) => 0,
-        Err(error) => {
-            let text = error.to_string();
-            err(format_args!("Error: {}.\n", text.trim_end_matches('.')));
-            FAILED
-        }
+        Err(error) => report_failure(error),
     }
 }
 

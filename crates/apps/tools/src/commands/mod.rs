@@ -8,6 +8,7 @@ pub(crate) mod api_versions;
 pub mod balance;
 pub mod certs;
 pub(crate) mod client_metrics;
+pub mod clients;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod consumer_groups;

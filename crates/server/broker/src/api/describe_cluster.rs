@@ -1,5 +1,6 @@
 //! DescribeCluster (KIP-700). v1: brokers or controllers. v2: fenced brokers too.
 
+mod connections;
 mod health;
 
 use milena_base::ErrorCode;
@@ -56,6 +57,11 @@ pub(super) fn handle(
         }
         out.post(LagSamplerEvent::HistoryRequested);
     }
+    if request.include_connections
+        && let Err(code) = connections::add(broker, caller, &request, &mut response)
+    {
+        return caller.reject(&request, code);
+    }
     if request.include_demotions && caller.may(Operation::Describe, Resource::Cluster) {
         response.demotions = health::demotions(&broker.view);
     }
@@ -70,14 +76,17 @@ pub(super) fn handle(
         ListenerKind::Controller => add_controllers(&broker.view, listener, &mut response),
     }
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations =
-            if caller.may(Operation::Describe, Resource::Cluster) {
-                caller.authorized_operations(Resource::Cluster)
-            } else {
-                0
-            };
+        response.cluster_authorized_operations = authorized_operations(caller);
     }
     caller.respond(&response)
+}
+
+fn authorized_operations(caller: &Caller) -> i32 {
+    if caller.may(Operation::Describe, Resource::Cluster) {
+        caller.authorized_operations(Resource::Cluster)
+    } else {
+        0
+    }
 }
 
 /// Rejects a request for another kind of endpoint than the listener is.

@@ -26,6 +26,7 @@ use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_auth::TopicAccess;
 use milena_base::{BrokerId, ErrorCode, Instant, Offset, TopicIdPartition};
 use milena_disk::{FileSlice, HUNG_RETRY_DELAY};
 use milena_protocol::fetch_response::{
@@ -211,7 +212,13 @@ impl FetchClient {
         key: &FetchKey,
     ) -> Result<(TopicIdPartition, ReadPermit<'a>), ErrorCode> {
         match resolver.resolve(key) {
-            Ok((id, topic)) => Ok((id, self.read_permit(caller, topic)?)),
+            Ok((id, topic)) => {
+                let permit = self.read_permit(caller, topic)?;
+                if !self.is_follower() {
+                    caller.record_access(id.topic_id, TopicAccess::Read);
+                }
+                Ok((id, permit))
+            }
             // An unauthorized client must not learn whether the topic exists.
             Err(_) if caller.version() < TOPIC_ID_VERSION_MIN => self
                 .read_permit(caller, &key.topic)

@@ -23,6 +23,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_auth::TopicAccess;
 use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid, reached};
 use milena_metadata::Image;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -482,6 +483,7 @@ impl<'a> ProduceHandler<'a> {
         if topics::is_internal(name) && !is_admin {
             return Err(ErrorCode::InvalidTopicException);
         }
+        caller.record_access(id, TopicAccess::Write);
         Ok((id, permit))
     }
 

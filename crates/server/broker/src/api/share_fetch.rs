@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_auth::TopicAccess;
 use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid};
 use milena_protocol::share_fetch_request::FetchTopic;
 use milena_protocol::share_fetch_response::{
@@ -155,6 +156,9 @@ impl Fetch {
         partitions: Vec<TopicIdPartition>,
     ) -> Fetch {
         let (partitions, errors) = authorize_partitions(caller, broker, partitions);
+        for of_topic in partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            caller.record_access(of_topic[0].topic_id, TopicAccess::Read);
+        }
         let quota = broker.view.quotas.find(QuotaKind::FetchBytes, caller);
         let quota_bytes_max = quota
             .as_ref()

@@ -7,6 +7,7 @@ pub(crate) mod activity;
 pub(crate) mod backup;
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
+pub(crate) mod connections;
 pub(crate) mod dead_letters;
 pub(crate) mod disks;
 pub(crate) mod elections;
@@ -58,6 +59,7 @@ pub struct Counts {
     pub(crate) quorum: QuorumCounts,
     pub(crate) cleaner: CleanerCounts,
     pub machine: SystemCounts,
+    pub connections: connections::OpenConnections,
     pub memory: MemoryCounts,
     pub activities: Activities,
     /// The long waits of requests for memory, which `node` samples.

@@ -5,10 +5,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use milena_auth::{AccessRequest, Actor, AuditEvent, EventKind, Outcome, Principal, Session};
+use milena_auth::{
+    AccessRequest, Actor, AuditEvent, EventKind, Outcome, Principal, Session, TopicAccess,
+};
 pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::acl::{AclOperation, ResourceType};
-use milena_base::{ErrorCode, Now};
+use milena_base::{ErrorCode, Now, Uuid};
 use milena_connection::IncomingRequest;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ApiKey, ErrorResponse, Json, Message, Str};
@@ -44,7 +46,7 @@ pub struct Caller {
     /// Index into the node's listeners.
     pub listener: usize,
     pub principal: Arc<Principal>,
-    /// The client's authentication state and software, for the requests that need them.
+    /// The client's authentication state, software and activity, for the requests that need them.
     pub session: Option<Arc<Session>>,
     /// Without an authorizer every client may do everything.
     pub authorizer: Option<StripedArc<dyn Authorizer>>,
@@ -60,7 +62,11 @@ impl Caller {
     pub(crate) fn new(client: &ClientConnection, incoming: &IncomingRequest, now: Now) -> Caller {
         let needs_session = matches!(
             incoming.api,
-            ApiKey::ApiVersions
+            ApiKey::Produce
+                | ApiKey::Fetch
+                | ApiKey::ShareFetch
+                | ApiKey::ApiVersions
+                | ApiKey::DescribeCluster
                 | ApiKey::DescribeConfigs
                 | ApiKey::SaslHandshake
                 | ApiKey::SaslAuthenticate
@@ -154,6 +160,13 @@ impl Caller {
         }
     }
 
+    /// Records an authorized access for `milena clients`.
+    pub(crate) fn record_access(&self, topic: Uuid, access: TopicAccess) {
+        if let Some(session) = &self.session {
+            session.activity.record_access(topic, access);
+        }
+    }
+
     /// How the audit log names this client.
     pub(crate) fn actor(&self) -> Actor {
         Actor {
@@ -236,7 +249,7 @@ impl Caller {
     pub(crate) fn for_parking(&self) -> Caller {
         Caller {
             client_id: None,
-            session: None,
+            session: self.session.clone(),
             principal: self.principal.clone(),
             authorizer: self.authorizer.clone(),
             ..*self

@@ -2,12 +2,12 @@
 //!
 //! A network thread serves many connections, so one long request delays all of them. Produces to a slow log directory,
 //! requests whose response grows with the cluster, and Kerberos logins therefore each wait in a queue of their kind.
-//! The decision precedes every request, so it uses only the size and the first bytes, unless a directory is slow.
+//! The decision precedes every request, so it decodes no large body, unless a directory is slow.
 
 use milena_base::{ErrorCode, Offset, TopicIdPartition};
 use milena_connection::IncomingRequest;
 use milena_protocol::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use milena_protocol::{ApiKey, Message, ProduceRequest, ProduceResponse};
+use milena_protocol::{ApiKey, DescribeClusterRequest, Message, ProduceRequest, ProduceResponse};
 
 use super::Waiting;
 use crate::dir_index::DirIndex;
@@ -56,12 +56,21 @@ impl OffloadQueue {
 
     /// Whether its thread yields to all others. On a busy machine such a thread hardly runs, so this excludes the
     /// requests that producers, consumers and followers wait for. Exactly-once sinks can list transactions to recover.
+    /// DescribeCluster briefly takes a lock of each connection that it lists.
     pub fn has_low_priority(self) -> bool {
-        use ApiKey::{ListOffsets, ListTransactions, Metadata, OffsetFetch, OffsetForLeaderEpoch};
+        use ApiKey::{
+            DescribeCluster, ListOffsets, ListTransactions, Metadata, OffsetFetch,
+            OffsetForLeaderEpoch,
+        };
         match self {
             OffloadQueue::Large(api) => !matches!(
                 api,
-                Metadata | ListOffsets | ListTransactions | OffsetFetch | OffsetForLeaderEpoch
+                DescribeCluster
+                    | Metadata
+                    | ListOffsets
+                    | ListTransactions
+                    | OffsetFetch
+                    | OffsetForLeaderEpoch
             ),
             OffloadQueue::Directory(_)
             | OffloadQueue::Reads(_)
@@ -104,6 +113,12 @@ fn timed_out(request: ProduceRequest) -> ProduceResponse {
     }
 }
 
+fn may_list_connections(incoming: &IncomingRequest) -> bool {
+    let decode = || DescribeClusterRequest::from_bytes(incoming.body.clone(), incoming.version);
+    incoming.body.len() > INLINE_REQUEST_BYTES_MAX
+        || decode().is_ok_and(|request| request.include_connections)
+}
+
 impl Waiting {
     /// The queue for a request, or `None` to handle it inline. The inline case is nearly free.
     pub fn offload_queue(
@@ -143,6 +158,7 @@ impl Waiting {
                 | ApiKey::PushTelemetry,
                 _,
             ) => None,
+            (ApiKey::DescribeCluster, _) => return may_list_connections(incoming),
             (ApiKey::DescribeAcls, _) => {
                 return self.partitions.view.image().security.acls.len() > INLINE_ACLS_MAX;
             }

@@ -5,11 +5,14 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 use std::task::{Context, Poll, ready};
 
+use milena_auth::Session;
 use milena_base::Instant;
+use milena_broker::monitoring::ConnectionStats;
 use milena_broker::requests::Reply;
 
 use crate::clients::connection::{ClientPeer, ConnectionTask, IdleConnection};
@@ -56,6 +59,10 @@ impl State {
 
 struct SharedConnection {
     listener: usize,
+    host: IpAddr,
+    port: u16,
+    session: Arc<Session>,
+    opened_at: Instant,
     traffic: Traffic,
     inbox: Inbox,
     /// The task holds this lock while it is polled, which includes the execution of requests.
@@ -69,6 +76,19 @@ impl OpenConnection for SharedConnection {
 
     fn traffic(&self) -> &Traffic {
         &self.traffic
+    }
+
+    fn stats(&self) -> ConnectionStats {
+        ConnectionStats {
+            session: self.session.clone(),
+            host: self.host,
+            port: self.port,
+            listener: self.listener,
+            opened_at: self.opened_at,
+            last_request_at: self.traffic.last_request.get(),
+            bytes_in: self.traffic.bytes_in.get(),
+            bytes_out: self.traffic.bytes_out.get(),
+        }
     }
 
     fn enqueue(&self, sequence: u64, reply: Reply) -> bool {
@@ -184,6 +204,10 @@ pub fn spawn(
     let first_check = peer.first_check(login_deadline);
     let shared = Arc::new(SharedConnection {
         listener: peer.client.listener,
+        host: peer.client.host,
+        port: peer.client.port,
+        session: peer.client.session.clone(),
+        opened_at: traffic.last_request.get(),
         traffic,
         inbox: Inbox::default(),
         state: Mutex::new(State::Idle(IdleConnection::new(peer))),
@@ -221,6 +245,7 @@ mod tests {
         }
         let task = result_bytes(serve);
         let shared = size_of::<SharedConnection>();
-        assert!(task <= 40 && shared <= 264, "{task} and {shared}");
+        assert!(task <= 40 && shared <= 304, "{task} and {shared}");
+        assert!(size_of::<Session>() <= 112);
     }
 }

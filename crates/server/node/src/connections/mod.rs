@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use milena_base::Instant;
-use milena_broker::monitoring::ListenerTraffic;
+use milena_broker::monitoring::{ConnectionStats, ListenerTraffic};
 use milena_broker::requests::{ConnectionId, Reply, ReplyTo, Stripes};
 use milena_metrics::SingleWriterCounter;
 
@@ -52,6 +52,9 @@ pub trait OpenConnection: Send + Sync {
     fn listener(&self) -> usize;
 
     fn traffic(&self) -> &Traffic;
+
+    /// This does not wait for a request that is being executed.
+    fn stats(&self) -> ConnectionStats;
 
     /// Queues the reply to a request. If it returns true, the caller has to call [`OpenConnection::flush`].
     fn enqueue(&self, sequence: u64, reply: Reply) -> bool;
@@ -235,6 +238,14 @@ impl Connections {
         direct.iter().for_each(|open| open.flush(true));
     }
 
+    pub fn stats(&self) -> Vec<ConnectionStats> {
+        let mut all = Vec::with_capacity(self.count());
+        for table in self.tables.iter().map(read_lock) {
+            all.extend(table.open.values().map(|entry| entry.connection.stats()));
+        }
+        all
+    }
+
     /// The traffic of each listener, including closed connections.
     pub fn traffic(&self, listeners: usize) -> Vec<ListenerTraffic> {
         let mut by_listener = vec![ListenerTraffic::default(); listeners];
@@ -298,6 +309,10 @@ mod tests {
 
         fn traffic(&self) -> &Traffic {
             &self.traffic
+        }
+
+        fn stats(&self) -> ConnectionStats {
+            unreachable!("these tests list no connections")
         }
 
         fn enqueue(&self, _sequence: u64, _reply: Reply) -> bool {

@@ -149,7 +149,7 @@ impl NodeContext {
             files,
             certificates,
         } = process;
-        Arc::new_cyclic(|weak_self| NodeContext {
+        let node = Arc::new_cyclic(|weak_self| NodeContext {
             weak_self: weak_self.clone(),
             memory: MemoryPools::new(broker.view.layers().current(), broker.view.memory_budget()),
             connection_rates: ConnectionRates::new(broker.view.settings.client_quota_windows),
@@ -175,7 +175,19 @@ impl NodeContext {
             usage_samples: LastMinuteSamples::default(),
             unfenced: watch::Sender::new(false),
             has_halted: AtomicBool::new(false),
-        })
+        });
+
+        let weak = Arc::downgrade(&node);
+        let list = move || {
+            weak.upgrade()
+                .map_or_else(Vec::new, |node| node.connections.stats())
+        };
+        node.broker
+            .view
+            .counts
+            .connections
+            .set_source(Box::new(list));
+        node
     }
 
     /// An owned reference for another thread, or `None` if the context is being dropped.

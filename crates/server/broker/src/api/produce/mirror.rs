@@ -7,6 +7,7 @@
 //! only DESCRIBE, and works on any topic. Every result from a leader has the topic's mirror state, the log end offset
 //! and the high watermark.
 
+use milena_auth::TopicAccess;
 use milena_base::{ErrorCode, Offset, TopicIdPartition};
 use milena_config::MirrorSource;
 use milena_protocol::produce_request::{MirrorPartitionData, MirrorTopicData};
@@ -103,6 +104,8 @@ impl ProduceHandler<'_> {
     ) -> Result<Appended, PartitionError> {
         let topic = &hosted.partition.name.topic;
         let permit = MirrorPermit::new(self.caller, topic)?;
+        self.caller
+            .record_access(hosted.partition.id.topic_id, TopicAccess::Write);
         self.broker.partitions.check_leader(hosted)?;
         if source.is_none() || source != hosted.rules().mirror_source.as_ref() {
             let reason = format!("{topic} is not marked as a mirror of this source");

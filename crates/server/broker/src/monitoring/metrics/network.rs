@@ -1,6 +1,9 @@
 //! `kafka.network:type=SocketServer`, related MBeans, and `kafka.server:type=socket-server-metrics`: connections and
 //! network threads. Any thread serves any connection, so they are exported as a single Kafka processor, number 0.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use milena_metrics::{ATTRIBUTE_LABEL, Bean, Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
@@ -60,6 +63,17 @@ static CONNECTIONS: Family<'static> = sockets(
     "Open connections.",
     Kind::Gauge,
 );
+
+static CONNECTIONS_BY_SOFTWARE: Family<'static> = sockets(
+    "kafka_server_socket_server_metrics_connections_software",
+    "connections",
+    "Open connections by the client's software name and version. Beyond the 100 most common, both labels are `_other`.",
+    Kind::Gauge,
+);
+/// Clients choose the labels, even before they log in.
+const SOFTWARE_SERIES_MAX: usize = 100;
+/// No client can have this name, because ApiVersions rejects underscores.
+const OTHER_SOFTWARE: &str = "_other";
 
 /// The names are from a client's perspective, so outgoing messages are called requests.
 static RATE_METRICS: [RateMetric; 8] = [
@@ -184,8 +198,42 @@ fn collect_listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) 
     }
 }
 
+/// KIP-511.
+fn collect_software(broker: &Broker, sink: &mut dyn Sink) {
+    if !sink.family(&CONNECTIONS_BY_SOFTWARE) {
+        return;
+    }
+    let open = broker.view.counts.connections.list();
+    let mut counts = BTreeMap::new();
+    for connection in &open {
+        let key = (connection.listener, connection.session.software());
+        *counts.entry(key).or_insert(0_u32) += 1;
+    }
+
+    let mut ranked = Vec::from_iter(counts);
+    ranked.sort_by_key(|(_, count)| Reverse(*count));
+    let rare = ranked.split_off(ranked.len().min(SOFTWARE_SERIES_MAX));
+    let mut series = BTreeMap::from_iter(ranked);
+    for ((listener, _), count) in rare {
+        *series
+            .entry((listener, (OTHER_SOFTWARE, OTHER_SOFTWARE)))
+            .or_default() += count;
+    }
+
+    for ((listener, (name, version)), count) in series {
+        let labels = [
+            ("clientSoftwareName", Label::Text(name)),
+            ("clientSoftwareVersion", Label::Text(version)),
+            ("listener", Label::Text(broker.view.listener_name(listener))),
+            ("networkProcessor", Label::Number(0)),
+        ];
+        sink.series(&labels, count.into());
+    }
+}
+
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
     collect_listeners(broker, stats, sink);
+    collect_software(broker, sink);
     if let Some(idle) = stats.network_idle_ratio {
         sink.single(&NETWORK_IDLE, idle);
         if sink.family(&PROCESSOR_IDLE) {
