@@ -78,7 +78,7 @@ class Setup:
     scram: bool = False
     # If false, the JVM gets only the flags and the 1 GiB heap of Kafka's start scripts.
     production_jvm: bool = True
-    # Further lines of the properties file. `{root}` stands for the cluster's directory.
+    # Further lines of the properties file.
     properties: str = ""
     # Returns further lines for one node of a cluster.
     node_properties: Callable[["Cluster", int], str] | None = None
@@ -235,7 +235,7 @@ class Cluster(ProcessGroup):
             settings[f"listener.name.scram.{SCRAM_MECHANISM.lower()}.sasl.jaas.config"] = f"{SCRAM_MODULE} required;"
         text = secure.listener(self.pem) if self.pem else ""
         text += secure.listener(self.pem, "scram") if self.setup.scram else ""
-        return settings | _parse_properties(text + self.setup.properties.replace("{root}", str(self.root)))
+        return settings | _parse_properties(text + self.setup.properties)
 
     def _format(self, node: int) -> None:
         self._cluster.format(self._cluster.nodes[node])
@@ -276,24 +276,23 @@ class Cluster(ProcessGroup):
 
         tools.wait_until(f"node {node} of {self.broker.name} responds", responds, 300, 0.01)
 
-    def start(self, *partitions: str) -> float:
-        """Returns the seconds until a record is acknowledged and fetched on each `TOPIC:PARTITION`."""
-        command = [str(tools.probe()), "ready", self.address(1), "300"]
-        probes = [subprocess.Popen([*command, name], stdout=subprocess.PIPE) for name in partitions or ["ready:0"]]
+    def start(self) -> float:
+        """Returns the seconds until a record is acknowledged and fetched."""
+        command = [str(tools.probe()), "ready", self.address(1), "300", "ready:0"]
+        probe = subprocess.Popen(command, stdout=subprocess.PIPE)
         try:
             begun = time.time()
             for node in self.nodes:
                 self.launch(node)
             for node in self.nodes:
                 self.await_node(node)
-            times = [probe.communicate()[0] for probe in probes]
+            ready_at = probe.communicate()[0]
         finally:
-            for probe in probes:
-                probe.kill()
-                probe.wait()
-        if not all(times):
+            probe.kill()
+            probe.wait()
+        if not ready_at:
             raise BenchError(f"{self.broker.name} accepted no record within 300 s; its logs are in {self.root}")
-        return max(map(float, times)) - begun
+        return float(ready_at) - begun
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
         self._cluster.stop(how)

@@ -20,8 +20,8 @@ class SyncDelay:
         return {**os.environ, "LD_PRELOAD": str(tools.slow_sync()), "SYNC_DELAY_FILE": str(self.path)}
 
     @contextlib.contextmanager
-    def applied(self, delay_ms: float, directory: Path | None = None) -> Iterator[None]:
-        self.path.write_text(f"{round(delay_ms * 1000)} {directory or ''}")
+    def applied(self, delay_ms: float) -> Iterator[None]:
+        self.path.write_text(str(round(delay_ms * 1000)))
         try:
             yield
         finally:

@@ -47,8 +47,6 @@ THROUGHPUT = Metric("MBps", "throughput", "MB/s", higher_is_better=True)
 RECORD_RATE = Metric("rps", "records per second", "", higher_is_better=True)
 P50 = Metric("e2e_p50", "end-to-end p50", "ms")
 P99 = Metric("e2e_p99", "end-to-end p99", "ms")
-CPU = Metric("cpu", "CPU", "s")
-DURATION = Metric("secs", "duration", "s")
 READY = Metric("ready_s", "time until ready", "s", needs_warm_up=False)
 RESIDENT = Metric("rss_mb", "resident memory", "MiB")
 

@@ -84,23 +84,6 @@ func serverCPU() float64 {
 	return total
 }
 
-// serverMemory is what the server's processes have resident, in MiB.
-func serverMemory() float64 {
-	total := 0.0
-	for _, pid := range strings.Split(*pids, ",") {
-		status, err := os.ReadFile("/proc/" + pid + "/status")
-		die(err)
-		for line := range strings.Lines(string(status)) {
-			if kb, ok := strings.CutPrefix(line, "VmRSS:"); ok {
-				number, err := strconv.Atoi(strings.Fields(kb)[0])
-				die(err)
-				total += float64(number) / 1024
-			}
-		}
-	}
-	return total
-}
-
 func quantile(sorted []float64, p float64) float64 {
 	if len(sorted) == 0 {
 		return -1
@@ -359,14 +342,9 @@ func commits(ctx context.Context) map[string]any {
 		"ack_p50": quantile(took, .5), "ack_p99": quantile(took, .99)}
 }
 
-// transactions: of ten records each, one after another from each producer: as fast as they go or, with -paced, -rate of them a
-// second by all producers together.
+// transactions: of ten records each, one after another from each producer.
 func transactions(ctx context.Context) map[string]any {
 	ensureTopic(ctx, *topic, *partitions)
-	gap := time.Duration(0)
-	if *paced {
-		gap = time.Second * time.Duration(*clients) / time.Duration(*rate)
-	}
 	var mu sync.Mutex
 	var took []float64
 	var wg sync.WaitGroup
@@ -381,9 +359,7 @@ func transactions(ctx context.Context) map[string]any {
 			defer wg.Done()
 			defer cl.Close()
 			var mine []float64
-			first := time.Now().Add(gap * time.Duration(i) / time.Duration(*clients))
-			for n := range *count {
-				time.Sleep(time.Until(first.Add(gap * time.Duration(n))))
+			for range *count {
 				die(cl.BeginTransaction())
 				for range 10 {
 					cl.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { die(err) })

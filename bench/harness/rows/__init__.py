@@ -33,7 +33,6 @@ SUITES = {
         minutes=14,
         rows=(
             "cold-start",
-            "first-record",
             "produce-smallbatch",
             "json-none",
             "json-lz4",
@@ -49,7 +48,6 @@ SUITES = {
             "java-producer",
             "java-consumer",
             "compaction",
-            "shares-10",
             "idle-connections",
         ),
     ),
@@ -68,13 +66,8 @@ SUITES = {
     ),
     "replicated-tls": Suite(minutes=6.5, rows=("replicated-tls",), warm_up_s=280),
     "distant": Suite(minutes=8.5, rows=("distant-2ms", "distant-50ms"), warm_up_s=280),
-    "distant-coordinators": Suite(
-        minutes=16,
-        rows=tuple(f"distant-{load}-{ms}ms" for load in ("transactions", "acks", "share-groups") for ms in (2, 50)),
-    ),
     "zones": Suite(minutes=8, rows=("zones-0ms", "zones-2ms", "zones-50ms", "zones-bytes")),
     "sustained": Suite(minutes=11, rows=("sustained-none", "sustained-lz4"), warm_up_s=45),
-    "coordinators": Suite(minutes=4, rows=("transactions-10x1000", "commits-5k", "handshakes-tls")),
     "synced": Suite(minutes=5, rows=("synced", "synced-2ms")),
     "mirror": Suite(minutes=5, rows=("mirror-memory", "mirror-lz4", "mirror-50ms")),
     # The rows with a warm-up of Apache Kafka are last, so that they get all the remaining time.

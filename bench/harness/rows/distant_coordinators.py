@@ -2,12 +2,10 @@
 partition is also its coordinator, and remote otherwise.
 
 Each raw client begins an operation when its last one is complete: a transaction with one record, or a share fetch that
-acknowledges one record and acquires the next. The rows `distant-*` have many clients, and compare remote with local
-operations. Their goal is a remote rate of at least Apache Kafka's, and of 60 % of the local one. The rows `remote-*`
-have only remote operations, and so few clients that round trips limit the rate on two cores too.
+acknowledges one record and acquires the next. All operations are remote, and there are so few clients that round trips
+limit the rate on two cores too.
 """
 
-import dataclasses
 import time
 from collections.abc import Callable
 from functools import partial
@@ -17,7 +15,6 @@ from ..clients import Client, Queue
 from ..row import Fairness, Figures, Metric, Row, Session
 from .distant import SECTION, SETUP
 
-CLIENTS, SECONDS = 96, 3
 # No consumer gets through more records in a round.
 QUEUED_RECORDS = 1000
 # The clients of the rows `remote-*`, by the milliseconds of a round trip.
@@ -25,14 +22,8 @@ FEW_CLIENTS = {2: 1, 50: 24}
 INTENSE_CLIENTS, INTENSE_S = 24, 8
 GROUPS_MAX = 10
 
-METRICS = (
-    Metric("remote_rate", "remote, per second", "", higher_is_better=True),
-    Metric("local_rate", "local, per second", "", higher_is_better=True),
-    Metric("remote_percent", "remote as a share of local", "%", higher_is_better=True, is_compared=False),
-)
-
-# Creates this many clients, which are local or remote.
-Load = Callable[[Session, int, bool], list[Client]]
+# Creates this many remote clients.
+Load = Callable[[Session, int], list[Client]]
 
 
 def create_transactions_topic(session: Session) -> None:
@@ -50,26 +41,23 @@ def create_queue(session: Session, partitions: int) -> None:
     clients.fill(session.cluster, name, QUEUED_RECORDS)
 
 
-def producers(session: Session, count: int, is_local: bool) -> list[Client]:
+def producers(session: Session, count: int) -> list[Client]:
     ids = [session.name() for _ in range(count)]
-    return clients.transactional_producers(session.cluster, session.prepared, ids, is_local)
+    return clients.transactional_producers(session.cluster, session.prepared, ids, is_local=False)
 
 
-def consumers(session: Session, count: int, is_local: bool, group_count: int = 1) -> list[Client]:
-    groups = [session.name() for _ in range(group_count)]
-    queue = Queue(session.cluster, session.prepared, groups)
-    created: list[Client] = []
-    for group in groups:
-        partitions = [it for it in queue.leaders if queue.is_local(group, it) == is_local]
-        created += (queue.consumer(group, it, QUEUED_RECORDS) for it in partitions[: count // group_count])
-    return created
+def consumers(session: Session, count: int) -> list[Client]:
+    group = session.name()
+    queue = Queue(session.cluster, session.prepared, [group])
+    partitions = [it for it in queue.leaders if not queue.is_local(group, it)]
+    return [queue.consumer(group, it, QUEUED_RECORDS) for it in partitions[:count]]
 
 
-def all_consumers(session: Session, count: int, is_local: bool) -> list[Client]:
+def all_consumers(session: Session, count: int) -> list[Client]:
     """The name of a group decides how many of its partitions are local, so one group may not suffice."""
     created: list[Client] = []
     for _ in range(GROUPS_MAX):
-        created += consumers(session, count - len(created), is_local)
+        created += consumers(session, count - len(created))
         if len(created) == count:
             return created
     raise BenchError(f"{GROUPS_MAX} groups have only {len(created)} of {count} suitable partitions")
@@ -80,34 +68,8 @@ def timed_rate(load: list[Client], seconds: int) -> float:
     return clients.run(load, seconds) / (time.monotonic() - begun)
 
 
-def rate(session: Session, load: list[Client], round_trip_ms: int) -> float:
-    # The first operations open connections and load state.
-    clients.run(load, 0.5)
-    with session.cluster.delayed_network(round_trip_ms):
-        return timed_rate(load, session.seconds(SECONDS))
-
-
-def measure(session: Session, load: Load, round_trip_ms: int) -> Figures:
-    def rates() -> Figures:
-        local = rate(session, load(session, CLIENTS, True), round_trip_ms)
-        remote = rate(session, load(session, CLIENTS, False), round_trip_ms)
-        return {"local_rate": local, "remote_rate": remote, "remote_percent": 100 * remote / local}
-
-    return session.measure(rates)
-
-
-def rows(name: str, title: str, prepare: Callable[[Session], None], load: Load) -> list[Row]:
-    def row(round_trip_ms: int) -> Row:
-        run = partial(measure, load=load, round_trip_ms=round_trip_ms)
-        full_title = f"{title}, {round_trip_ms} ms per round trip"
-        created = Row(f"distant-{name}-{round_trip_ms}ms", SECTION, full_title, METRICS, run, SETUP, prepare)
-        return dataclasses.replace(created, rounds_max=3, seconds=150, fairness=Fairness.WITH_SPARE_CPU)
-
-    return [row(2), row(50)]
-
-
 def measure_remote(session: Session, load: Load, round_trip_ms: int, seconds: int) -> Figures:
-    created = load(session, FEW_CLIENTS[round_trip_ms], False)
+    created = load(session, FEW_CLIENTS[round_trip_ms])
     with session.cluster.delayed_network(round_trip_ms):
         # With the delay, these first operations leave enough records in a queue.
         clients.run(created, 0.5)
@@ -118,7 +80,7 @@ def measure_remote(session: Session, load: Load, round_trip_ms: int, seconds: in
 
 
 def run_intensely(session: Session, load: Load) -> None:
-    clients.run(load(session, INTENSE_CLIENTS, False), session.seconds(INTENSE_S))
+    clients.run(load(session, INTENSE_CLIENTS), session.seconds(INTENSE_S))
 
 
 def remote_rows(name: str, operations: str, prepare: Callable[[Session], None], load: Load) -> list[Row]:
@@ -148,18 +110,4 @@ def remote_rows(name: str, operations: str, prepare: Callable[[Session], None], 
 ROWS = [
     *remote_rows("transactions", "transactions", create_transactions_topic, producers),
     *remote_rows("acks", "acknowledgements", partial(create_queue, partitions=2 * INTENSE_CLIENTS), all_consumers),
-    *rows("transactions", f"Transactions of {CLIENTS} producers", create_transactions_topic, producers),
-    # A third of the partitions is local.
-    *rows(
-        "acks",
-        f"Acknowledgements of {CLIENTS} share consumers",
-        partial(create_queue, partitions=4 * CLIENTS),
-        consumers,
-    ),
-    *rows(
-        "share-groups",
-        f"Acknowledgements of {CLIENTS} share groups",
-        partial(create_queue, partitions=24),
-        partial(consumers, group_count=CLIENTS),
-    ),
 ]

@@ -17,10 +17,8 @@ from ..row import Figures, Metric, Row, Session
 SECTION = "Isolation"
 RETENTION = "log.retention.check.interval.ms=1000\n"
 TWO_NODES = Setup(nodes=2, delays_syncs=True, properties=RETENTION + "auto.leader.rebalance.enable=false\n")
-TWO_DIRECTORIES = Setup(delays_syncs=True, properties=RETENTION + "log.dirs={root}/data1,{root}/data1-hung\n")
 # Longer than two intervals of the high watermark checkpoint.
 WINDOW_S = 12
-HANG_MS = 25_000
 
 
 @dataclass(frozen=True)
@@ -43,7 +41,6 @@ EVENTS = (
     Event("aborts", "1,000 aborts with 50,000 known producers"),
     Event("list-offsets", "ten large ListOffsets beside Metadata requests of 20 clients, on busy cores"),
 )
-HUNG = Event("rolls", "retention beside a log directory that hangs")
 
 
 def metrics(event: Event) -> tuple[Metric, ...]:
@@ -89,17 +86,6 @@ def all_events(session: Session, factor: int) -> Figures:
     return figures
 
 
-def hung_directory(session: Session) -> Figures:
-    """The second directory gets a partition that rolls its segments, and is then closed to new partitions."""
-    cluster = session.cluster
-    hung, topic = cluster.root / "data1-hung", session.topic(4, "retention.ms=5000")
-    alter = ("--alter", "--entity-type", "brokers", "--entity-name", 1)
-    cluster.tool("kafka-configs", *alter, "--add-config", f"cordoned.log.dirs={hung}")
-    session.generate("spread", topic=topic, partitions=4, clients=4, batch=1, keys=1, duration="0.1s")
-    with cluster.sync_delay.applied(HANG_MS, hung):
-        return perform(session, HUNG, factor=0)
-
-
 def events_row(name: str, title: str, factor: int, seconds: int) -> Row:
     all_metrics = tuple(metric for event in EVENTS for metric in metrics(event))
     run = partial(all_events, factor=factor)
@@ -109,15 +95,4 @@ def events_row(name: str, title: str, factor: int, seconds: int) -> Row:
 ROWS = [
     events_row("isolation", "Routine events", 1, seconds=600),
     events_row("isolation-10x", "The same events at ten times the size, except for the totals of topics", 10, 1800),
-    Row(
-        "isolation-hung",
-        SECTION,
-        "Two log directories",
-        metrics(HUNG),
-        hung_directory,
-        TWO_DIRECTORIES,
-        warm_up=False,
-        rounds_max=1,
-        seconds=120,
-    ),
 ]

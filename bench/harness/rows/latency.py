@@ -2,7 +2,6 @@
 
 import os
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 from .. import BenchError
 from ..row import CPU_PER_MILLION, GB, P50, P99, Figures, Metric, Row, Session
@@ -11,23 +10,14 @@ from .throughput import JSON_RECORD_BYTES
 SECTION = "Latency"
 PROBE_RATE, PROBE_S = 2000, 2
 COLD_MB_PER_S = 100
-FULL_CLIENT_S = 10
 
 
 def create_topic(session: Session) -> None:
     session.prepared = session.topic()
 
 
-def probe(session: Session, rate: int = PROBE_RATE, size: int = 1024, acks: int = -1) -> Figures:
-    return session.probe(session.prepared, rate, session.seconds(PROBE_S), size, acks)
-
-
-def full_client(session: Session, rate: int, size: int) -> Figures:
-    seconds = session.seconds(FULL_CLIENT_S)
-    figures = session.load("latency", topic=session.topic(6), rate=rate, secs=seconds, size=size)
-    if figures["received"] < rate * seconds:
-        raise BenchError(f"{figures['received']} of {rate * seconds} records arrived")
-    return figures
+def probe(session: Session, rate: int = PROBE_RATE) -> Figures:
+    return session.probe(session.prepared, rate, session.seconds(PROBE_S))
 
 
 def write_backlog(session: Session) -> None:
@@ -72,27 +62,5 @@ ROWS = [
         probe_beside_cold_reader,
         prepare=write_backlog,
         seconds=65,
-    ),
-    Row(
-        "probe-10k-256b-acks1",
-        SECTION,
-        "10,000 single records per second, acks=1",
-        (P50, P99, CPU_PER_MILLION),
-        partial(probe, rate=10_000, size=256, acks=1),
-        prepare=create_topic,
-    ),
-    Row(
-        "latency-2k",
-        SECTION,
-        "2,000 records per second with franz-go",
-        (P50, P99),
-        partial(full_client, rate=2000, size=1024),
-    ),
-    Row(
-        "latency-10k-256b",
-        SECTION,
-        "10,000 records per second with franz-go",
-        (P50, P99),
-        partial(full_client, rate=10_000, size=256),
     ),
 ]

@@ -6,11 +6,8 @@
 - `failover-silent` needs Linux 5.6, and permission to trace a child process.
 """
 
-import os
-import signal
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from .. import BenchError, counters, tools
@@ -86,16 +83,16 @@ def produce_sparsely(session: Session) -> Figures:
     return session.produce("spread", session.prepared, many_partitions(session), **batches, **pace)
 
 
-def failover(session: Session, is_controller: bool = False, is_leader: bool = True, is_silent: bool = False) -> Figures:
+def failover(session: Session, is_silent: bool = False) -> Figures:
     """Kills or silences a node, and measures the time until a partition acknowledges a record and returns it."""
     cluster, topic = session.cluster, session.topic(6)
     tools.wait_until("all replicas are in sync", lambda: cluster.is_in_sync(topic))
     active = cluster.active_controller()
-    victim = active if is_controller else active % len(cluster.nodes) + 1
+    victim = active % len(cluster.nodes) + 1
     survivor = victim % len(cluster.nodes) + 1
     # The probe would try to create the topic for partition 0.
     leaders = {index: leader for index, leader in cluster.leaders(topic).items() if index > 0}
-    partition = next(index for index, leader in leaders.items() if (leader == victim) == is_leader)
+    partition = next(index for index, leader in leaders.items() if leader == victim)
     probe = [tools.probe(), "ready", cluster.address(survivor), 60, f"{topic}:{partition}"]
     failed = time.time()
     if is_silent:
@@ -114,27 +111,6 @@ def failover(session: Session, is_controller: bool = False, is_leader: bool = Tr
 
 def failover_row(name: str, title: str, run: Callable[[Session], Figures]) -> Row:
     return Row(name, SECTION, title, (RESUMED,), run, THREE, warm_up=False, rounds_max=3, seconds=80)
-
-
-def catch_up(session: Session) -> Figures:
-    """A follower misses a gigabyte, and then replicates it while the probe runs."""
-    cluster, topic = session.cluster, session.topic(6)
-    leader = cluster.leaders(session.prepared)[0]
-    needed = (leader, cluster.active_controller())
-    follower = cluster.processes[next(node for node in cluster.nodes if node not in needed)]
-    follower.send_signal(signal.SIGSTOP)
-    try:
-        session.generate("produce", topic=topic, bytes=session.scaled(GB), bootstrap=cluster.address(leader))
-        os.sync()
-    finally:
-        follower.send_signal(signal.SIGCONT)
-    resumed = time.monotonic()
-    with ThreadPoolExecutor() as pool:
-        probing = pool.submit(latency.probe, session, PROBE_RATE)
-        # The follower's own metadata is out of date for a moment.
-        tools.wait_until("the follower is in sync", lambda: cluster.is_in_sync(topic, leader), 300, 0.2)
-        caught_up = time.monotonic() - resumed
-    return {**probing.result(), "caught_up_s": caught_up}
 
 
 ROWS = [
@@ -199,21 +175,4 @@ ROWS = [
     ),
     failover_row("failover-leader", "A partition's leader is killed", failover),
     failover_row("failover-silent", "A leader's machine goes silent", partial(failover, is_silent=True)),
-    failover_row(
-        "failover-controller", "The active controller is killed", partial(failover, is_controller=True, is_leader=False)
-    ),
-    failover_row(
-        "failover-both", "A node that is leader and active controller is killed", partial(failover, is_controller=True)
-    ),
-    Row(
-        "catch-up",
-        SECTION,
-        "A follower replicates a missed gigabyte",
-        (Metric("caught_up_s", "time until in sync", "s"), P50, P99),
-        catch_up,
-        THREE,
-        prepare=latency.create_topic,
-        warm_up=False,
-        fairness=Fairness.NEVER,
-    ),
 ]

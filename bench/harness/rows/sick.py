@@ -23,9 +23,7 @@ FAULT_S = 20
 BAD_SECONDS = Metric("bad_s", "time with slow writes", "s", needs_warm_up=False)
 TITLES = {
     "disk-slow": "A node's disk is slow",
-    "disk-hung": "A node's disk hangs",
     "packet-loss": "A node loses a fifth of its packets",
-    "starved": "A node is starved of CPU time",
 }
 
 

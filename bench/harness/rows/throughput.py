@@ -14,12 +14,12 @@ from ..row import (
     RECORD_RATE,
     THROUGHPUT,
     Figures,
-    Metric,
     Row,
     Session,
 )
 
-JSON, LARGE, OTHER = "Small JSON records", "Records of 1 KiB", "Other loads"
+JSON, LARGE = "Small JSON records", "Records of 1 KiB"
+RECORD_BYTES = 1024
 JSON_RECORD_BYTES = 215
 PER_GB = (CPU_PER_GB, THROUGHPUT)
 SMALL_BATCH_PARTITIONS, SMALL_BATCHES = 32, {"batch": 16384, "linger": "0s"}
@@ -36,15 +36,15 @@ def produce_small_batches(session: Session, size_gb: float) -> Figures:
     return produce(session, size_gb, SMALL_BATCH_PARTITIONS, False, **SMALL_BATCHES)
 
 
-def fill(session: Session, size_gb: float, size: int = 1024) -> None:
+def fill(session: Session, size_gb: float) -> None:
     session.prepared = session.topic(6)
-    session.generate("produce", topic=session.prepared, bytes=session.scaled(size_gb * GB), size=size)
+    session.generate("produce", topic=session.prepared, bytes=session.scaled(size_gb * GB), size=RECORD_BYTES)
 
 
-def consume(session: Session, size_gb: float, size: int = 1024, tls: bool = False) -> Figures:
-    expected = session.scaled(size_gb * GB) // size * size
-    figures = session.load("consume", tls, topic=session.prepared, bytes=expected, size=size)
-    if figures["gb"] * GB < expected - size:
+def consume(session: Session, size_gb: float, tls: bool = False) -> Figures:
+    expected = session.scaled(size_gb * GB) // RECORD_BYTES * RECORD_BYTES
+    figures = session.load("consume", tls, topic=session.prepared, bytes=expected, size=RECORD_BYTES)
+    if figures["gb"] * GB < expected - RECORD_BYTES:
         raise BenchError(f"only {figures['gb']} GB of {expected / GB} GB arrived")
     return figures
 
@@ -61,14 +61,6 @@ def json_row(codec: str, records: int) -> Row:
     metrics = (CPU_PER_MILLION, RECORD_RATE)
     return Row(f"json-{codec}", JSON, title, metrics, run, floor=Session.floor)
 
-
-def handshakes(session: Session, resumed: bool) -> Figures:
-    count = session.scaled(1000)
-    figures = session.load("handshakes", True, conns=count, resumed=resumed)
-    return {**figures, "cpu_ms": figures["cpu"] / count * 1000, "rate": count / figures["secs"]}
-
-
-HANDSHAKES = (Metric("cpu_ms", "CPU per connection", "ms"), Metric("rate", "connections per second", "", True))
 
 ROWS = [
     json_row("none", 2_000_000),
@@ -119,29 +111,4 @@ ROWS = [
         partial(consume, size_gb=0.4, tls=True),
         prepare=partial(fill, size_gb=0.4),
     ),
-    Row("produce-100b", OTHER, "Produce records of 100 bytes", PER_GB, partial(produce, size_gb=0.125, size=100)),
-    Row(
-        "consume-100b",
-        OTHER,
-        "Consume records of 100 bytes",
-        PER_GB,
-        partial(consume, size_gb=0.125, size=100),
-        prepare=partial(fill, size_gb=0.125, size=100),
-    ),
-    Row(
-        "produce-8-clients",
-        OTHER,
-        "Produce 64 KiB batches with 8 clients",
-        PER_GB,
-        partial(produce, size_gb=0.5, partitions=24, clients=8, batch=65536),
-    ),
-    Row(
-        "produce-lz4",
-        OTHER,
-        "Produce one repeated value with lz4",
-        PER_GB,
-        partial(produce, size_gb=1, compression="lz4"),
-    ),
-    Row("handshakes-tls", OTHER, "Full TLS handshakes", HANDSHAKES, partial(handshakes, resumed=False), seconds=60),
-    Row("resumed-tls", OTHER, "TLS handshakes that try to resume", HANDSHAKES, partial(handshakes, resumed=True)),
 ]

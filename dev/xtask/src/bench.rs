@@ -31,7 +31,6 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
         Some((first, rest)) if first == "--micro" => benchmark("costs", rest),
         Some((first, rest)) if first == "--metadata" => benchmark("metadata", rest),
         Some((first, _)) if first == "--soak" => Err("The soak is now `cargo xtask soak`.".into()),
-        Some((first, rest)) if first == "--growth" => run_script("bench/growth", &build()?, rest),
         Some((first, rest)) if first == "--binary" => match rest.split_first() {
             Some((binary, rest)) => compare(Build::Existing(Path::new(binary)), rest),
             None => Err("--binary needs the path of a Milena binary".into()),

@@ -76,7 +76,7 @@ const TASKS: &[(&str, &str, Task)] = &[
          --binary BINARY (as the first option)  measures that binary without building; \
          --pgo (as the first option)  builds with profile-guided optimization, as for a release; \
          --against BINARY  compares with another build of Milena; --micro [FILTER]  runs microbenchmarks; \
-         --metadata [BROKERS PARTITIONS]  models a large cluster; --growth  tests ten times the size",
+         --metadata [BROKERS PARTITIONS]  models a large cluster",
         bench::run,
     ),
     (
