@@ -258,7 +258,7 @@ fn restore_plan(
         is_repeated: restoration.is_repeated,
         ..Target::new(plan, config, brokers, restoration.is_read_only).map_err(failed)?
     };
-    if !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY) {
+    if target.is_writable(config) {
         remote.storage.gate().open_for_command();
     }
     let disk = Arc::new(OsDisk);

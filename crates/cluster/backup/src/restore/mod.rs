@@ -123,7 +123,8 @@ impl Target {
         copy_id(&plan.backup.cluster_id)
     }
 
-    fn is_writable(&self, config: &NodeConfig) -> bool {
+    /// Whether the restore and the restored cluster may write to the bucket.
+    pub fn is_writable(&self, config: &NodeConfig) -> bool {
         !self.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY)
     }
 
