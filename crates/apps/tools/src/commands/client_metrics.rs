@@ -102,12 +102,64 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     Ok(())
 }
 
+enum Action<'a> {
+    List,
+    /// Without a name, all resources are described.
+    Describe(Option<&'a str>),
+    Delete(&'a str),
+    /// Without a name, one is generated.
+    Alter(Option<&'a str>, Changes),
+}
+
+#[derive(Default)]
+struct Changes {
+    set: Vec<(&'static str, String)>,
+    delete: Vec<&'static str>,
+}
+
+impl<'a> Action<'a> {
+    /// The options must have passed `check`.
+    fn parse(options: &'a Options) -> Result<Action<'a>, String> {
+        let name = options.value("name")?;
+        Ok(if options.has("list") {
+            Action::List
+        } else if options.has("describe") {
+            Action::Describe(name)
+        } else if options.has("delete") {
+            Action::Delete(name.unwrap_or_default())
+        } else {
+            Action::Alter(name, Changes::parse(options))
+        })
+    }
+}
+
+impl Changes {
+    fn parse(options: &Options) -> Changes {
+        let mut changes = Changes::default();
+        for (flag, key) in [
+            ("interval", "interval.ms"),
+            ("match", "match"),
+            ("metrics", "metrics"),
+        ] {
+            if !options.has(flag) {
+                continue;
+            }
+            match options.values(flag).join(",") {
+                empty if empty.is_empty() => changes.delete.push(key),
+                value => changes.set.push((key, value)),
+            }
+        }
+        changes
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
     let properties = connect::properties_from_flags(&options)?;
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    match milena_cli::progress::run(execute(client, &options)) {
+    let action = Action::parse(&options).map_err(Error::Config);
+    match action.and_then(|action| milena_cli::progress::run(execute(client, action))) {
         Ok(()) => Ok(0),
         Err(error) => {
             out(format_args!(
@@ -123,19 +175,17 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
 }
 
-async fn execute(mut client: Client, options: &Options) -> Result<(), Error> {
+async fn execute(mut client: Client, action: Action<'_>) -> Result<(), Error> {
     let client = &mut client;
-    let name = options.value("name").map_err(Error::Config)?;
-    if options.has("list") {
-        let names = sorted_names(client).await?;
-        out(format_args!("{}\n", names.join("\n")));
-        Ok(())
-    } else if options.has("describe") {
-        describe(client, name).await
-    } else if options.has("delete") {
-        delete(client, name.unwrap_or_default()).await
-    } else {
-        alter(client, options, name).await
+    match action {
+        Action::List => {
+            let names = sorted_names(client).await?;
+            out(format_args!("{}\n", names.join("\n")));
+            Ok(())
+        }
+        Action::Describe(name) => describe(client, name).await,
+        Action::Delete(name) => delete(client, name).await,
+        Action::Alter(name, changes) => alter(client, name, changes).await,
     }
 }
 
@@ -192,7 +242,7 @@ async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-async fn alter(client: &mut Client, options: &Options, name: Option<&str>) -> Result<(), Error> {
+async fn alter(client: &mut Client, name: Option<&str>, changes: Changes) -> Result<(), Error> {
     let name = match name {
         Some(name) => name.to_owned(),
         None => {
@@ -201,23 +251,11 @@ async fn alter(client: &mut Client, options: &Options, name: Option<&str>) -> Re
             milena_base::Uuid(bytes).to_string()
         }
     };
-    let mut set = Vec::new();
-    let mut delete = Vec::new();
-    for (flag, key) in [
-        ("interval", "interval.ms"),
-        ("match", "match"),
-        ("metrics", "metrics"),
-    ] {
-        if !options.has(flag) {
-            continue;
-        }
-        match options.values(flag).join(",") {
-            empty if empty.is_empty() => delete.push(key),
-            value => set.push((key, value)),
-        }
-    }
-    let set = set.iter().map(|(key, value)| (*key, value.as_str()));
-    config_resources::alter(client, KIND, &name, set, delete).await?;
+    let set = changes
+        .set
+        .iter()
+        .map(|(key, value)| (*key, value.as_str()));
+    config_resources::alter(client, KIND, &name, set, changes.delete).await?;
     out(format_args!("Altered client metrics config for {name}.\n"));
     Ok(())
 }
