@@ -99,29 +99,51 @@ pub fn main(args: Vec<String>) -> i32 {
     TOOL.main(&args, 1, run)
 }
 
+enum Action {
+    ClusterId,
+    UnregisterBroker(BrokerId),
+    UnregisterController(BrokerId),
+    ApiVersions,
+    FinalizeMigration,
+    ListEndpoints { with_fenced: bool },
+}
+
+impl Action {
+    fn parse(parsed: &Parsed) -> Result<Action, String> {
+        let with_fenced = parsed.has("include-fenced-brokers");
+        if with_fenced && parsed.has("bootstrap-controller") {
+            let text = "The option --include-fenced-brokers is only supported with --bootstrap-server option";
+            return Err(text.into());
+        }
+        let id = TOOL.number(parsed, "id", "Integer")?.unwrap_or_default();
+        Ok(match parsed.command {
+            "cluster-id" => Action::ClusterId,
+            "unregister" => Action::UnregisterBroker(id),
+            "unregister-controller" => Action::UnregisterController(id),
+            "api-versions" => Action::ApiVersions,
+            "finalize-migration" => Action::FinalizeMigration,
+            _ => Action::ListEndpoints { with_fenced },
+        })
+    }
+}
+
 fn run(parsed: &Parsed) -> Result<i32, String> {
     let properties = connect::properties_from_subcommand(parsed)?;
-    if parsed.has("include-fenced-brokers") && parsed.has("bootstrap-controller") {
-        return Err(
-            "The option --include-fenced-brokers is only supported with --bootstrap-server option"
-                .into(),
-        );
-    }
-    let id = TOOL.number(parsed, "id", "Integer")?.unwrap_or_default();
+    let action = Action::parse(parsed)?;
     let mut client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let result = match parsed.command {
-        "cluster-id" => progress::run(cluster_id(client)),
-        "unregister" => {
+    let result = match action {
+        Action::ClusterId => progress::run(cluster_id(client)),
+        Action::UnregisterBroker(id) => {
             let result = progress::run(unregister_broker(&mut client, id));
             print_unregistered("Broker", id, result)
         }
-        "unregister-controller" => {
+        Action::UnregisterController(id) => {
             let result = progress::run(unregister_controller(&mut client, id));
             print_unregistered("Controller", id, result)
         }
-        "api-versions" => progress::run(api_versions::show(client)),
-        "finalize-migration" => progress::run(migration::finalize(client)),
-        _ => progress::run(endpoints(client, parsed.has("include-fenced-brokers"))),
+        Action::ApiVersions => progress::run(api_versions::show(client)),
+        Action::FinalizeMigration => progress::run(migration::finalize(client)),
+        Action::ListEndpoints { with_fenced } => progress::run(endpoints(client, with_fenced)),
     };
     match result {
         Ok(()) => Ok(0),
