@@ -101,33 +101,45 @@ pub fn main(args: Vec<String>) -> i32 {
     status(run(&parsed).map(|()| 0))
 }
 
+enum Action<'a> {
+    Describe(Option<BrokerId>),
+    VersionMapping(Option<&'a str>),
+    Dependencies(Vec<&'a str>),
+    Update(Update),
+}
+
+impl<'a> Action<'a> {
+    fn parse(parsed: &'a Parsed) -> Result<Action<'a>, String> {
+        Ok(match parsed.command {
+            "describe" => Action::Describe(parsed.value("node-id").map(node_id).transpose()?),
+            "version-mapping" => Action::VersionMapping(parsed.value("release-version")),
+            "feature-dependencies" => Action::Dependencies(parsed.values("feature")),
+            command => Action::Update(Update::from_args(command, parsed)?),
+        })
+    }
+}
+
 fn run(parsed: &Parsed) -> Result<(), String> {
     let properties = connect::properties_from_subcommand(parsed)?;
     let client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    match parsed.command {
-        "describe" => {
-            let node = parsed.value("node-id").map(node_id).transpose()?;
+    match Action::parse(parsed)? {
+        Action::Describe(node) => {
             let result = milena_cli::progress::run(describe(client, node));
             result.map_err(|error| output::with_exception(&error))
         }
-        "version-mapping" => {
-            out(feature_levels::version_mapping(
-                parsed.value("release-version"),
-            )?);
+        Action::VersionMapping(release) => {
+            out(feature_levels::version_mapping(release)?);
             Ok(())
         }
-        "feature-dependencies" => {
-            for feature in parsed.values("feature") {
+        Action::Dependencies(features) => {
+            for feature in features {
                 parse_level(feature)?;
                 out(feature_levels::dependencies(feature)?);
             }
             Ok(())
         }
-        command => {
-            let update = Update::from_args(command, parsed)?;
-            milena_cli::progress::run(update::run(client, &update))
-        }
+        Action::Update(update) => milena_cli::progress::run(update::run(client, &update)),
     }
 }
 
