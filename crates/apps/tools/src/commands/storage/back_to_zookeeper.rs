@@ -6,12 +6,11 @@ use std::path::Path;
 use milena_base::{BrokerId, Offset};
 use milena_cli::output::out;
 use milena_cli::settings;
-use milena_cli::subcommands::Parsed;
 use milena_config::{NodeConfig, keys};
 use milena_disk::{DirLock, Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};
-use milena_node_dirs::format::{Ensemble, OLD_META, Unfinished};
+use milena_node_dirs::format::{Ensemble, FormatRequest, OLD_META, Unfinished};
 use milena_node_dirs::metadata_log::{bootstrap_records, check_snapshot, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 use milena_zk_migration::{
@@ -25,8 +24,7 @@ use crate::shared::zookeeper;
 
 const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.name();
 
-pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
-    let path = parsed.value("config").unwrap_or_default();
+pub(crate) fn run(path: &str, is_last: bool, find: FindOldCluster) -> Result<i32, String> {
     let properties = settings::load(Path::new(path))?;
     let configured =
         ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
@@ -36,7 +34,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let config = NodeConfig::from_properties(&start.node_properties(&NodeSettings::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
     let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
-    let mut request = storage::request(parsed, &config)?;
+    let mut request = FormatRequest::new(&config, "");
     let dirs = request.directories();
     let _locks = dirs
         .iter()
@@ -72,7 +70,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
             .map_err(|fault| fault.to_string())?;
     }
 
-    let remaining = cluster.record_rollback(node, parsed.has("last"))?;
+    let remaining = cluster.record_rollback(node, is_last)?;
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use milena_cli::output::out;
 use milena_cli::settings;
-use milena_cli::subcommands::Parsed;
 use milena_config::NodeConfig;
 use milena_node_dirs::format::FormatRequest;
 use milena_zk_migration::{
@@ -15,11 +14,16 @@ use milena_zk_migration::{
     ZooKeeperStart,
 };
 
+use super::action::Formatting;
 use crate::commands::storage;
 use crate::shared::zookeeper;
 
-pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
-    let path = parsed.value("config").unwrap_or_default();
+pub(crate) fn run(
+    path: &str,
+    formatting: Formatting<'_>,
+    is_dry_run: bool,
+    find: FindOldCluster,
+) -> Result<i32, String> {
     let properties = settings::load(Path::new(path))?;
     let configured =
         ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
@@ -38,7 +42,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
     let owners = crate::shared::ownership::OwnershipGuard::new(&config);
-    let mut request = storage::request(parsed, &config)?;
+    let mut request = formatting.into_request(&config)?;
     if let Some(node) = storage::known_node(&request)?
         && is_old_file
     {
@@ -50,7 +54,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     options.supports_remote_storage = !is_old_file;
     let preview = cluster.preview(&request, &options)?;
     print_preview(&preview, &connect);
-    if parsed.has("dry-run") {
+    if is_dry_run {
         if is_old_file {
             print_port(&*cluster);
             out(format_args!("{}\n", describe_quorum(&preview)));

@@ -1,5 +1,6 @@
 //! `kafka-storage`: formats log directories, describes them, and lists feature levels.
 
+mod action;
 mod back_to_zookeeper;
 mod from_zookeeper;
 
@@ -10,14 +11,15 @@ use std::sync::Arc;
 
 use milena_base::{BrokerId, Timestamp, Uuid};
 use milena_cli::output::{self, out};
-use milena_cli::subcommands::{Arg, Command, Parsed, Tool, arg, flag};
+use milena_cli::subcommands::{Arg, Command, Tool, arg, flag};
 use milena_cli::{connect, settings};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_log::meta_properties::{self, MetaProperties};
-use milena_node_dirs::format::{FormatRequest, InitialControllers, format, parse_feature};
+use milena_node_dirs::format::{FormatRequest, format};
 use milena_zk_migration::FindOldCluster;
 
+use self::action::{Action, Formatting};
 use crate::shared::feature_levels::{dependencies, version_mapping};
 use crate::shared::metadata_files::read_meta_properties;
 
@@ -86,26 +88,29 @@ pub(crate) const TOOL: Tool = Tool {
 };
 
 pub fn main(args: Vec<String>, find: FindOldCluster) -> i32 {
-    TOOL.main(&args, 0, |parsed| run(parsed, find))
+    TOOL.main(&args, 0, |parsed| run(Action::parse(parsed)?, find))
 }
 
-fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
-    match parsed.command {
-        "random-uuid" => {
+fn run(action: Action<'_>, find: FindOldCluster) -> Result<i32, String> {
+    match action {
+        Action::RandomUuid => {
             out(format_args!("{}\n", Uuid::random(&mut connect::seed())));
             Ok(0)
         }
-        "version-mapping" => version_mapping(parsed.value("release-version")).map(print_text),
-        "feature-dependencies" => {
-            let features = parsed.values("feature");
+        Action::VersionMapping(release) => version_mapping(release).map(print_text),
+        Action::FeatureDependencies(features) => {
             let texts: Result<Vec<String>, String> =
                 features.into_iter().map(dependencies).collect();
             texts.map(|texts| print_text(texts.concat()))
         }
-        "info" => info(parsed),
-        "back-to-zookeeper" => back_to_zookeeper::run(parsed, find),
-        _ if parsed.has("from-zookeeper") => from_zookeeper::run(parsed, find),
-        _ => format_command(parsed),
+        Action::Info { path } => info(path),
+        Action::Format { path, formatting } => format_command(path, formatting),
+        Action::FromZooKeeper {
+            path,
+            formatting,
+            is_dry_run,
+        } => from_zookeeper::run(path, formatting, is_dry_run, find),
+        Action::BackToZooKeeper { path, is_last } => back_to_zookeeper::run(path, is_last, find),
     }
 }
 
@@ -115,8 +120,7 @@ fn print_text(text: String) -> i32 {
 }
 
 /// The node's configuration; warnings go to stderr.
-fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
-    let path = parsed.value("config").unwrap_or_default();
+fn config(path: &str) -> Result<NodeConfig, String> {
     let properties = settings::load(Path::new(path))?;
     let loaded = NodeConfig::from_properties(&properties);
     let (config, warnings) = loaded.map_err(|error| error.to_string())?;
@@ -126,12 +130,9 @@ fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
     Ok(config)
 }
 
-fn format_command(parsed: &Parsed) -> Result<i32, String> {
-    if parsed.has("dry-run") {
-        return Err("--dry-run requires --from-zookeeper".into());
-    }
-    let config = config(parsed)?;
-    let request = request(parsed, &config)?;
+fn format_command(path: &str, formatting: Formatting<'_>) -> Result<i32, String> {
+    let config = config(path)?;
+    let request = formatting.into_request(&config)?;
     let owners = crate::shared::ownership::OwnershipGuard::new(&config);
     owners.create_dirs();
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
@@ -153,33 +154,6 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     Ok(0)
 }
 
-/// Builds the format request from the flags and the properties file.
-pub(crate) fn request(parsed: &Parsed, config: &NodeConfig) -> Result<FormatRequest, String> {
-    let cluster_id = parsed.value("cluster-id").unwrap_or_default();
-    let mut request = FormatRequest::new(config, cluster_id);
-    request.ignore_formatted = parsed.has("ignore-formatted");
-    request.release_version = parsed.value("release-version").map(str::to_string);
-    request.scram = parsed
-        .values("add-scram")
-        .into_iter()
-        .map(str::to_string)
-        .collect();
-    let features = parsed.values("feature").into_iter().map(parse_feature);
-    request.features = features
-        .collect::<Result<_, _>>()
-        .map_err(|error| error.to_string())?;
-    request.initial_controllers = if parsed.has("standalone") {
-        InitialControllers::Standalone
-    } else if parsed.has("no-initial-controllers") {
-        InitialControllers::None
-    } else if let Some(list) = parsed.value("initial-controllers") {
-        InitialControllers::Listed(list.to_string())
-    } else {
-        InitialControllers::Unspecified
-    };
-    Ok(request)
-}
-
 /// The id of the node that the directories belong to.
 pub(crate) fn known_node(request: &FormatRequest) -> Result<Option<BrokerId>, String> {
     for dir in request.log_dirs.iter().chain([&request.metadata_dir]) {
@@ -190,8 +164,8 @@ pub(crate) fn known_node(request: &FormatRequest) -> Result<Option<BrokerId>, St
     Ok(None)
 }
 
-fn info(parsed: &Parsed) -> Result<i32, String> {
-    let config = config(parsed)?;
+fn info(path: &str) -> Result<i32, String> {
+    let config = config(path)?;
     let mut directories: Vec<PathBuf> = config.log_dirs().to_vec();
     directories.push(config.metadata_log_dir().to_path_buf());
     directories.sort();
