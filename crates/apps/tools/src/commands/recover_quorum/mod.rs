@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use milena_cli::options::{CONFIG_SHORT, Deferred, HELP, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop, out};
 use milena_cli::settings;
 use milena_config::NodeConfig;
@@ -97,31 +97,63 @@ pub fn main(args: &[String]) -> i32 {
     output::finish(&SPEC, run(args))
 }
 
+enum Action<'a> {
+    ListLogs,
+    RestoreStrays(&'a str),
+    Recover(Request<'a>),
+}
+
+struct Request<'a> {
+    /// The paths of the brokers' lists, separated by commas.
+    logs: Option<&'a str>,
+    confirmation: Deferred<Option<&'a str>>,
+    is_dry_run: bool,
+    is_read_only: bool,
+    skips_probe: bool,
+    is_repeated: bool,
+}
+
+impl<'a> Action<'a> {
+    fn parse(options: &'a Options) -> Result<Action<'a>, String> {
+        let modes = ["list-logs", "restore-strays"];
+        if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
+            let mut others = modes.iter().chain(&[
+                "dry-run",
+                "logs",
+                "confirm",
+                "read-only",
+                "skip-probe",
+                "again",
+            ]);
+            if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
+                return Err(format!("--{mode} cannot be combined with --{other}."));
+            }
+            let topic = options.value("restore-strays")?;
+            return Ok(topic.map_or(Action::ListLogs, Action::RestoreStrays));
+        }
+        Ok(Action::Recover(Request {
+            logs: options.value("logs")?,
+            confirmation: options.value("confirm"),
+            is_dry_run: options.has("dry-run"),
+            is_read_only: options.has("read-only"),
+            skips_probe: options.has("skip-probe"),
+            is_repeated: options.has("again"),
+        }))
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     let path = output::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
     let _owners = OwnershipGuard::new(&config);
-    let modes = ["list-logs", "restore-strays"];
-    if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
-        let mut others = modes.iter().chain(&[
-            "dry-run",
-            "logs",
-            "confirm",
-            "read-only",
-            "skip-probe",
-            "again",
-        ]);
-        if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
-            return Err(format!("--{mode} cannot be combined with --{other}.").into());
-        }
-        return run_on_broker(&config, options.value("restore-strays")?);
-    }
-    let paths = options
-        .value("logs")?
-        .into_iter()
-        .flat_map(|paths| paths.split(','));
+    let request = match Action::parse(&options)? {
+        Action::ListLogs => return run_on_broker(&config, None),
+        Action::RestoreStrays(topic) => return run_on_broker(&config, Some(topic)),
+        Action::Recover(request) => request,
+    };
+    let paths = request.logs.into_iter().flat_map(|paths| paths.split(','));
     let lists: Vec<LogList> = paths.map(read_list).collect::<Result<_, _>>()?;
     let mut recovery = Recovery::inspect(Arc::new(OsDisk), &config).map_err(|e| e.to_string())?;
     describe(&recovery);
@@ -130,36 +162,36 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
     let bucket = Bucket::read(&config, &recovery);
     bucket.iter().for_each(|bucket| bucket.compare(&recovery));
-    if options.has("dry-run") {
+    if request.is_dry_run {
         out("Nothing was changed.\n");
         return Ok(0);
     }
-    recover(recovery, &config, &options, bucket)?;
+    recover(recovery, &config, request, bucket)?;
     Ok(0)
 }
 
 fn recover(
     mut recovery: Recovery,
     config: &NodeConfig,
-    options: &Options,
+    request: Request<'_>,
     bucket: Option<Bucket>,
 ) -> Result<(), String> {
     recovery.new_voters(config).map_err(|e| e.to_string())?;
-    recovery.is_read_only |= options.has("read-only");
+    recovery.is_read_only |= request.is_read_only;
     let is_read_only = recovery.is_read_only;
-    if !is_read_only && !options.has("skip-probe") {
+    if !is_read_only && !request.skips_probe {
         require_stopped(&recovery, config)?;
     }
     if let Some(bucket) = bucket.as_ref().filter(|_| !is_read_only) {
         bucket.require_stopped()?;
     }
     out(if is_read_only { COPY_WARNING } else { WARNING });
-    confirm(options, &recovery.cluster_id)?;
+    confirm(request.confirmation?, &recovery.cluster_id)?;
     let generation = Generation::from_image(&recovery.contents.image);
     let now = Timestamp(milena_client::now_millis());
     let apply = || recovery.apply(config, now).map_err(|e| e.to_string());
     let recovered = match bucket.filter(|_| !is_read_only) {
-        Some(bucket) => bucket.recover_once(generation, (config, options.has("again")), apply)?,
+        Some(bucket) => bucket.recover_once(generation, (config, request.is_repeated), apply)?,
         None => apply()?,
     };
     report(config, &recovered, is_read_only);
@@ -249,9 +281,9 @@ fn describe(recovery: &Recovery) {
     }
 }
 
-fn confirm(options: &Options, cluster_id: &str) -> Result<(), String> {
+fn confirm(confirmation: Option<&str>, cluster_id: &str) -> Result<(), String> {
     let mut input = String::new();
-    if let Some(value) = options.value("confirm")? {
+    if let Some(value) = confirmation {
         input.push_str(value);
     } else if std::io::stdin().is_terminal() {
         out("\nType the cluster id to continue: ");
