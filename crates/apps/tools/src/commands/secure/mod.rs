@@ -82,51 +82,101 @@ pub fn main(args: &[String]) -> i32 {
     output::finish(&SPEC, run(args))
 }
 
+struct Invocation<'a> {
+    directory: PathBuf,
+    names: Vec<String>,
+    action: Action<'a>,
+}
+
+enum Action<'a> {
+    IssueCertificate(&'a Path),
+    SecureExisting {
+        paths: &'a str,
+        port: u16,
+        admin: Admin,
+    },
+    CreateCluster {
+        hosts: Option<&'a str>,
+        admin: Admin,
+    },
+}
+
+impl<'a> Invocation<'a> {
+    fn parse(options: &'a Options) -> Result<Invocation<'a>, Stop> {
+        if let Some(word) = options.operands().first() {
+            let text = format!("{word} is not an option: specify the hosts with --nodes");
+            return Err(Stop::Message(text));
+        }
+        let directory = options.value("directory")?.unwrap_or_default();
+        let directory = std::path::absolute(directory)
+            .map_err(|error| format!("--directory {directory}: {error}"))?;
+        let names = parse_hosts(options.value("names")?.unwrap_or_default())?;
+        Ok(Invocation {
+            directory,
+            names,
+            action: Action::parse(options)?,
+        })
+    }
+}
+
+impl<'a> Action<'a> {
+    fn parse(options: &'a Options) -> Result<Action<'a>, Stop> {
+        if let Some(file) = options.value("certificate")? {
+            return Ok(Action::IssueCertificate(Path::new(file)));
+        }
+        let admin = Admin {
+            name: check_user(options.value("admin")?.unwrap_or_default())?,
+            password: generate_password()?,
+        };
+        if let Some(paths) = options.value("existing")? {
+            options.exclude("existing", &["nodes"])?;
+            let port = options.number("port")?.unwrap_or(SECURED_PORT);
+            return Ok(Action::SecureExisting { paths, port, admin });
+        }
+        let hosts = options.value("nodes")?;
+        Ok(Action::CreateCluster { hosts, admin })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     output::help_to_stdout(&options)?;
-    if let Some(word) = options.operands().first() {
-        let text = format!("{word} is not an option: specify the hosts with --nodes");
-        return Err(Stop::Message(text));
-    }
-    let directory = options.value("directory")?.unwrap_or_default();
-    let directory = std::path::absolute(directory)
-        .map_err(|error| format!("--directory {directory}: {error}"))?;
-    let names = parse_hosts(options.value("names")?.unwrap_or_default())?;
-    if let Some(file) = options.value("certificate")? {
-        issue_certificate(&directory, Path::new(file), &names)?;
-        return Ok(0);
-    }
-    let admin = Admin {
-        name: check_user(options.value("admin")?.unwrap_or_default())?,
-        password: generate_password()?,
-    };
+    let Invocation {
+        directory,
+        names,
+        action,
+    } = Invocation::parse(&options)?;
     let mut random = connect::seed();
     let cluster = Uuid::random(&mut random).to_string();
-    if let Some(paths) = options.value("existing")? {
-        options.exclude("existing", &["nodes"])?;
-        let members = existing::read(paths, options.number("port")?.unwrap_or(SECURED_PORT))?;
-        writing::write(&existing::new_files(
-            &directory, &members, &names, &admin, &cluster,
-        )?)?;
-        out(existing::instructions(&directory, &members, &admin));
-        return Ok(0);
+    match action {
+        Action::IssueCertificate(file) => {
+            issue_certificate(&directory, file, &names)?;
+        }
+        Action::SecureExisting { paths, port, admin } => {
+            let members = existing::read(paths, port)?;
+            writing::write(&existing::new_files(
+                &directory, &members, &names, &admin, &cluster,
+            )?)?;
+            out(existing::instructions(&directory, &members, &admin));
+        }
+        Action::CreateCluster { hosts, admin } => {
+            let nodes = parse_nodes(&node_hosts(hosts)?)?;
+            writing::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
+            out(instructions(
+                &directory,
+                &nodes,
+                &admin,
+                &cluster,
+                &mut random,
+            ));
+        }
     }
-    let nodes = parse_nodes(&node_hosts(&options)?)?;
-    writing::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
-    out(instructions(
-        &directory,
-        &nodes,
-        &admin,
-        &cluster,
-        &mut random,
-    ));
     Ok(0)
 }
 
 /// The hosts from `--nodes`, or from a prompt on the terminal.
-fn node_hosts(options: &Options) -> Result<String, Stop> {
-    if let Some(nodes) = options.value("nodes")? {
+fn node_hosts(given: Option<&str>) -> Result<String, Stop> {
+    if let Some(nodes) = given {
         return Ok(nodes.into());
     }
     if !std::io::stdin().is_terminal() {
