@@ -9,7 +9,7 @@ use milena_admin::health::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_cli::offsets::look_up_all;
-use milena_cli::options::{CONFIG_SHORT, HELP, Spec, switch, value};
+use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop, out};
 use milena_cli::{connect, settings};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
@@ -71,13 +71,30 @@ pub fn main(args: &[String]) -> i32 {
     output::finish(&SPEC, run(args))
 }
 
+struct Command<'a> {
+    path: &'a str,
+    is_dry_run: bool,
+    accepts_loss: bool,
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
+        let path = output::config_path(options)?;
+        options
+            .require(&["bootstrap-server"])
+            .map_err(Stop::Usage)?;
+        Ok(Command {
+            path,
+            is_dry_run: options.has("dry-run"),
+            accepts_loss: options.has(ACCEPT),
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = output::config_path(&options)?;
-    options
-        .require(&["bootstrap-server"])
-        .map_err(Stop::Usage)?;
-    let remote = open_store(path)?;
+    let command = Command::parse(&options)?;
+    let remote = open_store(command.path)?;
     let properties = connect::properties_from_flags(&options)?;
     let mut client = connect::open(&properties)?;
     let failed = |error: Error| format!("Cannot adopt {}: {error}.", remote.location);
@@ -100,13 +117,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let gaps = starts.keys().filter_map(gap).collect();
     let losses = Losses { segments, gaps };
     describe(&losses, present_count, unrecorded);
-    if options.has("dry-run") {
+    if command.is_dry_run {
         describe_key_pairs(&remote, &shards)?;
         out("Nothing was changed.\n");
         return Ok(0);
     }
     let is_complete = losses.segments.is_empty() && losses.gaps.is_empty();
-    if !is_complete && !options.has(ACCEPT) {
+    if !is_complete && !command.accepts_loss {
         return Err(format!(
             "Nothing was changed. Put the objects back, or give them up with --{ACCEPT}."
         )
