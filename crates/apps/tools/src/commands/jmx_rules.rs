@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use milena_admin::health::pluralize;
-use milena_cli::options::{HELP, Spec, value};
+use milena_cli::options::{Deferred, HELP, Options, Spec, value};
 use milena_cli::output::{Stop, help_to_stdout, out};
 use milena_jmx_exporter::{Config, Coverage, Mismatch};
 
@@ -30,19 +30,31 @@ pub fn main(args: &[String]) -> i32 {
     run(args).unwrap_or_else(|stop| stop.report(USAGE_ERROR))
 }
 
+struct Command<'a> {
+    file: &'a str,
+    scrape: Deferred<Option<&'a str>>,
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, String> {
+        options.reject_operands()?;
+        options.require(&["file"])?;
+        let file = options.value("file")?.unwrap_or_default();
+        let scrape = options.value("scrape");
+        Ok(Command { file, scrape })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     help_to_stdout(&options)?;
-    options.reject_operands()?;
-    options.require(&["file"])?;
-    let file = options.value("file")?.unwrap_or_default();
+    let Command { file, scrape } = Command::parse(&options)?;
     let text = Config::read_text(Path::new(file)).map_err(|error| error.to_string());
     let config = text.and_then(|text| Config::parse(&text));
     let config = config.map_err(|reason| format!("{file} cannot be used: {reason}."))?;
     let coverage = Coverage::of(&config);
-    let missing = options
-        .value("scrape")?
-        .map(|path| missing_metrics(path, &coverage));
+    let scrape = scrape?;
+    let missing = scrape.map(|path| missing_metrics(path, &coverage));
     let sections = [
         (
             "The address would not be served",
@@ -76,7 +88,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         "{} an MBean.\n",
         pluralize(used, "rule matches", "rules match")
     ));
-    if !options.has("scrape") {
+    if scrape.is_none() {
         out(
             "A general rule can match more in Apache Kafka. --scrape lists the metrics that would disappear.\n",
         );
