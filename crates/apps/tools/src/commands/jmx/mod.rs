@@ -87,18 +87,36 @@ struct JmxQuery {
     date_format: Option<String>,
 }
 
+/// When samples are taken.
+struct Schedule {
+    /// Whether the first sample waits for all requested MBeans.
+    should_wait: bool,
+    /// `None` for a single sample.
+    interval: Option<Duration>,
+}
+
+impl Schedule {
+    fn from_options(options: &Options) -> Result<Schedule, String> {
+        let interval_ms: i64 = options.number("reporting-interval")?.unwrap_or(2000);
+        let interval = u64::try_from(interval_ms).ok().map(Duration::from_millis);
+        Ok(Schedule {
+            should_wait: options.has("wait"),
+            interval: interval.filter(|_| !options.has("one-time")),
+        })
+    }
+}
+
 async fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     output::help_or_version(&options)?;
     let jmx_query = JmxQuery::from_options(&options)?;
     let source = Source::from_options(&options, &jmx_query.names)?;
-    let interval: i64 = options.number("reporting-interval")?.unwrap_or(2000);
-    let is_once = interval < 0 || options.has("one-time");
+    let schedule = Schedule::from_options(&options)?;
     err(format_args!(
         "Trying to connect to JMX url: {}\n",
         source.name
     ));
-    let mut sample = first_sample(&source, &jmx_query, options.has("wait")).await?;
+    let mut sample = first_sample(&source, &jmx_query, schedule.should_wait).await?;
     let keys: Vec<String> = sample.keys().cloned().collect();
     if jmx_query.format == "original" {
         let titles = ["time"].into_iter().chain(keys.iter().map(String::as_str));
@@ -111,10 +129,9 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
         if sample.len() == keys.len() {
             jmx_query.print(&sample)?;
         }
-        if is_once {
+        let Some(interval) = schedule.interval else {
             return Ok(0);
-        }
-        let interval = Duration::from_millis(interval.unsigned_abs());
+        };
         sleep(interval.saturating_sub(started_at.elapsed())).await;
         sample =
             jmx_query.select_attributes(source.fetch().await.map_err(|failure| failure.reason)?);
