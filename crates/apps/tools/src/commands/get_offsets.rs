@@ -151,16 +151,35 @@ fn failure(error: impl std::fmt::Display) -> Stop {
     Stop::Message(format!("Error occurred: {error}"))
 }
 
+struct Query {
+    selection: PartitionSelection,
+    time: i64,
+    include_internal: bool,
+}
+
+impl Query {
+    fn parse(options: &Options) -> Result<Query, Stop> {
+        Ok(Query {
+            selection: PartitionSelection::from_options(options).map_err(failure)?,
+            time: time(options.value("time")?.unwrap_or_default()).map_err(failure)?,
+            include_internal: !options.has("exclude-internal-topics"),
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(failure)?;
     check(&options)?;
-    let selection = PartitionSelection::from_options(&options).map_err(failure)?;
-    let time = time(options.value("time")?.unwrap_or_default()).map_err(failure)?;
+    let query = Query::parse(&options)?;
     let mut properties = connect::properties_from_flags(&options)?;
     properties.insert("client.id".into(), "GetOffsetShell".into());
-    let include_internal = !options.has("exclude-internal-topics");
     let client = connect::admin(&properties).map_err(failure)?;
-    let found = milena_cli::progress::run(find(client, &selection, time, include_internal));
+    let found = milena_cli::progress::run(find(
+        client,
+        &query.selection,
+        query.time,
+        query.include_internal,
+    ));
     let found = found.map_err(|error| failure(output::with_exception(&error)))?;
     if found.is_empty() {
         let text = "Could not match any topic-partitions with the specified filters";
