@@ -126,6 +126,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let (number, name) = election_type(&options)?;
     let partitions = partitions(&options)?;
+    let client = connect::admin(&properties(&options)?).map_err(|error| error.to_string())?;
+    let response = milena_cli::progress::run(elect(client, number, partitions.as_ref()));
+    let response = response.map_err(|error| request_failure(&error))?;
+    report(&response, name)
+}
+
+fn properties(options: &Options) -> Result<connect::Properties, String> {
     let config = if options.has("admin.config") {
         let text = "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
         out(format_args!("{text}\n"));
@@ -133,12 +140,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     } else {
         "command-config"
     };
-    let mut properties = connect::load_flag(&options, &[config])?;
-    connect::set_servers(&mut properties, &options)?;
-    let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let response = milena_cli::progress::run(elect(client, number, partitions.as_ref()));
-    let response = response.map_err(|error| request_failure(&error))?;
-    report(&response, name)
+    let mut properties = connect::load_flag(options, &[config])?;
+    connect::set_servers(&mut properties, options)?;
+    Ok(properties)
 }
 
 fn request_failure(error: &Error) -> Stop {
