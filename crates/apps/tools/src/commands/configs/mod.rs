@@ -46,18 +46,22 @@ impl From<Error> for Failure {
     }
 }
 
-fn run(args: &[String]) -> Result<i32, Stop> {
-    let options = flags::SPEC.parse(args)?;
-    flags::check(&options)?;
-    let entities = Entities::from_options(&options)?;
-    let mut properties = connect::load_flag(&options, &["command-config"])?;
+fn properties(options: &Options) -> Result<connect::Properties, String> {
+    let mut properties = connect::load_flag(options, &["command-config"])?;
     for flag in ["bootstrap-server", "bootstrap-controller"] {
         if let Some(addresses) = options.value(flag)? {
             let key = format!("{}s", flag.replace('-', "."));
             properties.insert(key, addresses.to_owned());
         }
     }
-    let client = connect::admin(&properties).map_err(|error| error.to_string())?;
+    Ok(properties)
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = flags::SPEC.parse(args)?;
+    flags::check(&options)?;
+    let entities = Entities::from_options(&options)?;
+    let client = connect::admin(&properties(&options)?).map_err(|error| error.to_string())?;
     let action = Action::parse(&options, &entities)?;
     match milena_cli::progress::run(execute(client, action, &entities)) {
         Ok(()) => Ok(0),
