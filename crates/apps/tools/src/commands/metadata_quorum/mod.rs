@@ -83,14 +83,18 @@ pub fn main(args: Vec<String>) -> i32 {
     TOOL.main(&args, 0, |parsed| run(parsed).map(|()| 0))
 }
 
-fn run(parsed: &Parsed) -> Result<(), String> {
+fn properties(parsed: &Parsed) -> Result<connect::Properties, String> {
     if let Some(path) = parsed
         .value("command-config")
         .filter(|path| !std::path::Path::new(path).exists())
     {
         return Err(format!("Properties file {path} does not exist."));
     }
-    let properties = connect::properties_from_subcommand(parsed)?;
+    connect::properties_from_subcommand(parsed)
+}
+
+fn run(parsed: &Parsed) -> Result<(), String> {
+    let properties = properties(parsed)?;
     let client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
     let result = match Action::parse(parsed, &properties)? {
