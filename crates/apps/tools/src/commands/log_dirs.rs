@@ -50,25 +50,38 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
 }
 
+/// An empty set selects all brokers, or all topics.
+struct Selection {
+    brokers: BTreeSet<BrokerId>,
+    topics: BTreeSet<String>,
+}
+
+impl Selection {
+    fn parse(options: &Options) -> Result<Selection, String> {
+        let list = |name: &str| -> Result<BTreeSet<String>, String> {
+            let parts = options.value(name)?.unwrap_or_default().split(',');
+            Ok(parts
+                .filter(|part| !part.is_empty())
+                .map(str::to_owned)
+                .collect())
+        };
+        let topics = list("topic-list")?;
+        let id = |text: &String| {
+            let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
+            text.parse::<BrokerId>().map_err(invalid)
+        };
+        let brokers = list("broker-list")?
+            .iter()
+            .map(id)
+            .collect::<Result<_, _>>()?;
+        Ok(Selection { brokers, topics })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
-    let list = |name: &str| -> Result<BTreeSet<String>, String> {
-        let parts = options.value(name)?.unwrap_or_default().split(',');
-        Ok(parts
-            .filter(|part| !part.is_empty())
-            .map(str::to_owned)
-            .collect())
-    };
-    let topics = list("topic-list")?;
-    let id = |text: &String| {
-        let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
-        text.parse::<BrokerId>().map_err(invalid)
-    };
-    let brokers = list("broker-list")?
-        .iter()
-        .map(id)
-        .collect::<Result<_, _>>()?;
+    let Selection { brokers, topics } = Selection::parse(&options)?;
     let mut properties = connect::properties_from_flags(&options)?;
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "log-dirs-tool".into());
