@@ -20,6 +20,26 @@ use self::action::Groups;
 use crate::shared::reset_offsets::Failure;
 use crate::shared::table::Table;
 
+/// The part of a command line that applies to every action.
+struct Invocation {
+    properties: connect::Properties,
+    is_mutation: bool,
+}
+
+impl Invocation {
+    fn parse(options: &Options) -> Result<Invocation, Stop> {
+        let mut properties = connect::properties_from_flags(options)?;
+        let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
+        properties.insert("default.api.timeout.ms".into(), timeout.to_string());
+        let is_mutation = options.has("reset-offsets") && options.has("execute")
+            || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
+        Ok(Invocation {
+            properties,
+            is_mutation,
+        })
+    }
+}
+
 /// The groups that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -48,9 +68,10 @@ impl Kind {
         options: &Options,
         command: impl AsyncFnOnce(&mut Client) -> Result<bool, Failure>,
     ) -> Result<i32, Stop> {
-        let mut properties = connect::properties_from_flags(options)?;
-        let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
-        properties.insert("default.api.timeout.ms".into(), timeout.to_string());
+        let Invocation {
+            properties,
+            is_mutation,
+        } = Invocation::parse(options)?;
         let result = connect::admin(&properties)
             .map_err(Failure::from)
             .and_then(|mut client| progress::run(async move { command(&mut client).await }));
@@ -64,8 +85,6 @@ impl Kind {
         };
         // Kafka's tools for consumer and share groups exit with 0 after a failure. These do too, except after a change
         // that failed or a refused offsets file, even in a dry run: a script must not continue as if it had succeeded.
-        let is_mutation = options.has("reset-offsets") && options.has("execute")
-            || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
         Ok(i32::from(
             !succeeded && (is_mutation || self == Kind::Streams),
         ))
