@@ -19,23 +19,45 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
 }
 
+struct Command<'a> {
+    /// Paths, separated by commas.
+    files: &'a str,
+    dump: Dump,
+    index_mode: IndexMode,
+}
+
+impl<'a> Command<'a> {
+    fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
+        options.require(&["files"]).map_err(Stop::Usage)?;
+        let decoder = decoder(options)?;
+        let print_data = options.has("print-data-log") || decoder.is_internal();
+        let dump = Dump {
+            deep: print_data || options.has("deep-iteration"),
+            print_data,
+            skip_metadata: options.has("skip-record-metadata"),
+            bytes_max: options.number::<i32>("max-bytes")?.unwrap_or(i32::MAX),
+            decoder,
+        };
+        Ok(Command {
+            files: options.value("files")?.unwrap_or_default(),
+            dump,
+            index_mode: index_mode(options),
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     output::help_when_empty(&options)?;
-    options.require(&["files"]).map_err(Stop::Usage)?;
-    let decoder = decoder(&options)?;
-    let print_data = options.has("print-data-log") || decoder.is_internal();
-    let dump = Dump {
-        deep: print_data || options.has("deep-iteration"),
-        print_data,
-        skip_metadata: options.has("skip-record-metadata"),
-        bytes_max: options.number::<i32>("max-bytes")?.unwrap_or(i32::MAX),
-        decoder,
-    };
-    let index_mode = index_mode(&options);
+    let command = Command::parse(&options)?;
     let mut findings = Findings::default();
-    for file in options.value("files")?.unwrap_or_default().split(',') {
-        dump_file(Path::new(file.trim()), &dump, index_mode, &mut findings)?;
+    for file in command.files.split(',') {
+        dump_file(
+            Path::new(file.trim()),
+            &command.dump,
+            command.index_mode,
+            &mut findings,
+        )?;
     }
     output::err(format_args!("{}", findings.text()));
     Ok(0)
