@@ -90,36 +90,60 @@ fn check(options: &Options) -> Result<(), Stop> {
     }
 }
 
+struct Command {
+    filter: NameFilter,
+    limits: Limits,
+    time: i64,
+    interval: Duration,
+    properties: connect::Properties,
+}
+
+impl Command {
+    fn parse(options: &Options) -> Result<Command, Stop> {
+        let filter = NameFilter::new(options.value("topics-include")?.unwrap_or_default())?;
+        let limits = Limits {
+            partition_bytes: options.number("fetch-size")?.unwrap_or_default(),
+            wait_ms: options.number("max-wait-ms")?.unwrap_or_default(),
+        };
+        let time = options.number("time")?.unwrap_or(LATEST);
+        let interval =
+            Duration::from_millis(options.number("report-interval-ms")?.unwrap_or(30_000));
+        let servers = options.value("broker-list")?.unwrap_or_default();
+        let properties = BTreeMap::from([("bootstrap.servers".to_owned(), servers.to_owned())]);
+        Ok(Command {
+            filter,
+            limits,
+            time,
+            interval,
+            properties,
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     check(&options)?;
-    let filter = NameFilter::new(options.value("topics-include")?.unwrap_or_default())?;
-    let limits = Limits {
-        partition_bytes: options.number("fetch-size")?.unwrap_or_default(),
-        wait_ms: options.number("max-wait-ms")?.unwrap_or_default(),
-    };
-    let time = options.number("time")?.unwrap_or(LATEST);
-    let interval = Duration::from_millis(options.number("report-interval-ms")?.unwrap_or(30_000));
-    let servers = options.value("broker-list")?.unwrap_or_default();
-    let properties = BTreeMap::from([("bootstrap.servers".to_owned(), servers.to_owned())]);
-    let mut client = connect::open(&properties)?;
+    let command = Command::parse(&options)?;
+    let mut client = connect::open(&command.properties)?;
     let failed = |error: Error| Stop::Message(output::with_exception(&error));
     milena_client::run(async {
-        let replicas = replicas(&mut client, &filter).await.map_err(failed)?;
+        let replicas = replicas(&mut client, &command.filter)
+            .await
+            .map_err(failed)?;
         if replicas.is_empty() {
             let text = "No topics found. [topics-include] if specified, is either filtering out all topics or there is no topic.";
             output::log("ERROR", text, LOGGER);
             return Err(Stop::Status(1));
         }
         let partitions = replicas.keys().cloned().collect();
-        let positions = offsets::look_up_all(&mut client, &partitions, time).await;
+        let positions = offsets::look_up_all(&mut client, &partitions, command.time).await;
         let mut positions = positions.map_err(failed)?;
         print_line("verification process is started");
         let mut reported_at = Instant::now();
         loop {
-            let fetched = fetch_all(&mut client, &replicas, &positions, &limits).await;
+            let fetched = fetch_all(&mut client, &replicas, &positions, &command.limits).await;
             let lag = compare(&replicas, &fetched, &mut positions)?;
-            if reported_at.elapsed() > interval {
+            if reported_at.elapsed() > command.interval {
                 print_line(&format!("{lag} among {} partitions", replicas.len()));
                 reported_at = Instant::now();
             }
