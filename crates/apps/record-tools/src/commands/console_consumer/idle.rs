@@ -23,7 +23,7 @@ const PARTITIONS_SHOWN_MAX: usize = 3;
 
 /// The command line, as far as the advice depends on it.
 #[derive(Default)]
-struct Invocation {
+pub struct Invocation {
     topic: Option<Str>,
     /// The group, unless the tool has generated it.
     group: Option<Str>,
@@ -55,16 +55,11 @@ pub struct IdleNotice {
 
 impl IdleNotice {
     /// Returns `None` unless standard error is a terminal. It must be called before the consumer can create the topic.
-    pub async fn start(
-        options: &Options,
-        properties: &Properties,
-        config: &ConsumerConfig,
-    ) -> Option<IdleNotice> {
+    pub async fn start(invocation: Invocation, properties: &Properties) -> Option<IdleNotice> {
         if !std::io::stderr().is_terminal() {
             return None;
         }
         let mut client = Client::new(ClientConfig::new(properties).ok()?, connect::seed());
-        let invocation = Invocation::new(options, config);
         let was_topic_missing = match &invocation.topic {
             Some(topic) => topic_exists(&mut client, topic).await == Some(false),
             None => false,
@@ -161,7 +156,7 @@ async fn topic_exists(client: &mut Client, topic: &Str) -> Option<bool> {
 }
 
 impl Invocation {
-    fn new(options: &Options, config: &ConsumerConfig) -> Invocation {
+    pub fn new(options: &Options, config: &ConsumerConfig) -> Invocation {
         let value = |flag| options.value(flag).ok().flatten();
         let servers = value("bootstrap-server").unwrap_or_default();
         let mut connection_flags = format!("--bootstrap-server {}", shell_word(servers));

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::shared::consuming::{self, Events, Limits, StopReason, flush};
 use crate::shared::formatter::Formatter;
-use idle::IdleNotice;
+use idle::{IdleNotice, Invocation};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 /// Output is flushed at this size, or when no more records are available.
@@ -28,27 +28,64 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
 }
 
+struct Command {
+    properties: connect::Properties,
+    printer: Printer,
+    subscription: Subscription,
+    limits: Limits,
+    config: ConsumerConfig,
+    invocation: Invocation,
+    prints_events: bool,
+}
+
+impl Command {
+    fn parse(options: &Options) -> Result<Command, Stop> {
+        let properties = flags::consumer_properties(options, connect::seed().next_u64())?;
+        let printer = Printer {
+            formatter: consuming::formatter(options)?,
+            resolver: schemas::resolver(options, &properties)?,
+            skip_errors: options.has("skip-message-on-error"),
+        };
+        let subscription = subscription(options)?;
+        let limits = Limits::from_options(options)?;
+        let config = ConsumerConfig::new(&properties).map_err(config_error)?;
+        let invocation = Invocation::new(options, &config);
+        Ok(Command {
+            properties,
+            printer,
+            subscription,
+            limits,
+            config,
+            invocation,
+            prints_events: options.has("enable-systest-events"),
+        })
+    }
+}
+
+fn config_error(error: Error) -> Stop {
+    consuming::config_error(&error, LOGGER)
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let properties = flags::consumer_properties(&options, connect::seed().next_u64())?;
-    let printer = Printer {
-        formatter: consuming::formatter(&options)?,
-        resolver: schemas::resolver(&options, &properties)?,
-        skip_errors: options.has("skip-message-on-error"),
-    };
-    let subscription = subscription(&options)?;
-    let limits = Limits::from_options(&options)?;
-    let config_error = |error| consuming::config_error(&error, LOGGER);
-    let config = ConsumerConfig::new(&properties).map_err(config_error)?;
+    let Command {
+        properties,
+        printer,
+        subscription,
+        limits,
+        config,
+        invocation,
+        prints_events,
+    } = Command::parse(&options)?;
     let client = connect::client(&properties).map_err(config_error)?;
     let status = milena_client::run(async {
         let events = Events::new();
-        let idle = IdleNotice::start(&options, &properties, &config).await;
+        let idle = IdleNotice::start(invocation, &properties).await;
         let consumer = Consumer::new(client, config, subscription).map_err(config_error)?;
         Ok::<i32, Stop>(consume(consumer, printer, &limits, Waiting { events, idle }).await)
     })?;
-    if options.has("enable-systest-events") {
+    if prints_events {
         output::out("shutdown_complete\n");
     }
     Ok(status)
