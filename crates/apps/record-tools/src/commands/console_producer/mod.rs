@@ -14,6 +14,7 @@ use milena_cli::schemas::{self, Encoder};
 use milena_cli::signals::listen_with_timeout;
 use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
 use milena_client::{Error, Producer};
+use milena_registry::resolver::Resolver;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -31,19 +32,45 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
 }
 
+struct Command {
+    properties: connect::Properties,
+    topic: String,
+    reader_properties: connect::Properties,
+    resolver: Option<Resolver>,
+    sync: bool,
+}
+
+impl Command {
+    fn parse(options: &Options) -> Result<Command, Stop> {
+        let properties = flags::producer_properties(options)?;
+        let topic = options.value("topic")?.unwrap_or_default().to_string();
+        check_line_reader(options)?;
+        let reader_properties = flags::reader_properties(options)?;
+        let resolver = schemas::resolver(options, &properties)?;
+        Ok(Command {
+            properties,
+            topic,
+            reader_properties,
+            resolver,
+            sync: options.has("sync"),
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
     let config_error = |error: Error| Stop::Message(output::with_exception(&error));
-    let properties = flags::producer_properties(&options)?;
-    let topic = options.value("topic")?.unwrap_or_default().to_string();
-    check_line_reader(&options)?;
-    let reader_properties = flags::reader_properties(&options)?;
-    let resolver = schemas::resolver(&options, &properties)?;
+    let Command {
+        properties,
+        topic,
+        reader_properties,
+        resolver,
+        sync,
+    } = Command::parse(&options)?;
     let reader = LineReader::new(&topic, &reader_properties).map_err(kafka_exception)?;
     let producer = ProducerConfig::new(&properties).map_err(config_error)?;
     let client = connect::client(&properties).map_err(config_error)?;
-    let sync = options.has("sync");
     milena_client::run(async move {
         let encoder = match &resolver {
             Some(resolver) => Some(Encoder::load(resolver, &topic, &reader_properties).await?),
