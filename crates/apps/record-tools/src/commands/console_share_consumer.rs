@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use milena_cli::connect::{self, Properties};
-use milena_cli::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, Deferred, HELP, Options, Spec, VERSION, switch, value,
+};
 use milena_cli::output::{self, Stop, out};
 use milena_client::ShareConsumer;
 use milena_client::share::{Acknowledge, Delivery, ShareConfig};
@@ -132,11 +134,30 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// How to handle each record, and when to stop.
+/// What to read, how to handle each record, and when to stop.
 struct Plan {
     ack_type: Acknowledge,
     rejects_errors: bool,
     limits: Limits,
+    topic: Deferred<Str>,
+    prints_events: bool,
+}
+
+impl Plan {
+    fn from_options(options: &Options) -> Result<Plan, Stop> {
+        let topic = options.value("topic").map(Option::unwrap_or_default);
+        Ok(Plan {
+            ack_type: match (options.has("reject"), options.has("release")) {
+                (true, _) => Acknowledge::Reject,
+                (_, true) => Acknowledge::Release,
+                _ => Acknowledge::Accept,
+            },
+            rejects_errors: options.has("reject-message-on-error"),
+            limits: Limits::from_options(options)?,
+            topic: topic.map(Str::copy),
+            prints_events: options.has("enable-systest-events"),
+        })
+    }
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -144,24 +165,16 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let properties = properties(&options)?;
     let formatter = consuming::formatter(&options)?;
-    let plan = Plan {
-        ack_type: match (options.has("reject"), options.has("release")) {
-            (true, _) => Acknowledge::Reject,
-            (_, true) => Acknowledge::Release,
-            _ => Acknowledge::Accept,
-        },
-        rejects_errors: options.has("reject-message-on-error"),
-        limits: Limits::from_options(&options)?,
-    };
+    let plan = Plan::from_options(&options)?;
     let config_error = |error| consuming::config_error(&error, LOGGER);
     let config = ShareConfig::new(&properties).map_err(config_error)?;
     let client = connect::client(&properties).map_err(config_error)?;
-    let topic = Str::copy(options.value("topic")?.unwrap_or_default());
+    let topic = plan.topic.clone()?;
     let status = milena_client::run(async {
         let mut consumer = ShareConsumer::new(client, config, vec![topic]);
         consume(&mut consumer, &formatter, &plan).await
     });
-    if options.has("enable-systest-events") {
+    if plan.prints_events {
         out("shutdown_complete\n");
     }
     Ok(status)
