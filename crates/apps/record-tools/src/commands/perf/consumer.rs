@@ -123,6 +123,16 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
+fn subscription(options: &Options) -> Result<Subscription, Stop> {
+    Ok(match options.value("topic")? {
+        Some(topic) => Subscription::Topics(vec![Str::copy(topic)]),
+        None => {
+            let filter = NameFilter::new(options.value("include")?.unwrap_or_default())?;
+            Subscription::Pattern(Box::new(move |name| filter.matches(name)))
+        }
+    })
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
@@ -130,22 +140,16 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let id = properties["client.id"].clone();
     let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
     let client = connect::client(&properties).map_err(to_stop)?;
-    let subscription = match options.value("topic")? {
-        Some(topic) => Subscription::Topics(vec![Str::copy(topic)]),
-        None => {
-            let filter = NameFilter::new(options.value("include")?.unwrap_or_default())?;
-            Subscription::Pattern(Box::new(move |name| filter.matches(name)))
-        }
-    };
+    let subscription = subscription(&options)?;
     let plan = Plan::from_options(&options)?;
     consuming::warn_deprecated(&options);
-    if !options.has("hide-header") {
+    if plan.prints_header {
         out(header(plan.detailed));
     }
     milena_client::run(async move {
         let consumer = Consumer::new(client, config, subscription).map_err(to_stop)?;
         let metrics = measure(consumer, &plan).await?;
-        if options.has("print-metrics") {
+        if plan.prints_metrics {
             output::print_metrics(&metrics, &id);
         }
         Ok::<(), Stop>(())
@@ -169,6 +173,8 @@ struct Plan {
     timeout: Duration,
     interval: Duration,
     detailed: bool,
+    prints_header: bool,
+    prints_metrics: bool,
     date_format: String,
 }
 
@@ -184,6 +190,8 @@ impl Plan {
             timeout: Duration::from_millis(options.number("timeout")?.unwrap_or(10_000)),
             interval: Duration::from_millis(options.number("reporting-interval")?.unwrap_or(5_000)),
             detailed: options.has("show-detailed-stats"),
+            prints_header: !options.has("hide-header"),
+            prints_metrics: options.has("print-metrics"),
             date_format: date_format.to_owned(),
         })
     }
