@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use milena_cli::connect::{self, Properties};
-use milena_cli::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
+use milena_cli::options::{
+    BOOTSTRAP_SERVER, Deferred, HELP, Options, Spec, VERSION, switch, value,
+};
 use milena_cli::output::{self, Stop, date, out};
 use milena_client::share::ShareConfig;
 use milena_client::{Metric, ShareConsumer, now_millis};
@@ -73,8 +75,33 @@ struct Plan {
     detailed: bool,
     date_format: String,
     topic: Str,
+    threads: Deferred<Option<usize>>,
+    prints_header: bool,
+    prints_metrics: bool,
+    prints_members: bool,
     /// The number of records read by all members.
     consumed: AtomicU64,
+}
+
+impl Plan {
+    fn from_options(options: &Options) -> Result<Plan, Stop> {
+        let records = options
+            .number::<u64>("messages")?
+            .or(options.number("num-records")?);
+        Ok(Plan {
+            records: records.unwrap_or_default(),
+            timeout: Duration::from_millis(options.number("timeout")?.unwrap_or(10_000)),
+            interval: Duration::from_millis(options.number("reporting-interval")?.unwrap_or(5_000)),
+            detailed: options.has("show-detailed-stats"),
+            date_format: options.value("date-format")?.unwrap_or(DATE_FORMAT).into(),
+            topic: Str::copy(options.value("topic")?.unwrap_or_default()),
+            threads: options.number("threads"),
+            prints_header: !options.has("hide-header"),
+            prints_metrics: options.has("print-metrics"),
+            prints_members: options.has("show-consumer-stats"),
+            consumed: AtomicU64::new(0),
+        })
+    }
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -82,25 +109,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let properties =
         consuming::properties(&options, "fetch.max.bytes", "perf-share-consumer-client")?;
-    let records = options
-        .number::<u64>("messages")?
-        .or(options.number("num-records")?);
-    let plan = Plan {
-        records: records.unwrap_or_default(),
-        timeout: Duration::from_millis(options.number("timeout")?.unwrap_or(10_000)),
-        interval: Duration::from_millis(options.number("reporting-interval")?.unwrap_or(5_000)),
-        detailed: options.has("show-detailed-stats"),
-        date_format: options.value("date-format")?.unwrap_or(DATE_FORMAT).into(),
-        topic: Str::copy(options.value("topic")?.unwrap_or_default()),
-        consumed: AtomicU64::new(0),
-    };
+    let plan = Plan::from_options(&options)?;
     date(&plan.date_format, 0)?;
-    if !options.has("hide-header") {
+    if plan.prints_header {
         out(
             "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, fetch.time.ms\n",
         );
     }
-    let threads = options.number::<usize>("threads")?.unwrap_or(1).max(1);
+    let threads = plan.threads.clone()?.unwrap_or(1).max(1);
     let id = &properties["client.id"];
     let ids: Vec<String> = match threads {
         1 => vec![id.clone()],
@@ -121,7 +137,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     })?;
     let ended_ms = now_millis();
     let line = |totals: &Totals| line(&plan.date_format, (started_ms, ended_ms), totals, totals);
-    if options.has("show-consumer-stats") {
+    if plan.prints_members {
         for (index, ((totals, _), id)) in results.iter().zip(&ids).enumerate() {
             let index = index + 1;
             let line = line(totals)?;
@@ -138,7 +154,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         consuming::warn_timed_out(plan.timeout);
     }
     out(line(&total)? + "\n");
-    if options.has("print-metrics") {
+    if plan.prints_metrics {
         for ((_, metrics), id) in results.iter().zip(&ids) {
             output::print_metrics(metrics, id);
         }
