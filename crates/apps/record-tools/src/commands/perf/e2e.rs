@@ -127,15 +127,20 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     }
 }
 
-fn run(args: &[String]) -> Result<i32, Stop> {
-    let options = SPEC.parse(&positional_to_flags(args)?)?;
-    check(&options)?;
-    let mut properties = connect::properties_from_flags(&options)?;
+fn properties(options: &Options) -> Result<connect::Properties, Stop> {
+    let mut properties = connect::properties_from_flags(options)?;
     let mut set = |key: &str, value: &str| properties.insert(key.to_owned(), value.to_owned());
     set("acks", options.value("producer-acks")?.unwrap_or_default());
     set("linger.ms", "0");
     set("fetch.max.wait.ms", "0");
     set("enable.auto.commit", "false");
+    Ok(properties)
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(&positional_to_flags(args)?)?;
+    check(&options)?;
+    let properties = properties(&options)?;
     let producer = ProducerConfig::new(&properties).map_err(to_stop)?;
     let consumer = ConsumerConfig::new(&properties).map_err(to_stop)?;
     let client = ClientConfig::new(&properties).map_err(to_stop)?;
