@@ -113,6 +113,7 @@ struct Plan {
     /// The duration of each transaction.
     transaction: Duration,
     content: Records,
+    prints_metrics: bool,
 }
 
 impl Plan {
@@ -167,12 +168,31 @@ impl Plan {
             interval: Duration::from_millis(interval as u64),
             transaction: Duration::from_millis(duration_ms.unwrap_or(3000) as u64),
             content: Records::from_args(parsed)?,
+            prints_metrics: parsed.has("print-metrics"),
         })
     }
 }
 
 fn run(args: &[String]) -> Result<(), Stop> {
     let parsed = flat::parse(&TOOL, args, &["command-property", "producer-props"])?;
+    warn_deprecated(&parsed);
+    let plan = Plan::from_args(&parsed)?;
+    let properties = properties(&parsed)?;
+    let id = properties["client.id"].clone();
+    let config = ProducerConfig::new(&properties).map_err(to_stop)?;
+    let client = connect::client(&properties).map_err(to_stop)?;
+    milena_client::run(async move {
+        let producer = Producer::new(client, config).with_receipts();
+        let prints_metrics = plan.prints_metrics;
+        let (metrics, failed) = measure(producer, plan).await?;
+        if prints_metrics {
+            output::print_metrics(&metrics, &id);
+        }
+        failed.result()
+    })
+}
+
+fn warn_deprecated(parsed: &Parsed) {
     for (old, new) in [
         ("producer-props", "command-property"),
         ("producer.config", "command-config"),
@@ -183,27 +203,19 @@ fn run(args: &[String]) -> Result<(), Stop> {
             ));
         }
     }
-    let plan = Plan::from_args(&parsed)?;
+}
+
+fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
     let mut properties = flat::properties(
-        &parsed,
+        parsed,
         &["command-config", "producer.config"],
         &["command-property", "producer-props"],
     )?;
     properties
         .entry("client.id".into())
         .or_insert("perf-producer-client".into());
-    set_transactional_id(&parsed, &mut properties);
-    let id = properties["client.id"].clone();
-    let config = ProducerConfig::new(&properties).map_err(to_stop)?;
-    let client = connect::client(&properties).map_err(to_stop)?;
-    milena_client::run(async move {
-        let producer = Producer::new(client, config).with_receipts();
-        let (metrics, failed) = measure(producer, plan).await?;
-        if parsed.has("print-metrics") {
-            output::print_metrics(&metrics, &id);
-        }
-        failed.result()
-    })
+    set_transactional_id(parsed, &mut properties);
+    Ok(properties)
 }
 
 /// Any of three flags switches transactions on.
