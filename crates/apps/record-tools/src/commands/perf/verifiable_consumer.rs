@@ -77,28 +77,36 @@ pub fn main(args: Vec<String>) -> i32 {
     flat::finish(run(&args))
 }
 
-/// The output options.
+/// The topic and the output options.
 struct Plan {
+    topic: Str,
     count: u64,
     verbose: bool,
     commits: bool,
     close_timeout: Duration,
 }
 
+impl Plan {
+    fn from_args(parsed: &Parsed) -> Result<Plan, Stop> {
+        let count = flat::number::<i64>(&TOOL, parsed, "max-messages")?.unwrap_or(-1);
+        let close_ms = flat::number::<u64>(&TOOL, parsed, "close-timeout")?;
+        Ok(Plan {
+            topic: Str::copy(parsed.value("topic").unwrap_or_default()),
+            count: u64::try_from(count).unwrap_or(u64::MAX),
+            verbose: parsed.has("verbose"),
+            commits: !parsed.has("enable-autocommit"),
+            close_timeout: Duration::from_millis(close_ms.unwrap_or(30_000)),
+        })
+    }
+}
+
 fn run(args: &[String]) -> Result<(), Stop> {
     let parsed = flat::parse(&TOOL, args, &[])?;
-    let count = flat::number::<i64>(&TOOL, &parsed, "max-messages")?.unwrap_or(-1);
-    let close_ms = flat::number::<u64>(&TOOL, &parsed, "close-timeout")?;
-    let plan = Plan {
-        count: u64::try_from(count).unwrap_or(u64::MAX),
-        verbose: parsed.has("verbose"),
-        commits: !parsed.has("enable-autocommit"),
-        close_timeout: Duration::from_millis(close_ms.unwrap_or(30_000)),
-    };
+    let plan = Plan::from_args(&parsed)?;
     let properties = properties(&parsed)?;
     let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
     let client = connect::client(&properties).map_err(to_stop)?;
-    let topic = Str::copy(parsed.value("topic").unwrap_or_default());
+    let topic = plan.topic.clone();
     milena_client::run(async move {
         let consumer = Consumer::new(client, config, Subscription::Topics(vec![topic]));
         consume(consumer.map_err(to_stop)?, &plan).await
