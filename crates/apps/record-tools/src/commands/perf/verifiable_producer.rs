@@ -73,24 +73,8 @@ struct Plan {
 
 fn run(args: &[String]) -> Result<(), Stop> {
     let parsed = flat::parse(&TOOL, args, &[])?;
-    let number = |name| flat::number::<i64>(&TOOL, &parsed, name);
-    let plan = Plan {
-        topic: Str::copy(parsed.value("topic").unwrap_or_default()),
-        count: u64::try_from(number("max-messages")?.unwrap_or(-1)).unwrap_or(u64::MAX),
-        throughput: number("throughput")?.unwrap_or(-1),
-        create_time: number("message-create-time")?.filter(|time| *time >= 0),
-        prefix: number("value-prefix")?,
-        keys: number("repeating-keys")?.map(|keys| keys.max(1) as u64),
-    };
-    let mut properties = properties(&parsed)?;
-    let acks = parsed.value("acks").unwrap_or("-1");
-    if !["0", "1", "-1"].contains(&acks) {
-        let message = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
-        return Err(flat::usage_error(&TOOL, &message));
-    }
-    properties.insert("acks".into(), acks.into());
-    // As in Kafka, there are no retries: so each record has one definite result.
-    properties.insert("retries".into(), "0".into());
+    let plan = Plan::from_args(&parsed)?;
+    let properties = properties(&parsed)?;
     let config = ProducerConfig::new(&properties).map_err(to_stop)?;
     let client = connect::client(&properties).map_err(to_stop)?;
     milena_client::run(async move {
@@ -100,10 +84,31 @@ fn run(args: &[String]) -> Result<(), Stop> {
 }
 
 fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
-    flat::properties(parsed, &["command-config", "producer.config"], &[])
+    let mut properties = flat::properties(parsed, &["command-config", "producer.config"], &[])?;
+    let acks = parsed.value("acks").unwrap_or("-1");
+    if !["0", "1", "-1"].contains(&acks) {
+        let message = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
+        return Err(flat::usage_error(&TOOL, &message));
+    }
+    properties.insert("acks".into(), acks.into());
+    // As in Kafka, there are no retries: so each record has one definite result.
+    properties.insert("retries".into(), "0".into());
+    Ok(properties)
 }
 
 impl Plan {
+    fn from_args(parsed: &Parsed) -> Result<Plan, Stop> {
+        let number = |name| flat::number::<i64>(&TOOL, parsed, name);
+        Ok(Plan {
+            topic: Str::copy(parsed.value("topic").unwrap_or_default()),
+            count: u64::try_from(number("max-messages")?.unwrap_or(-1)).unwrap_or(u64::MAX),
+            throughput: number("throughput")?.unwrap_or(-1),
+            create_time: number("message-create-time")?.filter(|time| *time >= 0),
+            prefix: number("value-prefix")?,
+            keys: number("repeating-keys")?.map(|keys| keys.max(1) as u64),
+        })
+    }
+
     fn key(&self, index: u64) -> Option<String> {
         self.keys.map(|keys| (index % keys).to_string())
     }
