@@ -59,8 +59,9 @@ pub fn main(args: Vec<String>) -> i32 {
     flat::finish(run(&args))
 }
 
-/// The acknowledgement and output options.
+/// The topic, and the acknowledgement and output options.
 struct Plan {
+    topic: Str,
     count: u64,
     verbose: bool,
     commits: bool,
@@ -79,15 +80,10 @@ const ACK_TYPES: [(&str, Acknowledge); 4] = [
 fn run(args: &[String]) -> Result<(), Stop> {
     let parsed = flat::parse(&TOOL, args, &[])?;
     let plan = plan(&parsed)?;
-    let mut properties = flat::properties(&parsed, &["command-config"], &[])?;
-    let group = parsed.value("group-id").unwrap_or_default();
-    properties.insert("group.id".into(), group.into());
-    if !plan.pattern.is_empty() {
-        properties.insert("share.acknowledgement.mode".into(), "explicit".into());
-    }
+    let properties = properties(&parsed, &plan)?;
     let config = ShareConfig::new(&properties).map_err(to_stop)?;
     let mut client = connect::client(&properties).map_err(to_stop)?;
-    let topic = Str::copy(parsed.value("topic").unwrap_or_default());
+    let topic = plan.topic.clone();
     milena_client::run(async move {
         print_event("startup_complete", &[]);
         if let Some(reset) = plan.reset {
@@ -97,6 +93,16 @@ fn run(args: &[String]) -> Result<(), Stop> {
         }
         consume(ShareConsumer::new(client, config, vec![topic]), &plan).await
     })
+}
+
+fn properties(parsed: &Parsed, plan: &Plan) -> Result<connect::Properties, Stop> {
+    let mut properties = flat::properties(parsed, &["command-config"], &[])?;
+    let group = parsed.value("group-id").unwrap_or_default();
+    properties.insert("group.id".into(), group.into());
+    if !plan.pattern.is_empty() {
+        properties.insert("share.acknowledgement.mode".into(), "explicit".into());
+    }
+    Ok(properties)
 }
 
 fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
@@ -137,6 +143,7 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
         return invalid("--offset-reset-strategy must be earliest or latest");
     }
     Ok(Plan {
+        topic: Str::copy(parsed.value("topic").unwrap_or_default()),
         count: u64::try_from(count).unwrap_or(u64::MAX),
         verbose: parsed.has("verbose"),
         commits: mode != "auto",
