@@ -88,12 +88,16 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
 }
 
+fn requested_offsets(options: &Options) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    let path = options.value("offset-json-file")?.unwrap_or_default();
+    parse(&connect::read_text(path)?)
+}
+
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
     let mut client = connect::open(&connect::properties_from_flags(&options)?)?;
-    let path = options.value("offset-json-file")?.unwrap_or_default();
-    let offsets = parse(&connect::read_text(path)?)?;
+    let offsets = requested_offsets(&options)?;
     out("Executing records delete operation\n");
     let results =
         milena_cli::progress::run(delete(&mut client, &offsets, Required::OnlineReplicas));
