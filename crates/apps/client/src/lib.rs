@@ -16,6 +16,7 @@ pub mod configs;
 mod connect;
 mod connection;
 pub mod consumer;
+pub mod dead_letter;
 mod error;
 pub mod group_batches;
 pub mod groups;

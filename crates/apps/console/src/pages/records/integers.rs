@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
+use milena_client::dead_letter::{is_error_text, signed_big_endian};
 use milena_records::Header;
 
-use super::dead_letter::is_error_text;
 use crate::page::PageContext;
 use crate::parts::checkbox;
 
@@ -66,14 +66,6 @@ fn is_text(header: &Header) -> bool {
 /// Reads Java's byte, short, int or long.
 fn big_endian(bytes: &[u8]) -> Option<i64> {
     signed_big_endian(bytes).filter(|_| bytes.len().is_power_of_two())
-}
-
-/// Reads a number of one to eight bytes.
-pub fn signed_big_endian(bytes: &[u8]) -> Option<i64> {
-    let (first, rest) = bytes.split_first()?;
-    let append = |number: i64, byte: &u8| number << 8 | i64::from(*byte);
-    let number = || rest.iter().fold(first.cast_signed().into(), append);
-    (bytes.len() <= size_of::<i64>()).then(number)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Browses and searches the records of a topic. Results are streamed as they are found, and the search stops when the
 //! page is closed.
 
-mod dead_letter;
 pub mod file;
 pub mod filter;
 mod integers;

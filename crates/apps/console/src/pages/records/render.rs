@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
+use milena_client::dead_letter;
 use milena_schemas::text::unescaped;
 use milena_web::{Pairs, path};
 
-use super::dead_letter;
 use super::transactions::TransactionOutcome;
 use crate::parts::{colored_json, foldable_json, format_bytes, pluralize, time_element};
 

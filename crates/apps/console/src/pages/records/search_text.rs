@@ -1,9 +1,9 @@
 //! Compares the text of a search with a part of a record, both as it is stored and as the page shows it.
 
+use milena_client::dead_letter::header_number;
 use milena_records::Header;
 use milena_schemas::text::{contains_bytes, contains_text, unescaped, without_layout};
 
-use super::dead_letter::header_number;
 use super::render::{Format, TEXT_BYTES_MAX, is_hex, pretty_json_within};
 
 /// An empty text matches everything.

@@ -2,15 +2,16 @@
 
 use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
+use milena_client::dead_letter;
 use milena_client::producer::Record;
-use milena_config::topic_policy::TopicPolicy;
+use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::Str;
 
 use super::filter::parse_number;
 use super::render::record_path;
 use super::single::StoredRecord;
 use super::transactions::TransactionOutcome;
-use super::{dead_letter, writer};
+use super::writer;
 use crate::page::{PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, field, form, hidden_field};
@@ -62,7 +63,7 @@ pub async fn send(ctx: &mut PageContext, stored: &StoredRecord) -> Result<PageRe
         return Err(refusal(400, "no topic was entered"));
     }
     // Any producer can write the header that suggests the topic.
-    if TopicPolicy::default().is_exempt(&target) {
+    if is_internal_topic(&target) {
         return Err(refusal(400, "the topic is internal"));
     }
     // The producer would create a misspelled topic.
@@ -89,24 +90,12 @@ pub async fn send(ctx: &mut PageContext, stored: &StoredRecord) -> Result<PageRe
     )
 }
 
-/// The copy gets a new timestamp, because retention could delete an old one at once.
 fn copy_of(record: &ConsumerRecord, target: &str) -> Result<Record, PageError> {
     if record.omitted_bytes.is_some() {
         return Err(refusal(400, "the record is too large for the console"));
     }
-    let mut headers = Vec::new();
-    for header in &record.headers {
-        let name = std::str::from_utf8(&header.key)
-            .map_err(|_| refusal(400, "the name of a header is not valid UTF-8"))?;
-        headers.push((Str::copy(name), header.value.clone()));
-    }
-    Ok(Record {
-        topic: Str::copy(target),
-        key: record.key.clone(),
-        value: record.value.clone(),
-        headers,
-        ..Record::default()
-    })
+    dead_letter::copy(record, &Str::copy(target))
+        .ok_or_else(|| refusal(400, "the name of a header is not valid UTF-8"))
 }
 
 /// Clients hash keys differently, so only its former partition keeps a record with the others of its key.

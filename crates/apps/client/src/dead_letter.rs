@@ -1,10 +1,11 @@
-//! Reads the headers that frameworks add to a record that could not be processed.
+//! Reads the headers that frameworks add to a record that could not be processed, and copies such a record.
 
-use milena_client::consumer::ConsumerRecord;
 use milena_config::alter::check_topic_name;
+use milena_protocol::Str;
 use milena_records::Header;
 
-use super::integers::signed_big_endian;
+use crate::consumer::ConsumerRecord;
+use crate::producer::Record;
 
 /// Each is followed by `topic`, `partition` and `offset`. Spring writes binary numbers, and the others decimal text.
 const ORIGIN_PREFIXES: [&str; 5] = [
@@ -73,6 +74,22 @@ pub fn origin(record: &ConsumerRecord) -> Option<Origin<'_>> {
     })
 }
 
+/// A record with the same key, value and headers, or `None` if the name of a header is not UTF-8. It gets a new
+/// timestamp, because retention could delete an old one at once.
+pub fn copy(record: &ConsumerRecord, target: &Str) -> Option<Record> {
+    let headers = record.headers.iter().map(|header| {
+        let name = std::str::from_utf8(&header.key).ok()?;
+        Some((Str::copy(name), header.value.clone()))
+    });
+    Some(Record {
+        topic: target.clone(),
+        key: record.key.clone(),
+        value: record.value.clone(),
+        headers: headers.collect::<Option<_>>()?,
+        ..Record::default()
+    })
+}
+
 /// The value of a header that is known to be a binary number.
 pub fn header_number(header: &Header) -> Option<i64> {
     binary_number(&header.key, header.value.as_deref()?)
@@ -89,6 +106,14 @@ pub fn is_error_text(header: &Header) -> bool {
 fn binary_number(name: &[u8], value: &[u8]) -> Option<i64> {
     let is_number = NUMBER_HEADERS.iter().any(|known| known.as_bytes() == name);
     signed_big_endian(value).filter(|_| is_number && decimal(value).is_none())
+}
+
+/// Reads a number of one to eight bytes.
+pub fn signed_big_endian(bytes: &[u8]) -> Option<i64> {
+    let (first, rest) = bytes.split_first()?;
+    let append = |number: i64, byte: &u8| number << 8 | i64::from(*byte);
+    let number = || rest.iter().fold(first.cast_signed().into(), append);
+    (bytes.len() <= size_of::<i64>()).then(number)
 }
 
 fn decimal(value: &[u8]) -> Option<i64> {
