@@ -15,17 +15,19 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// Whether the line is on the terminal now. The lock is held while it is printed.
 static DRAWN: Mutex<bool> = Mutex::new(false);
 
-/// The completed and total bytes.
+/// The completed and total work.
 #[derive(Debug, Default)]
-struct ByteCounts {
+struct Counts {
     completed: AtomicU64,
     /// 0 if it is unknown.
     total: AtomicU64,
+    /// The plural of what is counted, or `None` for bytes.
+    unit: Option<&'static str>,
 }
 
 /// Shows the progress until it is dropped.
 pub struct Progress {
-    counts: Arc<ByteCounts>,
+    counts: Arc<Counts>,
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -33,7 +35,19 @@ pub struct Progress {
 impl Progress {
     /// Begins to show the progress. `label` is a phrase like `Waiting for localhost:9092`.
     pub fn start(label: &str) -> Progress {
-        let counts = Arc::new(ByteCounts::default());
+        Progress::with_unit(label, None)
+    }
+
+    /// Like [`Progress::start`], for work that is not measured in bytes.
+    pub fn counting(label: &str, unit: &'static str) -> Progress {
+        Progress::with_unit(label, Some(unit))
+    }
+
+    fn with_unit(label: &str, unit: Option<&'static str>) -> Progress {
+        let counts = Arc::new(Counts {
+            unit,
+            ..Counts::default()
+        });
         if !std::io::stderr().is_terminal() {
             return Progress {
                 counts,
@@ -60,7 +74,7 @@ impl Progress {
         }
     }
 
-    /// Sets the completed and total bytes.
+    /// Sets the completed and total work.
     pub fn set(&self, completed: u64, total: u64) {
         self.counts.total.store(total, Ordering::Relaxed);
         self.counts.completed.store(completed, Ordering::Relaxed);
@@ -83,7 +97,7 @@ pub fn run<F: Future>(future: F) -> F::Output {
     milena_client::run(future)
 }
 
-fn line(label: &str, counts: &ByteCounts, elapsed: Duration) -> String {
+fn line(label: &str, counts: &Counts, elapsed: Duration) -> String {
     let completed = counts.completed.load(Ordering::Relaxed);
     let total = counts.total.load(Ordering::Relaxed);
     let seconds = elapsed.as_secs();
@@ -92,11 +106,11 @@ fn line(label: &str, counts: &ByteCounts, elapsed: Duration) -> String {
         total => {
             let mib = |bytes: u64| bytes as f64 / 1_048_576.0;
             let percent = completed.min(total) * 100 / total;
-            format!(
-                "{label}: {:.0} of {:.0} MiB, {percent} %, {seconds} s",
-                mib(completed),
-                mib(total)
-            )
+            let amounts = match counts.unit {
+                Some(unit) => format!("{completed} of {total} {unit}"),
+                None => format!("{:.0} of {:.0} MiB", mib(completed), mib(total)),
+            };
+            format!("{label}: {amounts}, {percent} %, {seconds} s")
         }
     }
 }
@@ -124,7 +138,7 @@ mod tests {
 
     #[test]
     fn the_line_shows_the_progress() {
-        let counts = ByteCounts::default();
+        let counts = Counts::default();
         let after = Duration::from_millis(2300);
         assert_eq!(line("Waiting", &counts, after), "Waiting for 2 s");
         counts.total.store(4 << 20, Ordering::Relaxed);

@@ -266,6 +266,11 @@ impl Consumer {
         self.positions.get(partition)?.offset
     }
 
+    /// Stops reading a partition of [`Subscription::Partitions`], and discards its buffered records.
+    pub fn unassign(&mut self, partition: &TopicPartition) {
+        self.positions.remove(partition);
+    }
+
     /// The assigned partitions.
     pub fn assignment(&self) -> BTreeSet<TopicPartition> {
         self.positions.keys().cloned().collect()

@@ -29,6 +29,8 @@ pub struct ProducerConfig {
     pub block_max: Duration,
     pub buffer_bytes_max: usize,
     pub request_bytes_max: usize,
+    /// Whether a broker may create a missing topic. No key sets this.
+    pub auto_create_topics: bool,
 }
 
 impl ProducerConfig {
@@ -65,6 +67,7 @@ impl ProducerConfig {
             block_max: read.millis("max.block.ms", 60_000)?,
             buffer_bytes_max: read.long("buffer.memory", 33_554_432, 0, i64::MAX)? as usize,
             request_bytes_max: read.long("max.request.size", 1_048_576, 0, int)? as usize,
+            auto_create_topics: true,
         })
     }
 }

@@ -48,7 +48,7 @@ pub struct Record {
 
 impl Record {
     /// An upper bound on the record's size in a batch.
-    fn bytes_max(&self) -> usize {
+    pub fn bytes_max(&self) -> usize {
         let header = |(name, value): &(Str, Option<Bytes>)| {
             10 + name.len() + value.as_ref().map_or(0, Bytes::len)
         };
@@ -260,13 +260,14 @@ impl Producer {
             return Ok(());
         }
         let block_max = self.config.block_max;
+        let create = self.config.auto_create_topics;
         let names = [topic.clone()];
         let quiet_until = Instant::now() + CREATION_TIME.min(block_max / 2);
         let known = self
             .client
             .retry_within("metadata", block_max, async |client: &mut Client| {
                 loop {
-                    let response = client.metadata_once(Some(&names), true).await?;
+                    let response = client.metadata_once(Some(&names), create).await?;
                     let found = response.topics.first();
                     let code =
                         found.map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
@@ -407,7 +408,13 @@ impl Producer {
         }
         let mut topics: Vec<Str> = self.queues.keys().map(|(topic, _)| topic.clone()).collect();
         topics.dedup();
-        if self.client.metadata_once(Some(&topics), true).await.is_ok() {
+        let create = self.config.auto_create_topics;
+        if self
+            .client
+            .metadata_once(Some(&topics), create)
+            .await
+            .is_ok()
+        {
             self.refresh_metadata = false;
             self.metadata_since = Instant::now();
         }

@@ -5,4 +5,5 @@ pub mod console_producer;
 pub mod console_share_consumer;
 pub mod dump_log;
 pub mod perf;
+pub mod replay;
 pub mod replica_verification;

@@ -37,3 +37,5 @@ pub(crate) mod streams_reset;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 pub mod undo;
+
+pub use milena_record_tools::commands::replay;
