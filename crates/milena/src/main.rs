@@ -6,6 +6,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod balancer;
+mod help;
 mod local;
 mod log;
 mod log_file;
@@ -54,7 +55,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         "--help" | "-h" | "help" => {
-            out(help());
+            milena_tools::print_help(&help::overview());
             ExitCode::SUCCESS
         }
         "completion" => run_command(completion, &args),
@@ -157,40 +158,4 @@ fn completion(args: &[String]) -> i32 {
 
 fn version() -> String {
     milena_tools::version()
-}
-
-fn help() -> String {
-    let mut text = format!(
-        "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
-         milena --port PORT --data DIR                the same on other ports, with its data in DIR\n  \
-         milena --nodes 3                             a local cluster; also accepts --port, --data and --override\n  \
-         milena --temporary --port 0 --json           a cluster for a test; also accepts --exit-on-stdin-close\n  \
-         milena cluster-node DIR ID                   restart one node of a local cluster\n  \
-         milena {SERVER_START} server.properties [--override key=value]…\n  \
-         milena --schema-registry                     the default broker, with a schema registry on localhost:8081\n  \
-         milena schema-registry                       a schema registry for any Kafka cluster\n  \
-         milena doctor                                find problems of a node or a cluster, and how to fix them\n  \
-         milena balance                               spread replicas and leaders evenly over the brokers\n  \
-         milena decommission --broker N               drain a broker and remove it from the cluster\n  \
-         milena demote --broker N                     move a broker's leaderships away, for maintenance\n  \
-         milena mirror --from HOST:PORT --to …        copy any Kafka cluster, with the same offsets\n  \
-         milena secure                                certificates, an admin and configurations for a secure cluster\n  \
-         milena certs                                 which certificates nodes use, and when they expire\n  \
-         milena jmx-rules --file FILE                 which rules of the JMX exporter match nothing in Milena\n  \
-         milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
-         milena restore -c server.properties          prepare a new cluster from the backup in a bucket\n  \
-         milena undo --topic NAME …                   restore a deleted topic from the backup in a bucket\n  \
-         milena adopt-store -c server.properties      use another remote store, or give up lost segments\n  \
-         milena completion SHELL                      the completion script for bash, zsh or fish\n  \
-         milena cub kafka-ready                       wait for brokers, as in Confluent's images\n  \
-         milena kafka-run-class CLASS                 the server or the tool that has this class in Apache Kafka\n  \
-         milena install-tools DIR                     the tools under Kafka's names\n  \
-         milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
-        version(),
-        server::DEFAULT_DATA_DIR,
-    );
-    for name in milena_tools::NAMES {
-        text += &format!("  milena {name}\n");
-    }
-    text
 }

@@ -173,7 +173,7 @@ pub fn source(registry: &Registry) -> SchemaSource {
 /// `milena schema-registry`.
 pub fn main(args: &[String]) -> i32 {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        milena_tools::out(USAGE);
+        milena_tools::print_help(USAGE);
         return 0;
     }
     let failed = |reason: String, status| {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-use milena_tools::{err, out};
+use milena_tools::{err, print_help};
 
 use crate::log_file::{DAEMON_FLAG, start_daemon};
 use crate::{SERVER_START, run_tool};
@@ -28,7 +28,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             DAEMON_FLAG => is_daemon = true,
             "-loggc" => {}
             "--help" | "-h" => {
-                out(USAGE);
+                print_help(USAGE);
                 return ExitCode::SUCCESS;
             }
             flag if flag.starts_with('-') => break,

@@ -54,7 +54,7 @@ pub fn start(mut args: Vec<OsString>) -> ExitCode {
     let arguments = match parse(args.clone()) {
         Ok(Some(arguments)) => arguments,
         Ok(None) => {
-            milena_tools::out(format_args!("{USAGE}\n{}\n", local::USAGE));
+            milena_tools::print_help(&format!("{USAGE}\n{}\n", local::USAGE));
             return ExitCode::SUCCESS;
         }
         Err(reason) => {

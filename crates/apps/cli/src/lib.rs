@@ -10,6 +10,7 @@ pub mod connect;
 pub mod exceptions;
 pub mod filter;
 pub mod flat;
+pub mod help;
 pub mod offsets;
 pub mod options;
 pub mod output;

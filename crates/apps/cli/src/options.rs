@@ -4,6 +4,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use crate::help;
+
+const DESCRIPTION_COLUMN: usize = 41;
+
 /// Whether a flag has a value, and the value's name in the help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arg {
@@ -93,7 +97,7 @@ pub const COMMAND_CONFIG: Flag = value(
     "Read the client's properties from this file.",
 );
 
-/// The short form of `--config`. `output::config_path` reads both.
+/// The short form of `--config`. `output::config_path` reads both, and the help shows only the long one.
 pub const CONFIG_SHORT: Flag = value("c", "file", "The same as --config.");
 
 impl Spec {
@@ -162,53 +166,35 @@ impl Spec {
         self.flags.iter().find(|flag| flag.name == name)
     }
 
-    /// The help: a table of all flags.
+    /// A table of the flags.
     pub fn usage(&self) -> String {
         let head = |flag: &Flag| match flag.arg {
             Arg::None => format!("--{}", flag.name),
             Arg::Required(value_name) => format!("--{} <{value_name}>", flag.name),
             Arg::Optional(value_name) => format!("--{} [{value_name}]", flag.name),
         };
-        let mut flags: Vec<&Flag> = self.flags.iter().collect();
+        let mut flags = Vec::from_iter(
+            self.flags
+                .iter()
+                .filter(|flag| flag.name != CONFIG_SHORT.name),
+        );
         flags.sort_by_key(|flag| flag.name);
-        let mut out = String::from("Option                                   Description\n");
-        out.push_str("------                                   -----------\n");
+        let row = |head: &str, text: &str| help::row(head, DESCRIPTION_COLUMN, text);
+        let mut out = row("Option", "Description") + &row("------", "-----------");
         for flag in flags {
-            let mut help = flag.help.to_string();
+            let mut text = flag.help.to_string();
             if let Some(default) = flag.default {
-                let _ = write!(help, " (default: {default})");
+                let _ = write!(text, " (default: {default})");
             }
-            let mut head = head(flag);
-            if head.len() > 40 {
-                let _ = writeln!(out, "{head}");
-                head.clear();
-            }
-            for line in wrap(&help, 78) {
-                let _ = writeln!(out, "{head:<40} {line}");
-                head.clear();
-            }
+            out += &row(&head(flag), &text);
         }
         out
     }
-}
 
-/// Breaks a text into lines of this width. Line breaks in the text are kept.
-fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    for paragraph in text.lines() {
-        let mut line = String::new();
-        for word in paragraph.split(' ') {
-            if !line.is_empty() && line.len() + 1 + word.len() > width {
-                lines.push(std::mem::take(&mut line));
-            }
-            if !line.is_empty() {
-                line.push(' ');
-            }
-            line.push_str(word);
-        }
-        lines.push(line);
+    /// The description and the table of flags.
+    pub fn help(&self) -> String {
+        help::wrap(self.about) + &self.usage()
     }
-    lines
 }
 
 /// The value of a flag, or why it is invalid. Kafka's tools report such an error only when they use the value, which can

@@ -54,8 +54,7 @@ pub fn report_failure(error: impl Display) -> i32 {
 /// Handles `--help` for a command that Kafka does not have: the help goes to stdout, and the status is 0.
 pub fn help_to_stdout(options: &Options) -> Result<(), Stop> {
     if options.has("help") {
-        let spec = options.spec();
-        out(format_args!("{}\n{}", spec.about, spec.usage()));
+        out(options.spec().help());
         return Err(Stop::Status(0));
     }
     Ok(())
@@ -74,6 +73,11 @@ pub fn config_path(options: &Options) -> Result<&str, Stop> {
 /// Prints why a tool has stopped, and returns the exit status.
 pub fn finish(spec: &Spec, result: Result<i32, Stop>) -> i32 {
     result.unwrap_or_else(|stop| match stop {
+        Stop::Usage(message) if message == spec.about => {
+            err(spec.help());
+            1
+        }
+        // Scripts may search for an error, so it is not wrapped.
         Stop::Usage(message) => {
             err(format_args!("{message}\n{}", spec.usage()));
             1

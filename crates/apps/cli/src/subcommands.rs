@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use crate::help;
 use crate::output::{self, out};
 
 /// A flag: `--name value`, `--name=value`, `-n value`, `-n=value`, or a switch.
@@ -381,13 +382,11 @@ impl Tool {
     }
 
     fn help(&self, command: Option<&Command>) -> String {
-        let mut text = self.usage(command);
-        let row = |name: &str, help: &str| match name.len() {
-            ..=32 => format!("  {name:<32} {help}\n"),
-            _ => format!("  {name}\n  {:<32} {help}\n", ""),
-        };
+        let usage = self.usage(command);
+        let mut text = help::row("usage:", "usage: ".len(), usage["usage:".len()..].trim());
+        let row = |name: &str, text: &str| help::row(&format!("  {name}"), 35, text);
         let about = command.map_or(self.about, |command| command.help);
-        let _ = write!(text, "\n{about}\n\n");
+        let _ = write!(text, "\n{}\n", help::wrap(about));
         if command.is_none() {
             text.push_str("commands:\n");
             for command in self.commands {

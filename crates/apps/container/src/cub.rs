@@ -27,7 +27,7 @@ struct ReadyCheck {
 pub fn start(binary: Binary, args: &[OsString]) -> ExitCode {
     let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     if args.iter().any(|arg| matches!(*arg, "--help" | "-h")) {
-        milena_tools::out(USAGE);
+        milena_tools::print_help(USAGE);
         return ExitCode::SUCCESS;
     }
     let check = match parse(&args) {

@@ -97,7 +97,7 @@ const PACKAGE_DATA: &str = "\n# The data directory. Format it before the first s
 /// `defaults` is the configuration of a broker that starts without a properties file.
 pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        milena_tools::out(USAGE);
+        milena_tools::print_help(USAGE);
         return ExitCode::SUCCESS;
     }
     let result = match args {

@@ -60,7 +60,7 @@ use variables::Environment;
 /// Runs `milena container ARGS`.
 pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        milena_tools::out(usage::USAGE);
+        milena_tools::print_help(usage::USAGE);
         return ExitCode::SUCCESS;
     }
     if cfg!(not(target_os = "linux")) {

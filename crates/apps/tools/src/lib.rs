@@ -27,6 +27,11 @@ pub use shared::jaas::apply_jaas_file;
 use shared::old_flags;
 pub use shared::old_flags::tool_of_class;
 
+/// Writes a help text to stdout, wrapped to the terminal.
+pub fn print_help(text: &str) {
+    out(milena_cli::help::wrap(text));
+}
+
 /// Blocks until the process receives a stop signal.
 pub fn wait_for_stop() -> std::io::Result<()> {
     milena_client::run(async {

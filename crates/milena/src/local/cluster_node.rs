@@ -20,7 +20,7 @@ const USAGE: &str =
 
 pub fn start(args: &[OsString]) -> ExitCode {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        milena_tools::out(USAGE);
+        milena_tools::print_help(USAGE);
         return ExitCode::SUCCESS;
     }
     match attach(args) {

@@ -58,6 +58,11 @@ fn every_command_prints_its_help_and_changes_nothing() {
             status == Some(0) || (is_kafkas && status == Some(1)),
             "{name}: {status:?} {help}"
         );
+        assert!(
+            help.lines()
+                .all(|line| line.chars().count() <= 120 || line.contains("] WARN ")),
+            "{name}: {help}"
+        );
         let text = help.to_lowercase();
         assert!(
             text.contains("usage:") || text.contains("--help"),
@@ -113,6 +118,8 @@ fn every_command_rejects_an_unknown_argument() {
         "certs --bootstrap-server invalid surplus",
         "decommission --broker 4 surplus",
         "demote --broker 4 surplus",
+        "clients surplus",
+        "replay --topic a surplus",
     ] {
         let (status, output) = run(line);
         assert!(matches!(status, Some(1 | 2)), "{line}: {status:?}");

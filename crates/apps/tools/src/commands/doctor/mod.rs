@@ -60,8 +60,8 @@ pub const SPEC: Spec = Spec {
 pub fn main(args: &[String], dry_run: DryRun) -> i32 {
     match run(args, dry_run) {
         Ok(status) | Err(Stop::Status(status)) => status,
-        Err(Stop::Usage(description)) => {
-            out(format_args!("{description}\n{}", SPEC.usage()));
+        Err(Stop::Usage(_)) => {
+            out(SPEC.help());
             0
         }
         Err(Stop::Message(reason)) => {

@@ -33,7 +33,7 @@ const PLAN: Flag = value(
     "reassignment-json-file",
     "manual assignment json file path",
     "Read the target assignment from this file: \
-     {\"version\":1,\"partitions\":[{\"topic\":\"foo\",\"partition\":1,\"replicas\":[1,2,3],\"log_dirs\":[\"any\",\"any\",\"/data\"]}]}; \
+     {\"version\":1, \"partitions\":[{\"topic\":\"foo\", \"partition\":1, \"replicas\":[1,2,3], \"log_dirs\":[\"any\", \"any\", \"/data\"]}]}; \
      log_dirs is optional.",
 );
 const TOPICS: Flag = value(
