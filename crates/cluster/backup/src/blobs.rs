@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::{Image, Provenance};
 use milena_protocol::MetadataRecord;
-use milena_records::{LOG_OVERHEAD_BYTES, ValidBatch, check_replicated};
+use milena_records::{BatchPrefix, LOG_OVERHEAD_BYTES, ValidBatch, check_replicated};
 use milena_tiered::storage::{BlobReader, BlobWriter};
 use milena_tiered::{RemoteError, RemoteStorage, StoreError};
 
@@ -26,8 +26,6 @@ use crate::proof::ControlObjectProof;
 
 /// The limit for one record or batch.
 const ITEM_BYTES_MAX: usize = 1 << 30;
-/// A batch's length follows its base offset.
-const BATCH_LENGTH_POSITION: usize = 8;
 /// A topic id, a partition index, a log start offset and a high watermark.
 const POSITION_BYTES: usize = 16 + 4 + 8 + 8;
 
@@ -128,8 +126,8 @@ impl Input {
         if !self.fill(LOG_OVERHEAD_BYTES).await? {
             return Ok(None);
         }
-        let length = (&self.buffer[BATCH_LENGTH_POSITION..]).get_u32() as usize;
-        let bytes = self.take(LOG_OVERHEAD_BYTES + length).await?;
+        let prefix = BatchPrefix::parse(&self.buffer).expect("the buffer was just filled");
+        let bytes = self.take(prefix.size() as usize).await?;
         let mut checked =
             check_replicated(bytes).map_err(|error| Error::corrupt(&self.key, error))?;
         let batch = checked.pop();

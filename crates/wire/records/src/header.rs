@@ -23,6 +23,8 @@ use crate::{Compression, old};
 pub const HEADER_BYTES: usize = 61;
 /// Number of bytes that `batchLength` does not count: the base offset and the length itself.
 pub const LOG_OVERHEAD_BYTES: usize = 12;
+/// Number of bytes up to and including the message format ("magic"), which has the same position in all formats.
+pub const MAGIC_END: usize = MAGIC_AT + 1;
 /// The sequence number of a batch without a producer id.
 pub const NO_SEQUENCE: i32 = -1;
 
@@ -76,6 +78,7 @@ pub struct BatchHeader {
 macro_rules! field {
     ($get:ident $set:ident $type:ty, $at:expr, $doc:literal) => {
         #[doc = $doc]
+        #[inline]
         pub fn $get(&self) -> $type {
             <$type>::from_be_bytes(self.at($at))
         }
@@ -89,6 +92,7 @@ macro_rules! field {
 
 impl BatchHeader {
     /// The header at the beginning of these bytes; `None` if there are fewer than it has.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Option<BatchHeader> {
         if matches!(bytes.get(MAGIC_AT), Some(0 | 1)) {
             return old::header_of(bytes);
@@ -96,6 +100,19 @@ impl BatchHeader {
         bytes
             .first_chunk::<HEADER_BYTES>()
             .map(|bytes| BatchHeader { bytes: *bytes })
+    }
+
+    /// Like [`BatchHeader::parse`], for a file that a crash may have cut short. Returns `None` for an unknown format.
+    ///
+    /// Format 2 needs its whole header. Formats 0 and 1 need only [`MAGIC_END`] bytes: missing attributes are 0, and an
+    /// incomplete timestamp is −1.
+    #[inline]
+    pub fn parse_stored(bytes: &[u8]) -> Option<BatchHeader> {
+        match *bytes.get(MAGIC_AT)? {
+            0 | 1 => old::header_of(bytes).or_else(|| old::torn_header_of(bytes)),
+            2 => BatchHeader::parse(bytes),
+            _ => None,
+        }
     }
 
     /// A header for the builder: all fields are 0 or "none", except for the message format.
@@ -113,6 +130,7 @@ impl BatchHeader {
         header
     }
 
+    #[inline]
     fn at<const N: usize>(&self, at: usize) -> [u8; N] {
         *self.bytes[at..]
             .first_chunk::<N>()
@@ -137,6 +155,7 @@ impl BatchHeader {
     field!(base_sequence set_base_sequence i32, BASE_SEQUENCE_AT, "Sequence of the first record; −1 without one.");
     field!(count set_count i32, COUNT_AT, "Records in the batch, as declared; −1 in a compressed message of format 0 or 1.");
 
+    #[inline]
     pub fn base_offset(&self) -> Offset {
         Offset(self.base_offset_raw())
     }
@@ -154,11 +173,13 @@ impl BatchHeader {
         Offset(self.last_offset().0.wrapping_add(1))
     }
 
+    #[inline]
     pub fn leader_epoch(&self) -> Epoch {
         Epoch(self.leader_epoch_raw())
     }
 
     /// The message format: 2, or 0 or 1 in old logs.
+    #[inline]
     pub fn magic(&self) -> i8 {
         self.bytes[MAGIC_AT] as i8
     }
@@ -168,6 +189,7 @@ impl BatchHeader {
     }
 
     /// Whether this is a message of format 0 or 1.
+    #[inline]
     pub fn is_old(&self) -> bool {
         self.magic() < 2
     }
@@ -193,11 +215,13 @@ impl BatchHeader {
         }
     }
 
+    #[inline]
     pub fn is_transactional(&self) -> bool {
         self.attributes() & TRANSACTIONAL != 0
     }
 
     /// Whether the batch has control records, such as transaction markers. Consumers do not see them.
+    #[inline]
     pub fn is_control(&self) -> bool {
         self.attributes() & CONTROL != 0
     }
@@ -219,10 +243,12 @@ impl BatchHeader {
         (timestamp.0 >= 0).then_some(timestamp)
     }
 
+    #[inline]
     pub fn base_timestamp(&self) -> Timestamp {
         Timestamp(self.base_timestamp_raw())
     }
 
+    #[inline]
     pub fn max_timestamp(&self) -> Timestamp {
         Timestamp(self.max_timestamp_raw())
     }

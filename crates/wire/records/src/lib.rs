@@ -19,6 +19,7 @@ mod aborted;
 mod batch;
 mod builder;
 mod check;
+mod checksum;
 mod codec;
 mod control;
 mod copy;
@@ -26,6 +27,7 @@ mod crc;
 mod header;
 mod mirrored;
 mod old;
+mod prefix;
 mod record;
 mod retain;
 mod rewrite;
@@ -37,15 +39,17 @@ pub use aborted::AbortedFilter;
 pub use batch::{Batch, BatchError, Batches, batches, split_first};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use check::{CheckOptions, Rejected, check, check_single, single_batch};
+pub use checksum::Checksum;
 pub use codec::{Codec, Compression, DecodeLimitError, Decoder, compress, decompress};
 pub use control::{ControlType, control_record_key, marker_batch};
 pub use crc::{crc32c, crc32c_append};
 pub use header::{
-    BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_SEQUENCE, TimestampType, decrement_sequence,
-    increment_sequence, sequence_distance,
+    BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_END, NO_SEQUENCE, TimestampType,
+    decrement_sequence, increment_sequence, sequence_distance,
 };
 pub use mirrored::{CLOSING_PRODUCER_ID, begin_at, check_mirrored, closing_marker, write_mirrored};
 pub use old::{OldMessage, OldMessages, encode_messages};
+pub use prefix::BatchPrefix;
 pub use record::{Header, Limits, Record, RecordError, Records};
 pub use retain::{emptied_batch, retain_records};
 pub use scan::{Field, Piece, RecordOutline, Scan};

@@ -12,7 +12,7 @@ use milena_base::{Epoch, Offset, Timestamp, reached};
 use milena_disk::{Disk, File, OpenMode, open_empty};
 use milena_log::names::FileKind;
 use milena_raft::{Fault, OffsetAndEpoch};
-use milena_records::batches;
+use milena_records::{BatchPrefix, LOG_OVERHEAD_BYTES, batches};
 
 use super::snapshots::{complete_snapshot, remove_if_exists};
 use super::{io_fault, segment_bases};
@@ -20,8 +20,6 @@ use super::{io_fault, segment_bases};
 /// The file in the metadata partition that shows a loss of flushed records. Only its existence matters.
 const RECORDS_LOST_FILE: &str = "records-lost";
 const READ_BYTES: u64 = 1 << 20;
-/// The base offset and the length that precede each batch.
-const PREFIX_BYTES: usize = 12;
 const BATCH_BYTES_MAX: u64 = 2 * milena_raft::BATCH_BYTES_MAX as u64;
 
 /// The invalid end of a metadata log.
@@ -248,10 +246,9 @@ fn valid_end(file: &dyn File, mut end: Place, flushed: OffsetAndEpoch) -> io::Re
 
 /// Reads at least the batch at `position`, if its length is possible.
 pub(super) fn read_batches(file: &dyn File, position: u64, len: u64) -> io::Result<Vec<u8>> {
-    let mut prefix = [0; PREFIX_BYTES];
+    let mut prefix = [0; LOG_OVERHEAD_BYTES];
     file.read_at(&mut prefix, position)?;
-    let [.., a, b, c, d] = prefix;
-    let first = u64::from(u32::from_be_bytes([a, b, c, d])) + PREFIX_BYTES as u64;
+    let first = BatchPrefix::from_bytes(prefix).size();
     let size = first.clamp(READ_BYTES, BATCH_BYTES_MAX).min(len - position);
     let mut bytes = vec![0; size as usize];
     file.read_exact_at(&mut bytes, position)?;

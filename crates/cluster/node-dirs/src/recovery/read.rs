@@ -14,13 +14,11 @@ use milena_raft::{
     BATCH_BYTES_MAX, BOOTSTRAP_SNAPSHOT, ControlRecord, Fault, MetadataBatch, OffsetAndEpoch,
     SnapshotId, VoterSet, walk,
 };
+use milena_records::{BatchPrefix, LOG_OVERHEAD_BYTES};
 
 use crate::metadata_log::{
     complete_snapshot, io_fault, read_flushed_offset, snapshot_file_name, valid_positions,
 };
-
-/// The base offset and the length that precede each batch.
-const PREFIX_BYTES: usize = 12;
 
 /// The contents of a metadata log, including records that may not have been committed.
 #[derive(Debug, Default)]
@@ -200,13 +198,12 @@ fn for_each_batch(
 
 /// The bytes of one batch; none if its length is impossible.
 fn batch_at(file: &dyn File, position: u64, len: u64) -> std::io::Result<Bytes> {
-    let mut prefix = [0; PREFIX_BYTES];
-    if len - position < PREFIX_BYTES as u64 {
+    let mut prefix = [0; LOG_OVERHEAD_BYTES];
+    if len - position < LOG_OVERHEAD_BYTES as u64 {
         return Ok(Bytes::new());
     }
     file.read_exact_at(&mut prefix, position)?;
-    let [.., a, b, c, d] = prefix;
-    let size = u64::from(u32::from_be_bytes([a, b, c, d])) + PREFIX_BYTES as u64;
+    let size = BatchPrefix::from_bytes(prefix).size();
     if size > len - position || size > 2 * BATCH_BYTES_MAX as u64 {
         return Ok(Bytes::new());
     }

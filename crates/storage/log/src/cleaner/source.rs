@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_disk::File;
-use milena_records::{Batch, HEADER_BYTES, LOG_OVERHEAD_BYTES, batches};
+use milena_records::{Batch, BatchPrefix, HEADER_BYTES, batches};
 
 use crate::segment::Segment;
 pub(super) use crate::segment::scan::invalid;
@@ -46,7 +46,7 @@ impl SegmentReader {
     fn read_batches(&mut self, bytes_max: usize) -> io::Result<Vec<Batch>> {
         // At least the header, which has the size of the first batch.
         let mut chunk = self.read(bytes_max.max(HEADER_BYTES))?;
-        if let Some(size) = size_of_first(&chunk)
+        if let Some(size) = BatchPrefix::parse(&chunk).map(|prefix| prefix.size() as usize)
             && size > chunk.len()
             && size as u64 <= u64::from(self.end - self.position)
         {
@@ -78,12 +78,6 @@ impl SegmentReader {
         self.chunk = chunk.freeze();
         Ok(self.chunk.clone())
     }
-}
-
-fn size_of_first(chunk: &[u8]) -> Option<usize> {
-    let length = chunk.get(LOG_OVERHEAD_BYTES - 4..LOG_OVERHEAD_BYTES)?;
-    let length = u32::from_be_bytes(*length.first_chunk()?);
-    Some(length as usize + LOG_OVERHEAD_BYTES)
 }
 
 /// A damaged batch must not get a new, valid checksum.

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use milena_base::{Epoch, Now, Offset};
+use milena_records::HEADER_BYTES;
 
 use crate::epochs::LeaderEpochs;
 use crate::error::unless_full;
@@ -12,7 +13,7 @@ use crate::log::snapshots::ProducerSnapshots;
 use crate::marker;
 use crate::options::LogOptions;
 use crate::producers::{ProducerBatch, ProducerState};
-use crate::segment::scan::{BatchView, HEADER_BYTES, Step, read_batch};
+use crate::segment::scan::{BatchView, Step, read_batch};
 use crate::segment::{AbortedTxn, Env, Recovered, Segment};
 
 /// The part of a batch in a file that matters for the producer state.

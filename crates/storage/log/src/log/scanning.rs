@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::Offset;
 use milena_disk::{FileSlice, is_unreadable};
+use milena_records::HEADER_BYTES;
 
 use super::Shared;
 use super::snapshots::read_snapshot;
 use crate::error::ReadError;
 use crate::reader::{LogReader, Slice, end_below, floor};
 use crate::segment::Segment;
-use crate::segment::scan::HEADER_BYTES;
 use crate::verify::{Indexes, OpenTransactions, SegmentContext, Verified, Verifier};
 
 /// The size of a read by a caller that does not need the bytes.

@@ -7,24 +7,10 @@ use std::sync::Arc;
 
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::File;
-use milena_records::OldCrc;
+use milena_records::{BatchHeader, BatchPrefix, Checksum, Compression, HEADER_BYTES, MAGIC_END};
 
-/// Bytes of a batch header of format 2.
-pub(crate) const HEADER_BYTES: usize = 61;
-/// Number of bytes before those that the length field counts.
-const LENGTH_OVERHEAD: u32 = 12;
-/// Number of bytes up to the message format ("magic"), with it.
-pub(crate) const MAGIC_END: usize = 17;
-/// Size of a message header of format 1, with the timestamp.
-const LEGACY_BYTES: usize = 26;
-/// The CRC of format 2 covers the bytes from here on.
-const CRC_COVERS_FROM: usize = 21;
-/// The CRC of formats 0 and 1 covers the bytes from here on.
-const LEGACY_CRC_COVERS_FROM: usize = 16;
-
-const CONTROL: i16 = 1 << 5;
-const TRANSACTIONAL: i16 = 1 << 4;
-const CODEC_MASK: i16 = 0x07;
+/// A message of format 0 or 1 has at least its attributes, which are the byte after the magic byte.
+const OLD_MESSAGE_BYTES_MIN: usize = MAGIC_END + 1;
 
 /// The header of a batch in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,11 +26,13 @@ pub(crate) struct BatchView {
     /// As the producer set it, unless compaction has replaced it. Formats 0 and 1 have none.
     pub base_timestamp: Timestamp,
     pub max_timestamp: Timestamp,
-    pub attributes: i16,
     pub crc: u32,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub base_sequence: i32,
+    is_control: bool,
+    is_transactional: bool,
+    is_old_wrapper: bool,
 }
 
 impl BatchView {
@@ -53,17 +41,17 @@ impl BatchView {
     }
 
     pub(crate) fn is_control(&self) -> bool {
-        self.attributes & CONTROL != 0
+        self.is_control
     }
 
     pub(crate) fn is_transactional(&self) -> bool {
-        self.attributes & TRANSACTIONAL != 0
+        self.is_transactional
     }
 
     /// Whether this is a compressed message of format 0 or 1. Its base offset is not known: `base_offset` is that of the
     /// last record.
     pub(crate) fn is_old_wrapper(&self) -> bool {
-        self.magic < 2 && self.attributes != 0
+        self.is_old_wrapper
     }
 
     pub(crate) fn last_sequence(&self) -> i32 {
@@ -76,126 +64,53 @@ impl BatchView {
 
     /// Parses the header of a batch with `size` bytes. `head` reaches at least to the magic byte.
     pub(crate) fn parse(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
-        let view = match (head[16], head.first_chunk()) {
-            (2, Some(head)) => BatchView::from_current_format(position, size, head),
-            (0 | 1, _) => BatchView::from_legacy_format(position, size, head),
-            _ => None,
+        let header = BatchHeader::parse_stored(head)?;
+        let is_old = header.is_old();
+        let size_min = if is_old {
+            OLD_MESSAGE_BYTES_MIN
+        } else {
+            HEADER_BYTES
         };
-        // Callers compute the offset after the batch.
-        view.filter(|view| view.last_offset < Offset::MAX)
-    }
-
-    fn from_current_format(
-        position: u32,
-        size: u32,
-        head: &[u8; HEADER_BYTES],
-    ) -> Option<BatchView> {
-        let base_offset = Offset(i64_at(head, 0));
-        let delta = i32_at(head, 23);
-        if delta < 0 || (size as usize) < HEADER_BYTES || base_offset < Offset::ZERO {
+        let base_offset = header.base_offset();
+        let delta = header.last_offset_delta();
+        if (size as usize) < size_min || base_offset < Offset::ZERO || delta < 0 {
             return None;
         }
+
+        // Callers compute the offset after the batch, so that must not overflow either.
+        let last_offset = Offset(base_offset.0.checked_add(i64::from(delta))?);
+        if last_offset >= Offset::MAX {
+            return None;
+        }
+
         Some(BatchView {
             position,
             size,
-            magic: head[16],
+            magic: header.magic() as u8,
             base_offset,
-            last_offset: Offset(base_offset.0.checked_add(i64::from(delta))?),
-            leader_epoch: Epoch(i32_at(head, 12)),
-            base_timestamp: Timestamp(i64_at(head, 27)),
-            max_timestamp: Timestamp(i64_at(head, 35)),
-            attributes: i16::from_be_bytes([head[21], head[22]]),
-            crc: i32_at(head, 17) as u32,
-            producer_id: i64_at(head, 43),
-            producer_epoch: i16::from_be_bytes([head[51], head[52]]),
-            base_sequence: i32_at(head, 53),
-        })
-    }
-
-    /// A message, or a set of compressed messages, of format 0 or 1. Its offset is that of its last record.
-    fn from_legacy_format(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
-        let offset = Offset(i64_at(head, 0));
-        let has_timestamp = head[16] == 1 && head.len() >= LEGACY_BYTES;
-        if (size as usize) < LEGACY_BYTES - 8 || offset < Offset::ZERO {
-            return None;
-        }
-        Some(BatchView {
-            position,
-            size,
-            magic: head[16],
-            base_offset: offset,
-            last_offset: offset,
-            leader_epoch: Epoch::NONE,
-            base_timestamp: Timestamp::NONE,
-            max_timestamp: if has_timestamp {
-                Timestamp(i64_at(head, 18))
-            } else {
+            last_offset,
+            leader_epoch: header.leader_epoch(),
+            base_timestamp: if is_old {
                 Timestamp::NONE
+            } else {
+                header.base_timestamp()
             },
-            // A crash may have left only the 17 bytes before them.
-            attributes: head.get(17).map_or(0, |byte| i16::from(*byte)) & CODEC_MASK,
-            crc: i32_at(head, 12) as u32,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
+            max_timestamp: header.max_timestamp(),
+            crc: header.crc(),
+            producer_id: header.producer_id(),
+            producer_epoch: header.producer_epoch(),
+            base_sequence: header.base_sequence(),
+            is_control: header.is_control(),
+            is_transactional: header.is_transactional(),
+            is_old_wrapper: is_old && header.compression() != Ok(Compression::None),
         })
     }
 }
 
 /// The size of the batch that begins with `head`, unless its length is negative.
 pub(crate) fn batch_size(head: &[u8]) -> Option<u32> {
-    let length = u32::try_from(i32_at(head, 8)).ok()?;
-    Some(length + LENGTH_OVERHEAD)
-}
-
-/// The checksum of a batch, computed piece by piece.
-pub(crate) enum Checksum {
-    Current(u32),
-    /// Formats 0 and 1.
-    Legacy(OldCrc),
-}
-
-impl Checksum {
-    pub(crate) fn of_format(magic: u8) -> Checksum {
-        match magic {
-            0 | 1 => Checksum::Legacy(OldCrc::new()),
-            _ => Checksum::Current(0),
-        }
-    }
-
-    /// The number of bytes at the beginning of a batch that are not covered.
-    pub(crate) fn covers_from(&self) -> usize {
-        match self {
-            Checksum::Current(_) => CRC_COVERS_FROM,
-            Checksum::Legacy(_) => LEGACY_CRC_COVERS_FROM,
-        }
-    }
-
-    pub(crate) fn add(&mut self, bytes: &[u8]) {
-        match self {
-            Checksum::Current(crc) => *crc = milena_records::crc32c_append(*crc, bytes),
-            Checksum::Legacy(crc) => crc.update(bytes),
-        }
-    }
-
-    pub(crate) fn value(&self) -> u32 {
-        match self {
-            Checksum::Current(crc) => *crc,
-            Checksum::Legacy(crc) => crc.sum(),
-        }
-    }
-}
-
-fn i64_at(bytes: &[u8], at: usize) -> i64 {
-    let mut field = [0; 8];
-    field.copy_from_slice(&bytes[at..at + 8]);
-    i64::from_be_bytes(field)
-}
-
-fn i32_at(bytes: &[u8], at: usize) -> i32 {
-    let mut field = [0; 4];
-    field.copy_from_slice(&bytes[at..at + 4]);
-    i32::from_be_bytes(field)
+    let prefix = BatchPrefix::parse(head)?;
+    (prefix.length >= 0).then_some(prefix.size() as u32)
 }
 
 /// A small part of a file. One read is enough for several headers.
@@ -347,4 +262,46 @@ pub(crate) fn read_batch(file: &dyn File, batch: &BatchView) -> io::Result<Vec<u
     let mut bytes = vec![0; batch.size as usize];
     file.read_exact_at(&mut bytes, u64::from(batch.position))?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A header in which every other byte is 1, which is also the id of gzip.
+    fn head(magic: u8) -> [u8; HEADER_BYTES] {
+        let mut head = [1; HEADER_BYTES];
+        head[MAGIC_END - 1] = magic;
+        head
+    }
+
+    #[test]
+    fn a_torn_old_message_has_only_its_complete_fields() {
+        for length in MAGIC_END..=HEADER_BYTES {
+            let view = BatchView::parse(0, 100, &head(1)[..length]).unwrap();
+            assert_eq!(view.is_old_wrapper(), length > 17, "{length}");
+            assert_eq!(
+                view.max_timestamp == Timestamp::NONE,
+                length < 26,
+                "{length}"
+            );
+            assert_eq!(view.base_timestamp, Timestamp::NONE);
+        }
+    }
+
+    #[test]
+    fn an_unknown_format_or_an_impossible_size_is_not_a_batch() {
+        for (magic, size, is_batch) in [
+            (0, 17, false),
+            (0, 18, true),
+            (2, 60, false),
+            (2, 61, true),
+            (3, 61, false),
+            (255, 61, false),
+        ] {
+            let view = BatchView::parse(0, size, &head(magic));
+            assert_eq!(view.is_some(), is_batch, "format {magic}, size {size}");
+        }
+        assert_eq!(BatchView::parse(0, 61, &head(2)[..60]), None);
+    }
 }

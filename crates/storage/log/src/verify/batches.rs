@@ -1,7 +1,9 @@
 //! Splits a stream of bytes into batches and verifies their checksums. Only the beginning of one batch is in memory.
 
+use milena_records::{Checksum, HEADER_BYTES, MAGIC_END};
+
 use crate::damage::DamageKind;
-use crate::segment::scan::{BatchView, Checksum, HEADER_BYTES, MAGIC_END, batch_size};
+use crate::segment::scan::{BatchView, batch_size};
 
 /// This much of a batch holds its header and, in a control batch, the transaction marker.
 const HEAD_BYTES_MAX: usize = 2 * HEADER_BYTES;

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use milena_base::{Offset, Plant, planted};
-use milena_records::{Batch, BatchError, LOG_OVERHEAD_BYTES};
+use milena_records::{Batch, BatchError, BatchPrefix, LOG_OVERHEAD_BYTES};
 
 use super::Slices;
 
@@ -153,9 +153,8 @@ impl Span {
     /// The offset and the whole size with which a batch of any format starts.
     pub fn batch_prefix(&self, position: u32) -> Option<(Offset, usize)> {
         let mut buffer = [0; LOG_OVERHEAD_BYTES];
-        let (offset, rest) = self.peek(position, &mut buffer).split_first_chunk()?;
-        let size = u32::from_be_bytes(*rest.first_chunk()?) as usize + LOG_OVERHEAD_BYTES;
-        Some((Offset(i64::from_be_bytes(*offset)), size))
+        let prefix = BatchPrefix::parse(self.peek(position, &mut buffer))?;
+        Some((prefix.offset, prefix.size() as usize))
     }
 
     pub fn is_verified(&self, batch: Range<u32>) -> bool {

@@ -19,9 +19,10 @@ mod messages;
 
 use bytes::Bytes;
 use flate2::Crc;
+use milena_base::Timestamp;
 
 use crate::header::MAGIC_AT;
-use crate::{BatchHeader, Compression, LOG_OVERHEAD_BYTES, TimestampType};
+use crate::{BatchHeader, Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType};
 
 pub use encode::encode_messages;
 pub use messages::{OldMessage, OldMessages};
@@ -31,7 +32,7 @@ const CRC_AT: usize = LOG_OVERHEAD_BYTES;
 const ATTRIBUTES_AT: usize = 17;
 const TIMESTAMP_AT: usize = 18;
 /// The CRC covers the bytes from here on.
-const COVERED_AT: usize = MAGIC_AT;
+pub(crate) const COVERED_AT: usize = MAGIC_AT;
 
 const CODEC_MASK: u8 = 0x07;
 const LOG_APPEND_TIME: u8 = 0x08;
@@ -71,6 +72,20 @@ pub(crate) fn header_of(bytes: &[u8]) -> Option<BatchHeader> {
         0 => 1,
         _ => UNKNOWN_COUNT,
     });
+    Some(header)
+}
+
+/// Like [`header_of`], for a message that may end anywhere after its magic byte.
+pub(crate) fn torn_header_of(bytes: &[u8]) -> Option<BatchHeader> {
+    let mut padded = [0; HEADER_BYTES];
+    let length = bytes.len().min(HEADER_BYTES);
+    padded[..length].copy_from_slice(&bytes[..length]);
+
+    let mut header = header_of(&padded)?;
+    if length < key_at(header.magic()) {
+        header.set_base_timestamp_raw(Timestamp::NONE.0);
+        header.set_max_timestamp_raw(Timestamp::NONE.0);
+    }
     Some(header)
 }
 
