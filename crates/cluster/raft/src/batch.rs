@@ -1,4 +1,9 @@
-//! Batches of the metadata log. Control records are written and read here. The controller's records are opaque bytes.
+//! Builds and reads the batches of the metadata log.
+//!
+//! The log has the same batch format as any topic, and holds two kinds of records. The controller's records describe
+//! topics, brokers and configs, and are opaque bytes here. *Control records* belong to the quorum itself: they mark a
+//! new leader, list the voters, or frame a snapshot. A batch has only one kind, which a flag in its header shows, so a
+//! replica can find the voters without understanding the metadata.
 
 use std::ops::Range;
 
@@ -221,6 +226,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
     batch
         .check_crc()
         .map_err(|error| corrupt(error.to_string()))?;
+
     let mut read = MetadataBatch {
         base_offset: header.base_offset(),
         last_offset: header.last_offset(),
@@ -230,6 +236,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
         control: Vec::new(),
         values: Vec::new(),
     };
+
     for record in batch.records(Limits::default()) {
         let record = record.map_err(|error| corrupt(error.to_string()))?;
         let value = record.value.unwrap_or_default();

@@ -1,4 +1,10 @@
-//! The voter change that is in progress (KIP-853). There is one at a time. Kafka classes: `AddVoterHandlerState`,
+//! The leader's state for requests that change the voter set and are still in progress (KIP-853).
+//!
+//! Such a request takes several events: the leader may have to contact the voter, and then wait for a commit. These
+//! types keep the request's *token*, the number by which a response finds its client, and its deadline in between.
+//! Responding takes the token, so a request gets one response even if the change continues after it.
+//!
+//! `raft/voter_changes.rs` and `raft/update_voter.rs` have the steps. Kafka classes: `AddVoterHandlerState`,
 //! `RemoveVoterHandlerState`.
 
 use milena_base::{ErrorCode, Instant, Offset};
@@ -14,6 +20,7 @@ pub(crate) enum ChangeKind {
     Remove,
 }
 
+/// The addition or removal of a voter. The leader has at most one at a time.
 #[derive(Debug)]
 pub(crate) struct VoterChange {
     pub kind: ChangeKind,

@@ -1,6 +1,12 @@
-//! Voter sets and `kraft.version`s by the offset of their control record, from the latest snapshot and the log. KRaft
-//! uses the latest voter set even before it is committed, and returns to the one before if the record is truncated.
-//! Kafka class: `KRaftControlRecordStateMachine`.
+//! Remembers which voter set and which `kraft.version` apply at each offset of the metadata log.
+//!
+//! From `kraft.version` 1 on, the voters are stored in the log itself, as control records. A replica uses the latest
+//! set even before it is committed. It still needs the earlier ones: a truncation can remove the latest record, and a
+//! snapshot must contain the set that applied at its own offset. Without any such record, the voters are those of
+//! `controller.quorum.voters`.
+//!
+//! The history is rebuilt from the latest snapshot and the log at each start. Kafka class:
+//! `KRaftControlRecordStateMachine`.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,12 @@
-//! The leader's view of the quorum: the log end offset of each replica, from which the high watermark follows. Kafka
-//! class: `LeaderState`.
+//! The leader's view of the quorum: how much of the log each replica has, and when it last fetched.
+//!
+//! Followers send no acknowledgements. They flush before they fetch again, so the offset of a fetch shows what is on
+//! their disks. The *high watermark*, below which records are committed, is the offset that a majority of the voters
+//! has reached. For example, it is 11 if three voters are at 12, 11 and 7. *Observers*, such as brokers, fetch too, but
+//! do not count.
+//!
+//! The fetches also show that the leader is still connected. If no majority fetches for one and a half fetch timeouts,
+//! it resigns (*check quorum*), because the others may have elected a new leader. Kafka class: `LeaderState`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +32,7 @@ pub(crate) struct ReplicaState {
     /// The replica has everything below this offset on its disk.
     pub end: Option<Offset>,
     pub last_fetch: Timestamp,
+    /// The latest time at which the leader had no more records than the replica has now.
     pub last_caught_up: Timestamp,
     /// The leader's log end offset at the replica's last fetch.
     leader_end_at_fetch: Option<Offset>,
@@ -70,14 +78,17 @@ pub(crate) struct Leader {
     pub active: bool,
     /// Voters that have fetched since `check_quorum_at` was set.
     fetched: BTreeSet<BrokerId>,
+    /// When the leader resigns, unless a majority has fetched by then.
     pub check_quorum_at: Instant,
     check_quorum_timeout: Duration,
+    /// When the leader next announces itself with BeginQuorumEpoch.
     pub begin_quorum_at: Instant,
     begin_quorum_timeout: Duration,
     /// The voters that have reported themselves with UpdateRaftVoter. In `kraft.version` 0, no record holds this.
     pub reported: BTreeMap<BrokerId, Voter>,
     /// The voter change that is in progress.
     pub change: Option<VoterChange>,
+    /// The voters that have reported a new address, which has not responded yet.
     pub endpoint_checks: BTreeMap<BrokerId, EndpointCheck>,
 }
 
@@ -178,17 +189,25 @@ impl Leader {
             self.prune_observers_at = now.mono + OBSERVER_SESSION;
             self.prune_observers(CAUGHT_UP_SESSION, now.mono);
         }
+
         let state = self.state_mut(replica);
-        // Kafka keeps the highest times, and so reports a clock that was ahead long after it is corrected.
+
+        // Under constant writes, a replica is rarely at the log end. If it has reached the end that the log had at its
+        // previous fetch, it counts as caught up as of that fetch.
+        //
+        // The times may move backwards. Kafka keeps the highest ones, and so reports a clock that was ahead long after
+        // it is corrected.
         if offset >= end {
             state.last_caught_up = now.wall;
         } else if state.leader_end_at_fetch.is_some_and(|end| offset >= end) {
             state.last_caught_up = state.last_fetch;
         }
+
         state.leader_end_at_fetch = Some(end);
         state.last_fetch = now.wall;
         state.last_fetch_mono = now.mono;
         state.end = Some(offset);
+
         self.on_contact(replica, now.mono);
         self.is_voter(replica) && self.raise_high_watermark()
     }
@@ -271,6 +290,7 @@ impl Leader {
         })
     }
 
+    /// Applies a new voter set. A replica keeps its progress when it changes from observer to voter, or back.
     pub fn update_voters(&mut self, voters: &VoterSet) {
         let mut before = std::mem::take(&mut self.voters);
         for voter in voters.iter() {
@@ -286,13 +306,16 @@ impl Leader {
             state.join_requested_at = None;
             self.voters.insert(voter.key.id, state);
         }
+
         for (_, state) in before {
             self.observers.entry(state.key).or_insert(state);
         }
     }
 
-    /// Sets the high watermark to the largest offset that a majority has, but only if a record of this epoch is below
-    /// it.
+    /// Sets the high watermark to the largest offset that a majority has, and returns whether it advanced.
+    ///
+    /// The majority must have a record of this epoch. Until then, a replica with a later epoch in its log than theirs
+    /// could still be elected, and would replace the older records (section 5.4.2 of the Raft paper).
     fn raise_high_watermark(&mut self) -> bool {
         let mut end_offsets: Vec<Option<Offset>> =
             self.voters.values().map(|state| state.end).collect();
@@ -300,6 +323,7 @@ impl Leader {
         let Some(Some(candidate)) = end_offsets.get(self.voters.len() / 2).copied() else {
             return false;
         };
+
         let advances = candidate > self.epoch_start
             && self.high_watermark.is_none_or(|before| candidate > before);
         if advances {

@@ -2,9 +2,15 @@
 //! determines the leader, the committed records, and the snapshots to keep. It interprets only its own control records;
 //! the controller's records are opaque bytes.
 //!
-//! It does no I/O, reads no clock and starts no thread. The log is accessed through [`ReplicatedLog`]. [`Raft::step`]
-//! takes an event and returns [`Effect`]s: requests and responses to send, and state to persist. The owner performs
-//! them **in order**, so nothing is sent before it is on disk. Start at [`Raft`].
+//! All nodes must agree on one order of metadata changes, even if some of them fail. So every node is a *replica* of
+//! one log. The *voters*, which are controllers, elect a leader for a numbered term, the *epoch*. Only the leader
+//! appends, and the others fetch from it. A record is *committed* once every later leader is certain to have it, and
+//! the *high watermark* is the offset after the last such record. *Observers*, such as brokers, fetch without voting.
+//!
+//! The crate does no I/O, reads no clock and starts no thread. The log is accessed through [`ReplicatedLog`].
+//! [`Raft::step`] takes an event and returns [`Effect`]s: requests and responses to send, and state to persist. The
+//! *owner*, the quorum mailbox in `broker`, performs them **in order**, so no vote or epoch is sent before it is on
+//! disk. Start at [`Raft`], and see `role.rs` for the path from follower to leader.
 //!
 //! # Rules
 //! - An epoch has at most one leader, and each voter votes once per epoch. Both are durable before any message mentions
@@ -21,6 +27,11 @@
 //!   majorities overlap. A new set takes effect when its record is appended, and is reverted if that record is
 //!   truncated. A removed leader continues to lead, without counting towards the majority, until its removal is
 //!   committed, and then resigns.
+//!
+//! # Hooks of the simulator
+//!
+//! `reached("...")` marks a rare branch, so that the simulator can show that its runs cover it. `planted(...)` is true
+//! only if a test has enabled that known bug, to show that the simulator finds it. Read it as `false`.
 #![forbid(unsafe_code)]
 
 mod batch;

@@ -1,6 +1,9 @@
 //! The interface to the metadata log and its snapshots. The crate `node-dirs` implements it with files, and the tests
 //! implement it in memory.
 //!
+//! A *snapshot* is a file with the metadata that results from all records below an offset, so that those records can be
+//! deleted. It is written under a temporary name, and is *frozen* once it is complete and has its final name.
+//!
 //! An append writes to the page cache. Only [`ReplicatedLog::flush`] waits for the disk. The owner of a `Raft` calls it
 //! in response to [`crate::Effect::Flush`].
 

@@ -1,4 +1,11 @@
-//! The inputs (events) and outputs (effects) of the state machine.
+//! The configuration, the inputs and the outputs of a replica.
+//!
+//! A replica never uses the network or a clock, so that tests can run a whole quorum in any order of events. Its
+//! *owner*, the quorum mailbox in `broker`, passes everything that happens as an [`Event`], and performs the resulting
+//! [`Effect`]s.
+//!
+//! A response can come many events after its request, so numbers connect the two. The owner chooses a `token` for each
+//! incoming request, and the replica chooses a `correlation` for each outgoing one.
 
 use std::time::Duration;
 
@@ -138,7 +145,7 @@ pub enum RaftResponse {
 }
 
 impl RaftResponse {
-    /// Version 0 of these lacks the leader's endpoints (KIP-853).
+    /// Removes the leader's address, for which version 0 of these responses has no field (KIP-853).
     pub(crate) fn clear_endpoints(&mut self) {
         match self {
             RaftResponse::Vote(response) => response.node_endpoints.clear(),
@@ -210,35 +217,26 @@ pub enum Effect {
     /// Records were appended, so call [`crate::Raft::flush`] soon. They cannot be committed before that. Queued events
     /// may be handled first, so that one fsync covers them all.
     Flush,
+    /// Send a request, and report its result as an [`Event::Response`] with the same `correlation`.
     Send {
         to: Peer,
         correlation: u64,
         request: RaftRequest,
     },
-    Respond {
-        token: u64,
-        response: RaftResponse,
-    },
+    /// Respond to the [`Event::Request`] with this `token`.
+    Respond { token: u64, response: RaftResponse },
     /// The leader or the epoch has changed.
     Leader(LeaderAndEpoch),
-    /// The high watermark has moved. Listeners can read the records below it.
-    Committed {
-        high_watermark: Offset,
-    },
+    /// The high watermark has moved. The owner can apply the records below it.
+    Committed { high_watermark: Offset },
     /// This node leads `epoch`, and all records of earlier leaders are committed. The controller reads everything below
     /// `next_offset`, and then can call [`crate::Raft::append`].
-    Active {
-        epoch: Epoch,
-        next_offset: Offset,
-    },
-    /// A snapshot has replaced the start of the log. Listeners that are behind it must load the snapshot first.
+    Active { epoch: Epoch, next_offset: Offset },
+    /// A snapshot has replaced the log. The owner must load it before it applies further records.
     SnapshotLoaded(SnapshotId),
     /// The leader has lost committed records, because its disk is an older copy. This log held them from `from` to
-    /// `end`. Listeners begin again with the next committed records.
-    Lost {
-        from: Offset,
-        end: Offset,
-    },
+    /// `end`. Any state that the owner has built from them is invalid.
+    Lost { from: Offset, end: Offset },
     /// A message for the operator, for example about a node of another cluster. It may be repeated.
     Notice(String),
     /// The quorum no longer needs this node, after [`Event::Stop`].

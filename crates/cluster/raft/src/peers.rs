@@ -1,5 +1,12 @@
-//! Tracks requests in flight: at most one per peer, with a timeout and a backoff after failures. Kafka class:
-//! `RequestManager`.
+//! Limits the requests to other replicas to one in flight per peer.
+//!
+//! After every event, a replica tries to send whatever its role needs, such as a fetch or a vote request. This module
+//! makes that safe to repeat: a peer is busy until its response arrives or times out, and for a short backoff after a
+//! failure. A response whose correlation id is no longer awaited is ignored, so a role never sees the responses to an
+//! earlier one.
+//!
+//! *Bootstrap servers* are configured addresses at which a replica looks for the leader. Their node ids are unknown, so
+//! they get the ids −2, −3 and so on. Kafka class: `RequestManager`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +19,7 @@ use crate::message::Peer;
 /// What a Fetch request tells the leader about this log. The response is valid only for a log in that state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchPosition {
-    /// It is below `end` if the last batch is fetched again to compare it.
+    /// The fetch offset. It is below `end` if the last batch is fetched again to compare it (`raft/divergence.rs`).
     pub offset: Offset,
     pub end: OffsetAndEpoch,
 }

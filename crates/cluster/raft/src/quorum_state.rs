@@ -1,5 +1,8 @@
 //! The file `quorum-state`: the epoch of this replica, its vote, and the leader (`QuorumStateData`).
 //!
+//! A replica that forgot its vote in a restart could vote again in the same epoch, and two leaders could be elected.
+//! The log does not record votes, so they are stored in this small JSON file before any response mentions them.
+//!
 //! Version 0 goes with `kraft.version` 0 and lists the voters. Version 1 goes with `kraft.version` 1 and has the
 //! directory id of the vote. The bytes are the same as Apache Kafka's.
 
@@ -67,7 +70,8 @@ impl fmt::Display for QuorumStateError {
 impl std::error::Error for QuorumStateError {}
 
 impl QuorumState {
-    /// The epoch never falls, and a replica votes for only one node in an epoch.
+    /// Whether this state may replace `before`: the epoch never falls, and a replica votes for only one node in an
+    /// epoch.
     pub(crate) fn may_follow(&self, before: &QuorumState) -> bool {
         let votes = self.voted.zip(before.voted);
         let is_same_vote = votes.is_none_or(|(vote, earlier)| vote.id == earlier.id);

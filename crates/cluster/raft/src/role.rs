@@ -1,4 +1,20 @@
-//! The roles of a replica. Each new role replaces the old one and inherits only its vote and leader.
+//! The roles of a replica, each with the state that only it needs.
+//!
+//! A new role replaces the old one as a whole, so no counted vote or pending download survives by accident. The usual
+//! transitions of a voter are:
+//!
+//! | From | Event | To |
+//! |---|---|---|
+//! | Unattached, Follower | No leader responds in time | Prospective |
+//! | Prospective | A majority would vote for it (*pre-vote*) | Candidate, in a new epoch |
+//! | Prospective | It loses the pre-vote | Follower or Unattached |
+//! | Candidate | A majority votes for it | Leader |
+//! | Candidate | It loses, and its backoff ends | Prospective |
+//! | Leader | It stops, or no majority fetches | Resigned |
+//! | Resigned | The election timeout expires | Unattached, in a new epoch |
+//! | Any | A message has a later epoch | Follower if the leader is known, or else Unattached |
+//!
+//! An observer, which replicates the log without voting, is either Unattached or a Follower.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +46,11 @@ pub(crate) struct Unattached {
     /// The leader of the epoch, if its id is known but not its address.
     pub leader: Option<BrokerId>,
     pub voted: Option<ReplicaKey>,
+    /// When a voter starts an election, unless it has found a leader by then.
     pub election_at: Instant,
 }
 
+/// One round of pre-votes or votes.
 #[derive(Debug)]
 pub(crate) struct Election {
     /// The leader before the fetch timeout. The replica follows it again if it loses the pre-vote.
@@ -42,6 +60,7 @@ pub(crate) struct Election {
     pub voted: Option<ReplicaKey>,
     pub granted: BTreeSet<BrokerId>,
     pub rejected: BTreeSet<BrokerId>,
+    /// When this round times out.
     pub election_at: Instant,
     /// The end of the backoff of a candidate that can no longer win.
     pub back_off_until: Option<Instant>,
@@ -73,8 +92,8 @@ pub(crate) struct Follower {
     pub voted: Option<ReplicaKey>,
     /// The end of the fetch timeout.
     pub fetch_at: Instant,
-    /// The end of the still-running fetch timeout. It is set while the leader is considered lost and has not responded
-    /// again.
+    /// Set while this replica considers the leader lost, after a refused connection or a failed pre-vote. It holds the
+    /// regular end of the fetch timeout, because a refused connection makes `fetch_at` expire early.
     pub leader_lost_until: Option<Instant>,
     /// Whether the leader has responded to a fetch.
     pub has_fetched: bool,
@@ -101,6 +120,7 @@ pub(crate) struct Download {
 pub(crate) struct Resigned {
     /// Voters that have not acknowledged the resignation yet.
     pub unacknowledged: BTreeSet<BrokerId>,
+    /// The other voters, beginning with the one that has the most records.
     pub successors: Vec<ReplicaKey>,
     pub election_at: Instant,
 }

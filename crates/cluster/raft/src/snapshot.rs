@@ -1,5 +1,9 @@
 //! Snapshots of the metadata: their bytes, when to write one, and when to delete old ones.
 //!
+//! The metadata log would grow forever, and each start would have to replay all of it. So every node periodically
+//! writes its committed metadata to a snapshot, which replaces the records below its offset. A replica that needs
+//! deleted records downloads the leader's snapshot instead.
+//!
 //! A snapshot is a file of batches: a control batch with the header, the controller's records, and a control batch with
 //! the footer. From `kraft.version` 1 on, the first batch also has the `kraft.version` and the voter set. The offsets
 //! in the file begin at 0, and the epoch is that of the snapshot (KIP-630).
@@ -44,6 +48,7 @@ impl SnapshotBuilder {
             head.push(ControlRecord::KRaftVersion(kraft_version));
             head.extend(voters.map(|voters| ControlRecord::Voters(voters.to_record())));
         }
+
         let mut builder = SnapshotBuilder {
             id,
             next: Offset::ZERO,
@@ -173,8 +178,8 @@ pub struct Retention {
 
 impl Retention {
     /// Deletes the oldest snapshots beyond the limits, but never the latest one. Returns whether it deleted any. The
-    /// owner calls this once a minute; it also deletes the files of removed segments. Kafka's
-    /// `KafkaMetadataLog.maybeClean`.
+    /// owner calls this after it has written a snapshot. It also deletes the files of segments that were removed
+    /// earlier. Kafka's `KafkaMetadataLog.maybeClean`.
     pub fn clean(self, log: &mut dyn ReplicatedLog, now: Now) -> Result<bool, Fault> {
         log.remove_deleted(now)?;
         let mut cleaned = false;
@@ -193,6 +198,7 @@ impl Retention {
         for &id in &snapshots {
             sizes.push(log.snapshot_size(id)?.unwrap_or(0));
         }
+
         let mut total: u64 = sizes.iter().sum();
         let mut cleaned = false;
         for (i, pair) in snapshots.windows(2).enumerate() {

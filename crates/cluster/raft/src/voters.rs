@@ -1,4 +1,11 @@
-//! Voters: replica keys, endpoints and voter sets (`VotersRecord`, KIP-853).
+//! Identifies the voters, which are the replicas that elect the leader and whose majority commits a record.
+//!
+//! A node id is not enough for that. A node that returns with an empty disk has lost its records and its vote, and must
+//! not count as the voter that it was. A [`ReplicaKey`] therefore includes the id that the metadata directory received
+//! when it was formatted (KIP-853).
+//!
+//! A *dynamic* quorum stores its [`VoterSet`] in the log, as a `VotersRecord`. A *static* quorum reads it from
+//! `controller.quorum.voters`, which has no directory ids.
 
 use std::collections::BTreeMap;
 use std::fmt;

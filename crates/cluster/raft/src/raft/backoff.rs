@@ -11,7 +11,7 @@ use milena_base::{Epoch, Instant, reached};
 use super::Raft;
 use crate::role::Role;
 
-/// So many epochs may end in a timeout without any effect, because that also follows from ordinary failures.
+/// The number of epochs that may end in a timeout before the timeouts grow. Ordinary failures also cause a few.
 const EPOCHS_TOLERATED: u32 = 2;
 /// The timeouts are doubled at most this often.
 const DOUBLINGS_MAX: u32 = 3;

@@ -26,11 +26,13 @@ impl Raft {
         if !self.log.has_lost_records() {
             return Ok(());
         }
+
         let end = self.log.end_offset();
         let may_differ = self.fetch_position().compares_last_batch();
         if may_differ || !(Offset(1)..=end).contains(&high_watermark) {
             return Ok(());
         }
+
         reached("a replica with a damaged metadata log has caught up");
         self.log.flush(now)?;
         self.log.set_caught_up()?;

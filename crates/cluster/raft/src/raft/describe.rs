@@ -1,4 +1,8 @@
-//! DescribeQuorum (KIP-595, KIP-836, KIP-853). v1: fetch times. v2: directory ids, endpoints, messages.
+//! DescribeQuorum, which `kafka-metadata-quorum describe` uses to show the leader and the lag of each replica
+//! (KIP-595).
+//!
+//! Only the leader can respond, because only it sees the fetches of the others. Version 1 adds the fetch times
+//! (KIP-836), and version 2 adds directory ids, endpoints and error messages (KIP-853).
 
 use milena_base::{ErrorCode, Now, Timestamp, Uuid};
 use milena_protocol::describe_quorum_request::DescribeQuorumRequest;
@@ -37,6 +41,7 @@ impl Raft {
         if !known {
             return every_partition_unknown(request);
         }
+
         let is_leader = matches!(self.role, Role::Leader(_));
         let (partition, nodes) = if is_leader {
             (
@@ -46,6 +51,7 @@ impl Raft {
         } else {
             (failed(0, ErrorCode::NotLeaderOrFollower), Vec::new())
         };
+
         DescribeQuorumResponse {
             topics: vec![TopicData {
                 topic_name: METADATA_TOPIC.into(),
@@ -62,6 +68,7 @@ impl Raft {
         let Role::Leader(leader) = &mut self.role else {
             return failed(0, ErrorCode::NotLeaderOrFollower);
         };
+
         let describe = |state: &leader::ReplicaState, local: bool| ReplicaState {
             replica_id: state.key.id.0,
             replica_directory_id: if version >= 2 {
@@ -73,6 +80,7 @@ impl Raft {
             last_fetch_timestamp: time_of(local, state.last_fetch, now),
             last_caught_up_timestamp: time_of(local, state.last_caught_up, now),
         };
+
         let mut voters = Vec::new();
         for state in leader.voter_states() {
             voters.push(describe(state, leader.is_local(state)));
@@ -81,6 +89,7 @@ impl Raft {
         let observers = observers
             .map(|state| describe(state, state.key.id == node))
             .collect();
+
         PartitionData {
             partition_index: 0,
             error_code: ErrorCode::None.code(),

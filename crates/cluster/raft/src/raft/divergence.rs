@@ -71,11 +71,15 @@ impl Raft {
             }
             return Ok(false);
         };
+
         if local.to_bytes() == remote.to_bytes() {
             batches.remove(0);
             self.set_last_batch_matches(true);
             return Ok(true);
         }
+
+        // If the leader's batch has a later epoch, it has replaced an uncommitted batch, which is normal. Otherwise any
+        // record of this log's last epoch may differ.
         let remote = remote.header();
         let local = local.header();
         let is_replaced = local.base_offset() == remote.base_offset()
@@ -114,6 +118,7 @@ impl Raft {
         } else {
             local.offset
         };
+
         // The leader has lost committed records. What it wrote since then in the same epoch differs from this log, so
         // the whole epoch is truncated.
         let offset = if offset < self.local_committed_offset() {
@@ -124,6 +129,7 @@ impl Raft {
         self.truncate_log(offset, now, out)
     }
 
+    /// The offset at which `epoch` begins in this log.
     fn start_of(&self, epoch: Epoch) -> Offset {
         let before = Epoch(epoch.0 - 1);
         self.log.end_offset_for_epoch(before).offset
@@ -171,11 +177,13 @@ impl Raft {
         if at < end {
             reached("a metadata follower truncates records that its leader does not have");
         }
+
         let committed = self.local_committed_offset();
         let clears = at < self.snapshot_end() || at < self.log.start_offset();
         if clears || at < committed {
             self.log.set_records_lost()?;
         }
+
         if clears {
             reached("the leader has lost records that a metadata snapshot of this node holds");
             self.log.clear(now)?;
@@ -186,6 +194,7 @@ impl Raft {
         }
         self.flushed = self.flushed.min(self.log.end_offset());
         self.set_last_batch_matches(false);
+
         if at < committed {
             reached("the leader has lost committed metadata");
             self.high_watermark = None;

@@ -1,4 +1,15 @@
-//! Elections (KIP-595, KIP-996): pre-votes, votes, and the rules for granting them.
+//! Elects the leader of the quorum (KIP-595, KIP-996).
+//!
+//! A new leader must have every committed record, and an epoch must not have two leaders. So a candidate needs the
+//! votes of a majority, and each voter grants one vote per epoch, only to a candidate whose log is at least as recent
+//! as its own. Logs are compared by their last epoch, and then by their end offset.
+//!
+//! An election has two rounds:
+//! 1. A voter that has lost its leader becomes *prospective*, and requests *pre-votes*. These begin no new epoch and
+//!    bind no voter. Voters that still reach the leader reject them, so one badly connected node cannot depose it.
+//! 2. With a majority of pre-votes, it becomes a *candidate*: it raises the epoch and requests the real votes.
+//!
+//! If the votes are split, each candidate waits for a random time and returns to the first round.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -103,12 +114,14 @@ impl Raft {
         )
     }
 
+    /// Advances an election according to the votes so far and its timeout. Returns whether the role has changed.
     pub(super) fn poll_election(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<bool, Fault> {
         let (role, pre_vote) = match &self.role {
             Role::Prospective(role) => (role, true),
             Role::Candidate(role) => (role, false),
             _ => return Ok(false),
         };
+
         let voters = self.control.voters();
         let expired = role.election_at <= now.mono;
         if role.is_won(voters) {
@@ -119,6 +132,7 @@ impl Raft {
             }
             return Ok(true);
         }
+
         if self.stopping {
             return Ok(false);
         }
@@ -131,6 +145,7 @@ impl Raft {
             self.give_up_pre_vote(now, out)?;
             return Ok(true);
         }
+
         match role.back_off_until {
             Some(until) if until <= now.mono => {
                 self.become_prospective(None, now, out)?;
@@ -161,6 +176,7 @@ impl Raft {
                 election_at: self.election_time(now.mono),
             }),
         };
+
         if let Role::Follower(follower) = &mut role {
             if let Some(until) = fetch_until {
                 reached("a lost pre-vote goes back to the fetch timeout that still runs");
@@ -171,6 +187,8 @@ impl Raft {
         self.become_role(role, out)
     }
 
+    /// Delays a candidate's next attempt by a random time, so that rivals do not split the votes again. The range
+    /// doubles with each attempt.
     fn back_off(&mut self, now: Instant) {
         let Role::Candidate(role) = &self.role else {
             return;
@@ -194,11 +212,11 @@ impl Raft {
             Role::Prospective(role) | Role::Candidate(role) => self.pending_voters(role),
             _ => return,
         };
-        for peer in pending
+        let peers: Vec<Peer> = pending
             .into_iter()
             .filter_map(|id| self.voter_peer(id))
-            .collect::<Vec<_>>()
-        {
+            .collect();
+        for peer in peers {
             let id = peer.id;
             self.send(peer, |raft| raft.vote_request(id, pre_vote), now, out);
         }
@@ -242,6 +260,7 @@ impl Raft {
             &granting,
         )];
         records.extend(self.voters_to_write());
+
         let leader = Leader::new(
             self.config.key(),
             self.epoch,
@@ -252,6 +271,7 @@ impl Raft {
         );
         self.high_watermark = None;
         self.become_role(Role::Leader(Box::new(leader)), out)?;
+
         self.log.start_epoch(self.epoch)?;
         let batch = control_batch(&records, now.wall).build();
         self.log.append_as_leader(batch, self.epoch, now)?;
@@ -279,6 +299,7 @@ impl Raft {
         ]
     }
 
+    /// Handles another replica's request for a vote or a pre-vote.
     pub(super) fn on_vote(
         &mut self,
         request: VoteRequest,
@@ -291,6 +312,8 @@ impl Raft {
         };
         let epoch = Epoch(requested.replica_epoch);
         let last = OffsetAndEpoch::new(requested.last_offset, requested.last_offset_epoch);
+
+        // A candidate has just begun its epoch, so it cannot have a record of it. A pre-vote is still in the old epoch.
         let impossible = last.offset.0 < 0
             || last.epoch.0 < 0
             || (requested.pre_vote && last.epoch > epoch)
@@ -298,6 +321,7 @@ impl Raft {
         if impossible || requested.replica_id < 0 {
             return Ok(self.vote_response(ErrorCode::InvalidRequest, false));
         }
+
         if epoch < self.epoch {
             return Ok(self.vote_response(ErrorCode::FencedLeaderEpoch, false));
         }
@@ -307,6 +331,7 @@ impl Raft {
         if !self.is_addressed_to_self(request.voter_id, requested.voter_directory_id) {
             return Ok(self.vote_response(ErrorCode::InvalidVoterKey, false));
         }
+
         let candidate = ReplicaKey::new(
             BrokerId(requested.replica_id),
             requested.replica_directory_id,
@@ -354,6 +379,7 @@ impl Raft {
         if !is_first || self.stopping || !self.may_become_candidate() {
             return Ok(false);
         }
+
         if let Role::Follower(role) = &self.role
             && role.leader_lost_until.is_some()
         {
@@ -362,6 +388,7 @@ impl Raft {
         let Role::Prospective(role) = &mut self.role else {
             return Ok(false);
         };
+
         role.granted.insert(requester);
         let wins = role.is_won(self.control.voters());
         if wins {

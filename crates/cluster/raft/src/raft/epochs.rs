@@ -1,4 +1,12 @@
-//! Epoch transitions: BeginQuorumEpoch, EndQuorumEpoch, and the leader information in any message.
+//! Announces the beginning and the end of an epoch to the other voters.
+//!
+//! Followers fetch from the leader, so they must first learn which node that is. The leader therefore sends
+//! BeginQuorumEpoch to the other voters, and repeats it in case one was unreachable. Responses also name the leader
+//! and the epoch that their sender knows. All of these go through [`Raft::update_leader_and_epoch`].
+//!
+//! A leader that resigns sends EndQuorumEpoch, so that the voters need not wait for their fetch timeouts. It lists its
+//! *successors*, the other voters in the order of their log end offsets. The first one starts an election at once and
+//! the others wait, which avoids a split vote.
 
 use std::time::Duration;
 
@@ -33,6 +41,7 @@ impl Raft {
             reached("two nodes are named as leader of one epoch");
             return Ok(false);
         }
+
         let reachable = leader.and_then(|id| endpoint.or_else(|| self.voter_peer(id)));
         // A replica that has lost its leader does not follow it again just because another replica names it.
         let follows = match &self.role {
@@ -72,6 +81,7 @@ impl Raft {
         if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.begin_response(error));
         }
+
         let endpoint = request
             .leader_endpoints
             .iter()
@@ -84,6 +94,7 @@ impl Raft {
         if !self.update_leader_and_epoch(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
+
         let is_addressed =
             self.is_addressed_to_self(request.voter_id, requested.voter_directory_id);
         let error = if is_addressed {
@@ -178,6 +189,7 @@ impl Raft {
         if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.end_response(error));
         }
+
         let endpoint = request
             .leader_endpoints
             .iter()
@@ -190,6 +202,7 @@ impl Raft {
         if !self.update_leader_and_epoch(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.end_response(ErrorCode::InvalidRequest));
         }
+
         let pause = self.succession_backoff(requested);
         if let Role::Follower(role) = &mut self.role
             && role.leader.id == leader
@@ -222,6 +235,7 @@ impl Raft {
             });
             (position, list.len())
         };
+
         match position {
             Some(0) => Duration::ZERO,
             Some(position) if count < 31 => {

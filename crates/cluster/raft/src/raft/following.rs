@@ -1,4 +1,14 @@
-//! A follower or observer: it fetches records or a snapshot, appends, truncates, and learns the high watermark.
+//! Copies the leader's log, on a follower or an observer.
+//!
+//! The replica sends one Fetch after another, with its log end offset and its last epoch. A response has one of:
+//! - Records and the high watermark. The replica appends the records, and flushes them before it fetches again, because
+//!   the leader counts everything below the fetch offset as durable.
+//! - The point at which the two logs diverge. The replica truncates its log (`divergence.rs`).
+//! - The id of a snapshot, if the leader has deleted the records. The replica downloads it in pieces with
+//!   FetchSnapshot, and replaces its log with it.
+//!
+//! Each valid response restarts the *fetch timeout*. If that expires, the replica considers the leader lost
+//! (`timers.rs`).
 
 use std::time::Duration;
 
@@ -59,6 +69,7 @@ impl Raft {
         self.become_role(role, out)
     }
 
+    /// Requests the next records, or the next piece of a snapshot. Nothing is sent while a flush is pending.
     pub(super) fn fetch_from(&mut self, leader: Peer, now: Now, out: &mut Vec<Effect>) {
         let request = match &self.role {
             Role::Follower(role) if role.unflushed => return,
@@ -142,13 +153,16 @@ impl Raft {
         if !from_leader || partition.error_code != ErrorCode::None.code() {
             return Ok(false);
         }
+
         let position = self.fetch_position();
         if sent.fetch != Some(position) && !planted(Plant::StaleMetadataFetch) {
-            // A snapshot has replaced the compared batch, or the response of another address came first.
+            // The response describes a log that has changed since the request: a snapshot has replaced the compared
+            // batch, or the response from another address came first.
             reached("the metadata log has changed during a fetch");
             self.on_leader_response(now);
             return Ok(true);
         }
+
         let diverging = &partition.diverging_epoch;
         let snapshot = &partition.snapshot_id;
         if diverging.epoch >= 0 || diverging.end_offset >= 0 {
@@ -170,10 +184,12 @@ impl Raft {
             self.update_high_watermark(Offset(partition.high_watermark), out);
             self.rejoin_if_caught_up(Offset(partition.high_watermark), now, out)?;
         }
+
         self.on_leader_response(now);
         Ok(true)
     }
 
+    /// Restarts the fetch timeout, because the leader has shown that it is alive.
     pub(super) fn on_leader_response(&mut self, now: Now) {
         let fetch_at = now.mono + self.scaled(self.config.fetch_timeout);
         if let Role::Follower(role) = &mut self.role {
@@ -197,6 +213,7 @@ impl Raft {
             role.has_updated = true;
             return;
         }
+
         // The leader may restart with a different log.
         role.last_batch_matches = false;
         if role.has_fetched && reason == CallError::Refused {
@@ -205,6 +222,7 @@ impl Raft {
         }
     }
 
+    /// Appends the records of a Fetch response. Returns `false` if the next fetch should wait for a backoff.
     fn append_fetched(
         &mut self,
         records: Option<Records>,
@@ -219,6 +237,7 @@ impl Raft {
         let Ok(mut batches) = check_replicated(bytes) else {
             return Ok(false);
         };
+
         if batches.is_empty() && position.compares_last_batch() {
             // The leader has not sent the batch to compare yet. Fetch again after a backoff.
             self.on_leader_response(now);
@@ -227,12 +246,14 @@ impl Raft {
         if !self.compare_last_batch(&mut batches, now, out)? {
             return Ok(true);
         }
+
         let Some(first) = batches.first() else {
             return Ok(true);
         };
         if first.header().base_offset() != self.log.end_offset() {
             return Ok(false);
         }
+
         let is_full = match self.log.append_as_follower(batches, now) {
             Err(fault) if fault.is_full() => true,
             appended => appended.map(|()| false)?,
@@ -241,6 +262,7 @@ impl Raft {
             role.unflushed = true;
         }
         self.after_append(now, out)?;
+
         if is_full {
             reached("the disk of a metadata follower is full");
             // The disk is full, which is not the leader's fault. The same fetch is sent again.
@@ -266,8 +288,10 @@ impl Raft {
         }
     }
 
-    /// The leader's log begins after the fetch offset. If this replica fetched its own last batch to compare it, the
-    /// leader may still have its log end offset.
+    /// Handles a response that names a snapshot, which means that the leader's log begins after the fetch offset.
+    ///
+    /// If the fetch only went back to compare the last batch, the leader may still have all records that this replica
+    /// needs. The comparison is then skipped, and the next fetch starts at the log end.
     fn on_snapshot_id(
         &mut self,
         id: SnapshotId,
@@ -279,6 +303,7 @@ impl Raft {
             self.set_last_batch_matches(true);
             return Ok(());
         }
+
         self.truncate_for_snapshot(id, now, out)?;
         let known = self.log.snapshots().contains(&id);
         if let Role::Follower(role) = &mut self.role
@@ -302,6 +327,7 @@ impl Raft {
         let Some(download) = role.download else {
             return Ok(false);
         };
+
         let not_found = part.error_code == ErrorCode::SnapshotNotFound.code();
         if not_found || part.snapshot_id.end_offset < 0 || part.snapshot_id.epoch < 0 {
             reached("a metadata snapshot was deleted while it was fetched");
@@ -310,6 +336,7 @@ impl Raft {
             self.on_leader_response(now);
             return Ok(true);
         }
+
         let id = OffsetAndEpoch::new(part.snapshot_id.end_offset, part.snapshot_id.epoch);
         let expected = id == download.id && part.position == download.position as i64;
         let bytes = match part.unaligned_records {
@@ -320,6 +347,7 @@ impl Raft {
         if part.error_code != ErrorCode::None.code() || !expected || end > part.size.max(0) as u64 {
             return Ok(false);
         }
+
         match self.log.write_downloaded(id, download.position, &bytes) {
             Err(fault) if fault.is_full() => {
                 reached("there is no room for a metadata snapshot");
@@ -348,12 +376,14 @@ impl Raft {
         if let Role::Follower(role) = &mut self.role {
             role.download = None;
         }
+
         if !self.log.truncate_to_latest_snapshot(now)? {
             return Err(Fault::corrupt(format!(
                 "the leader sent snapshot {id}, which is not beyond this log's end {}",
                 self.end()
             )));
         }
+
         reached("a metadata snapshot takes the place of the log");
         self.flushed = self.log.end_offset();
         self.control.reload(self.log.as_ref())?;

@@ -1,6 +1,12 @@
-//! A follower's reports to the leader, sent once per fetch timeout. A voter reports its address and versions (KIP-853).
-//! An observer with `controller.quorum.auto.join.enable` requests to become a voter (KIP-1186). Unlike in Apache Kafka,
-//! a voter that is removed while running does not rejoin until it is restarted.
+//! Keeps a follower's own entry in the voter set up to date.
+//!
+//! Only the leader can change the voter set, but only the follower knows that its address has changed or that it should
+//! vote. So the follower checks its entry once per fetch timeout, and sends a request, its *report*, if necessary:
+//! - A voter sends its addresses and supported versions with UpdateRaftVoter (KIP-853).
+//! - An observer with `controller.quorum.auto.join.enable` requests to become a voter (KIP-1186).
+//!
+//! Unlike in Apache Kafka, a voter that is removed while running does not rejoin until it is restarted. Otherwise it
+//! would undo the operator's removal.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now};
 use milena_protocol::{
@@ -24,6 +30,7 @@ impl Raft {
         if busy || now.mono < role.update_at || !self.peers.is_ready(leader.id, now.mono) {
             return;
         }
+
         self.was_voter |= self.is_voter() && self.are_voters_committed();
         let Some(request) = self.due_report() else {
             return self.set_next_report(now);
@@ -39,7 +46,7 @@ impl Raft {
         }
     }
 
-    /// A leader's uncommitted records may still be truncated.
+    /// Whether the latest voter set is committed, so that no truncation can revert it.
     fn are_voters_committed(&self) -> bool {
         let written = self.control.voters_offset();
         written.is_some_and(|at| self.high_watermark.is_some_and(|committed| at < committed))
@@ -59,6 +66,7 @@ impl Raft {
             };
             return needs_update.then(|| self.update_request());
         }
+
         if !dynamic || !self.config.auto_join || self.was_voter {
             return None;
         }
@@ -118,7 +126,8 @@ impl Raft {
         })
     }
 
-    /// Handles the response to AddRaftVoter or RemoveRaftVoter. Returns `false` for an error.
+    /// Handles the response to AddRaftVoter or RemoveRaftVoter. `expected` is the error which means that the change was
+    /// already made. Returns `false` for any other error except a timeout.
     pub(super) fn on_change_response(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
         let accepted = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
         let accepted = accepted.iter().any(|code| code.code() == error);
@@ -141,11 +150,13 @@ impl Raft {
             let host = leader.host.to_string();
             Some(Peer { id, host, port })
         });
+
         let epoch = Epoch(leader.leader_epoch);
         if epoch > self.epoch {
             self.update_leader_and_epoch(epoch, id, endpoint, now, out)?;
             return Ok(true);
         }
+
         let is_done = [ErrorCode::None, ErrorCode::UnsupportedVersion];
         let is_done = is_done
             .iter()

@@ -1,4 +1,11 @@
-//! The leader's handling of Fetch and FetchSnapshot, and the resulting high watermark.
+//! Serves the log to followers and observers, with Fetch and FetchSnapshot.
+//!
+//! A fetch names the end of the replica's log. If that position is also in the leader's log, the response has the
+//! records after it, and the position counts as an acknowledgement that may advance the high watermark. Otherwise the
+//! response shows where the logs diverge, or which snapshot to download first.
+//!
+//! A fetch that finds nothing new is *parked*: the leader keeps it until there are new records or a higher high
+//! watermark, or until its wait expires. Replicas thereby learn of a change immediately, without polling.
 
 use std::time::Duration;
 
@@ -63,6 +70,7 @@ impl Raft {
                 return Ok(());
             }
         };
+
         let impossible = request.max_wait_ms < 0
             || partition.fetch_offset < 0
             || partition.last_fetched_epoch < 0
@@ -75,6 +83,8 @@ impl Raft {
             );
             return Ok(());
         }
+
+        // The replica id is in one of two fields, depending on the version. It is negative for a client.
         let id = match request.replica_state.replica_id {
             id if id >= 0 => id,
             _ => request.replica_id,
@@ -82,6 +92,7 @@ impl Raft {
         if id >= 0 {
             self.resign_for(Epoch(partition.current_leader_epoch), now, out)?;
         }
+
         let fetch = ParkedFetch {
             token,
             version,
@@ -131,6 +142,7 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok((self.fetch_error(fetch.version, error), true));
         }
+
         let offset = Offset(requested.fetch_offset);
         let epoch = Epoch(requested.last_fetched_epoch);
         let latest = self
@@ -141,6 +153,7 @@ impl Raft {
             Some(latest) if offset == Offset::ZERO => Position::Snapshot(latest),
             _ => self.check_position(offset, epoch),
         };
+
         let mut records = Bytes::new();
         if position == Position::Valid {
             if !self.is_withheld(offset) {
@@ -148,6 +161,7 @@ impl Raft {
             }
             self.record_fetch(fetch.replica, offset, now, out)?;
         }
+
         let high_watermark = self.high_watermark;
         let complete = !records.is_empty()
             || position != Position::Valid
@@ -166,6 +180,7 @@ impl Raft {
         {
             return Ok(last.records.clone());
         }
+
         let records = self.log.read(offset, bytes_max)?;
         if !records.is_empty() {
             self.last_read = Some(SharedRead {
@@ -177,9 +192,10 @@ impl Raft {
         Ok(records)
     }
 
-    /// Whether the records from `offset` on are withheld, because the leader is still lingering or has not flushed a
-    /// new voter set. If other replicas used that set and the leader lost it, no replica might be able to win an
-    /// election.
+    /// Whether the records from `offset` on must not be sent yet. There are two reasons:
+    /// - The leader is *lingering*, which means that it collects more appends for one flush.
+    /// - It has not flushed a new voter set. If other replicas used that set and the leader lost it in a crash, no
+    ///   replica might be able to win an election.
     pub(super) fn is_withheld(&self, offset: Offset) -> bool {
         let voters = self.control.voters_offset();
         let is_lingering = self.linger_until.is_some() && offset >= self.flushed;
@@ -223,6 +239,7 @@ impl Raft {
             self.high_watermark,
             self.log.end_offset()
         );
+
         self.high_watermark = Some(high_watermark);
         self.log.set_high_watermark(high_watermark);
         out.push(Effect::Committed { high_watermark });
@@ -261,9 +278,10 @@ impl Raft {
 
     pub(super) fn expire_parked(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let due = |fetch: &ParkedFetch| fetch.until <= now.mono;
-        let (expired, waiting) = std::mem::take(&mut self.parked).into_iter().partition(due);
+        let parked = std::mem::take(&mut self.parked);
+        let (expired, waiting): (Vec<_>, Vec<_>) = parked.into_iter().partition(due);
         self.parked = waiting;
-        for fetch in Vec::<ParkedFetch>::into_iter(expired) {
+        for fetch in expired {
             let (response, _) = self.try_fetch(&fetch, now, out)?;
             respond(fetch.token, response, out);
         }
@@ -320,6 +338,7 @@ impl Raft {
             },
             ..Default::default()
         };
+
         let point = |at: OffsetAndEpoch| (at.epoch.0, at.offset.0);
         match position {
             Position::Valid => {}
@@ -332,6 +351,7 @@ impl Raft {
                 partition.snapshot_id = fetch_response::SnapshotId { end_offset, epoch };
             }
         }
+
         let mut topic = fetch_response::FetchableTopicResponse {
             partitions: vec![partition],
             ..Default::default()
@@ -371,11 +391,11 @@ impl Raft {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
             return Ok(error_response(error));
         }
-        let requested = match request.topics.as_slice() {
+        let (name, requested) = match request.topics.as_slice() {
             [topic] if topic.partitions.len() == 1 => (&topic.name, &topic.partitions[0]),
             _ => return Ok(error_response(ErrorCode::InvalidRequest)),
         };
-        let (name, requested) = requested;
+
         let mut partition = fetch_snapshot_response::PartitionSnapshot {
             index: requested.partition,
             ..Default::default()
@@ -386,6 +406,7 @@ impl Raft {
             self.serve_snapshot(&request, requested, &mut partition, now)?
         };
         partition.error_code = error.code();
+
         Ok(FetchSnapshotResponse {
             topics: vec![fetch_snapshot_response::TopicSnapshot {
                 name: name.clone(),
@@ -404,6 +425,7 @@ impl Raft {
         })
     }
 
+    /// Fills `partition` with the requested piece of a snapshot, and returns its error code.
     fn serve_snapshot(
         &mut self,
         request: &FetchSnapshotRequest,
@@ -419,6 +441,7 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok(error);
         }
+
         let id = OffsetAndEpoch::new(
             requested.snapshot_id.end_offset,
             requested.snapshot_id.epoch,
@@ -434,12 +457,16 @@ impl Raft {
             Ok(position) if position < size => position,
             _ => return Ok(ErrorCode::PositionOutOfRange),
         };
+
         let max_bytes = (request.max_bytes.max(0) as usize).min(BATCH_BYTES_MAX);
         let bytes = self.log.read_snapshot(id, position, max_bytes)?;
+
+        // A voter sends no Fetch during a download, so this request must count as contact with the leader.
         let replica = ReplicaKey::new(BrokerId(request.replica_id), requested.replica_directory_id);
         if let Role::Leader(leader) = &mut self.role {
             leader.on_contact(replica, now.mono);
         }
+
         partition.snapshot_id = fetch_snapshot_response::SnapshotId {
             end_offset: id.offset.0,
             epoch: id.epoch.0,

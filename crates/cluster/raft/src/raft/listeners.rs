@@ -1,5 +1,8 @@
-//! The leader's address in a response. A client uses the same security protocol for the leader as for the replica that
-//! it asked, so the address has to belong to the listener on which the request arrived.
+//! Chooses the leader's address for a response, if controllers have several listeners.
+//!
+//! Responses name the leader, so that a client that asked another replica can find it. They are built with the address
+//! on the first controller listener. However, the client will use the same security protocol for the leader as for this
+//! replica, so it needs the address on the listener on which its request arrived.
 
 use milena_base::BrokerId;
 

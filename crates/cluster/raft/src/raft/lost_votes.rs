@@ -1,13 +1,15 @@
-//! Keeps a voter from voting twice in an epoch after its `quorum-state` was lost, as Strimzi deletes it at every start.
+//! Keeps a voter from voting twice in an epoch after its `quorum-state` file was lost. The Kubernetes operator Strimzi
+//! deletes that file at every start.
 //!
-//! The log does not show a vote whose winner had not replicated anything here yet. A second vote in that epoch could
-//! elect a second leader. Abstaining would stop a quorum whose voters have all restarted. So the voter moves the first
-//! election that it takes part in far ahead. The distance is random, because the lost vote may itself have been cast
-//! after such a move, from the same log.
+//! Only that file records a vote. If the winner had not replicated anything here yet, the log does not even show the
+//! epoch, and a second vote in it could elect a second leader. The voter cannot simply abstain, because a quorum whose
+//! voters have all restarted would never elect a leader. So before its first vote, it skips at least a thousand epochs,
+//! to one in which it has not voted. The distance is random, because the lost vote may itself have been cast after such
+//! a skip from the same log.
 //!
-//! That ends when a leader responds to a fetch, so a rolling restart causes no election. A leader that a lost vote had
-//! replaced would have resigned within one and a half fetch timeouts, which is less than the replacement of a pod
-//! takes. Until then the state is not persisted, so that another restart does not take it for complete.
+//! The skip is no longer needed once a leader responds to a fetch, so a rolling restart causes no election. If the lost
+//! vote had replaced that leader, it would have resigned within one and a half fetch timeouts, which is less than the
+//! replacement of a pod takes. While votes are unknown, no new file is written, because another restart would trust it.
 
 use milena_base::Epoch;
 
@@ -16,11 +18,12 @@ use crate::role::Role;
 
 /// An ordinary vote this far ahead would have needed as many elections in a row without one replicated record.
 const SKIPPED_EPOCHS_MIN: i32 = 1000;
-/// The range of the random part. Hundreds of moves together must stay below the step of a quorum's recovery.
+/// The range of the random part. Hundreds of skips together must not look like a quorum recovery (`superseded.rs`).
 const SKIPPED_EPOCHS_RANGE: u64 = 10_000;
 
 impl Raft {
-    /// Called at a start whose stored state is missing or older than the log. A single voter votes only for itself.
+    /// Records that earlier votes are unknown, because the stored state is missing or older than the log. That is
+    /// harmless for a single voter, which votes only for itself.
     pub(super) fn assume_lost_votes(&mut self) {
         self.has_lost_votes = !self.control.voters().is_only(self.config.key());
     }

@@ -1,4 +1,12 @@
-//! Handles responses from peers, and the fields that all messages have in common.
+//! Handles the responses of other replicas, and the fields that the quorum's messages have in common.
+//!
+//! The quorum may have moved on while a request was in flight. Most responses therefore name the epoch and the leader
+//! that their sender knows, and [`Raft::apply_common`] evaluates these first. A response from an earlier epoch is
+//! ignored. One from a later epoch moves this replica there. Only in the same epoch does the content count, such as a
+//! vote or records.
+//!
+//! Each handler returns whether the response was usable. If not, the next request to that peer waits for a backoff, so
+//! that a lasting error does not cause a busy loop.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Uuid};
 use milena_protocol::{
@@ -75,6 +83,7 @@ impl Raft {
         if let Ok(response) = &result {
             self.report_foreign_peer(from, response, out);
         }
+
         let before = self.leader_and_epoch();
         let is_valid = match result {
             Ok(RaftResponse::Vote(response)) => {
@@ -106,6 +115,7 @@ impl Raft {
                 self.on_update_response(&response, now, out)?
             }
             Err(reason) => {
+                // The type of the failed request is not recorded, so each handler checks whether it is concerned.
                 self.on_vote_failed(from, reason);
                 self.on_leader_call_failed(from, reason, now);
                 self.on_new_voter_unreachable(from, out);
@@ -113,6 +123,7 @@ impl Raft {
                 true
             }
         };
+
         // After a leader change, the next request is sent immediately.
         if !is_valid && self.leader_and_epoch() == before {
             self.peers.back_off(from, now.mono);
@@ -174,6 +185,7 @@ impl Raft {
         if epoch < self.epoch || error == Some(ErrorCode::UnknownLeaderEpoch) {
             return Ok(false);
         }
+
         let stale = matches!(
             error,
             Some(ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower)
@@ -203,6 +215,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
+
         let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
@@ -211,7 +224,8 @@ impl Raft {
         );
         let granted = partition.vote_granted;
         let refused = common.error != Some(ErrorCode::None);
-        // A rejection counts even from an older epoch. A response from a newer epoch only updates the epoch.
+
+        // A vote counts only in this replica's own epoch. A response from a later one only updates the epoch.
         if self.apply_common(common, now, out)? && !refused {
             self.record_vote(from, granted);
         }
@@ -233,6 +247,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
+
         let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
@@ -260,6 +275,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
+
         let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
@@ -295,6 +311,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
+
         let common = CommonFields::new(
             partition.error_code,
             partition.current_leader.leader_id,
@@ -323,6 +340,7 @@ impl Raft {
         let Some(part) = part.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
+
         let common = CommonFields::new(
             part.error_code,
             part.current_leader.leader_id,

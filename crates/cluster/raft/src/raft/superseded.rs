@@ -1,5 +1,8 @@
 //! Keeps the voters of a lost quorum from leading again after `milena recover-quorum`.
 //!
+//! If a majority of the voters is lost, that command starts a new quorum from one remaining log. The former voters may
+//! return later, and could elect a second leader among themselves. Their logs are *superseded*.
+//!
 //! A recovery advances the epoch further than elections do. Every message has the sender's epoch, and a replica
 //! persists the highest one that it has seen. So a former voter learns of the recovery from any replica that knows of
 //! it, and still knows after a restart. Its log then ends far before its epoch, and such a log is never elected. The
@@ -41,14 +44,18 @@ impl Raft {
         }
     }
 
-    /// Fails if this broker kept running during a recovery from a log that lacks records that it has applied. It would
-    /// set logs aside and change leaders while clients write. Its own log stays, and may be the best one to recover.
+    /// Fails if the recovered log, whose snapshot is `id`, may lack records that this running broker has already
+    /// applied. With the older metadata, the broker would set logs aside and change leaders while clients write. It
+    /// stops instead and keeps its own metadata log, which may be the best one to recover from.
     pub(super) fn check_recovery_is_current(&mut self, id: SnapshotId) -> Result<(), Fault> {
         let applied = self.high_watermark.filter(|_| self.config.is_broker);
         let Some(applied) = applied.filter(|_| spans_recovery(self.log.last_epoch(), id.epoch))
         else {
             return Ok(());
         };
+
+        // Without the recovery's step, this is how far the recovered log was ahead of the applied offset. If it was
+        // behind, the remainder wraps around to the upper half of the range.
         let ahead = (id.offset - applied).rem_euclid(RECOVERY_OFFSET_STEP);
         // A snapshot that the leader has taken since does not show where the recovered log ended.
         if ahead < RECOVERY_OFFSET_STEP / 2 && id.epoch < self.epoch {

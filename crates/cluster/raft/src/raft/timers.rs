@@ -1,4 +1,11 @@
-//! The timeouts of each role, and the requests that are due.
+//! Does the work that is due in each role, and computes when the next work will be due.
+//!
+//! The replica has no timers of its own. Each role stores its deadlines, and [`Raft::poll`] compares them with the
+//! current time after every event. It changes the role if a timeout has expired, and sends any request that the role
+//! needs and that is not in flight. Retries therefore need no code of their own.
+//!
+//! [`Raft::deadline`] returns the time at which the owner must send a tick if nothing else happens. It has to cover
+//! every time that `poll` checks, or an idle replica would miss that timeout.
 
 use std::time::Duration;
 
@@ -18,6 +25,7 @@ impl Raft {
         if self.stopped {
             return Instant::NEVER;
         }
+
         let role = match &self.role {
             Role::Resigned(role) if self.stopping => {
                 self.next_retry(role.unacknowledged.iter().copied())
@@ -68,6 +76,7 @@ impl Raft {
                 role.election_at.min(self.next_retry(unacknowledged))
             }
         };
+
         let parked = self.parked.iter().map(|fetch| fetch.until).min();
         let linger = self.linger_until.filter(|_| !self.flush_requested);
         let never = Instant::NEVER;
@@ -90,16 +99,20 @@ impl Raft {
         if self.has_lost_votes {
             self.persist(out);
         }
+
+        // One role can lead straight to the next. A single voter becomes prospective, candidate and leader in one call.
         for _ in 0..TRANSITIONS_MAX {
             if self.stopped || !self.poll_once(now, out)? {
                 break;
             }
         }
+
         if self.linger_until.is_some_and(|until| until <= now.mono) {
             self.request_flush(out);
         }
         self.expire_parked(now, out)?;
         self.peers.expire_backoffs(now.mono);
+
         self.announce(out);
         self.announce_active(out);
         self.maybe_stop(out);
@@ -127,16 +140,21 @@ impl Raft {
             self.become_prospective(None, now, out)?;
             return Ok(true);
         }
+
         if !self.is_voter() || self.abstains() {
             self.fetch_from_bootstrap(now, out);
         }
         Ok(false)
     }
 
+    /// Keeps a fetch in flight. If the leader is lost, a voter starts an election. An observer cannot do that, so it
+    /// asks the bootstrap servers for the new leader.
     fn poll_follower(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<bool, Fault> {
         let Role::Follower(role) = &self.role else {
             return Ok(false);
         };
+
+        // `NEVER` means that the timeout expired earlier; see `stop_fetching_from_leader`.
         let timed_out = role.fetch_at <= now.mono || role.fetch_at == Instant::NEVER;
         let leader = role.leader.clone();
         if self.may_become_candidate() {
@@ -174,11 +192,13 @@ impl Raft {
         }
     }
 
+    /// Resigns if this leader was removed, is stopping or has lost its majority. Otherwise repeats its announcement.
     fn poll_leader(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<bool, Fault> {
         self.expire_change(now, out);
         self.expire_updates(now, out);
         let removed = self.is_removed() && !planted(Plant::Kafka17608);
         self.was_voter |= removed;
+
         let Role::Leader(role) = &mut self.role else {
             return Ok(false);
         };
@@ -195,6 +215,7 @@ impl Raft {
             self.resign(epoch, now, out)?;
             return Ok(true);
         }
+
         if role.has_other_voters() && role.begin_quorum_at <= now.mono {
             role.begin_quorum_sent(now.mono);
             self.send_begin_quorum(now, out);
@@ -214,6 +235,7 @@ impl Raft {
             self.become_candidate(now, out)?;
             return Ok(true);
         }
+
         if role.election_at <= now.mono {
             // No replica leads this epoch any more, and this one must not lead it again.
             self.epoch = self.epoch.next();
@@ -251,7 +273,7 @@ impl Raft {
         });
     }
 
-    /// A random time between one and two election timeouts from now.
+    /// A time between one and two election timeouts from now. It is random, so that voters rarely start together.
     pub(super) fn election_time(&mut self, now: Instant) -> Instant {
         let timeout = self.scaled(self.config.election_timeout);
         now + timeout + self.random_below(timeout)

@@ -39,6 +39,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             leader.on_contact(voter.key, now.mono);
         }
+
         let known = self.voter_peer(peer.id);
         if known.as_ref() != Some(&peer) {
             if self.control.kraft_version() > 0 {
@@ -55,6 +56,7 @@ impl Raft {
                 endpoint.port = known.port;
             }
         }
+
         let code = self.store_voter(voter, now, out)?;
         self.respond_to_update(Some(token), code, out);
         Ok(())
@@ -69,17 +71,20 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(request.current_leader_epoch)) {
             return Err(error);
         }
+
         let voter = updated_voter(request);
         let (min, max) = voter.kraft_versions;
         let supports = 0 <= min && (min..=max).contains(&self.control.kraft_version());
         if request.voter_id < 0 || voter.key.directory.is_none() || !supports {
             return Err(ErrorCode::InvalidRequest);
         }
+
         let peer = self.peer_of(&voter).ok_or(ErrorCode::InvalidRequest)?;
         self.voters_updated(&voter)?;
         Ok((voter, peer))
     }
 
+    /// The voter set with this voter's new entry, or the reason why it cannot be stored now.
     fn voters_updated(&self, voter: &Voter) -> Result<VoterSet, ErrorCode> {
         if self.control.kraft_version() == 0 {
             // In `kraft.version` 0 there is no record with the voters.
@@ -95,7 +100,8 @@ impl Raft {
             .ok_or(ErrorCode::VoterNotFound)
     }
 
-    /// Returns the error code for the response. The voter set may have changed since the request arrived.
+    /// Stores a voter's new entry, and returns the error code for the response. It validates the entry again, because
+    /// the voter set may have changed during the check of the endpoint.
     fn store_voter(
         &mut self,
         voter: Voter,
@@ -115,6 +121,7 @@ impl Raft {
         Ok(ErrorCode::None)
     }
 
+    /// Sends ApiVersions to a voter's new endpoint. This replaces an earlier check of the same voter.
     fn check_endpoint(
         &mut self,
         token: u64,
@@ -137,6 +144,7 @@ impl Raft {
             ErrorCode::RequestTimedOut,
             out,
         );
+
         // A request to the previous endpoint may never get a response.
         self.peers.cancel(peer.id);
         self.send(peer, |_| api_versions_request(), now, out);
@@ -156,6 +164,7 @@ impl Raft {
         let Some(check) = leader.endpoint_checks.remove(&from) else {
             return Ok(());
         };
+
         let code = if has_responded {
             self.store_voter(check.voter, now, out)?
         } else {
@@ -199,7 +208,7 @@ impl Raft {
         }
     }
 
-    /// `token` is `None` if the response was already sent.
+    /// Responds to UpdateRaftVoter, unless `token` is `None` because the response was already sent.
     fn respond_to_update(&self, token: Option<u64>, code: ErrorCode, out: &mut Vec<Effect>) {
         let Some(token) = token else {
             return;
@@ -214,6 +223,7 @@ impl Raft {
             leader.host = peer.host.into();
             leader.port = peer.port.into();
         }
+
         let response = RaftResponse::UpdateRaftVoter(UpdateRaftVoterResponse {
             error_code: code.code(),
             current_leader: leader,

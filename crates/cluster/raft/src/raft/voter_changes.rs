@@ -60,6 +60,7 @@ impl Raft {
                 return out.push(Effect::Respond { token, response });
             }
         };
+
         if !self.peers.is_ready(peer.id, now.mono) {
             let reason = format!(
                 "New voter {} is not ready to receive requests",
@@ -71,6 +72,7 @@ impl Raft {
             ));
             return out.push(Effect::Respond { token, response });
         }
+
         self.send(peer, |_| api_versions_request(), now, out);
         let deadline = now.mono + self.config.request_timeout;
         if let Role::Leader(leader) = &mut self.role {
@@ -91,6 +93,7 @@ impl Raft {
             let reason = "Add voter request didn't include a valid voter";
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         }
+
         let listeners = request.listeners.iter();
         let endpoints = listeners.map(|l| endpoint(l.name.as_str(), l.host.as_str(), l.port));
         let voter = Voter {
@@ -106,6 +109,7 @@ impl Raft {
             );
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         };
+
         let voters = self.changeable_voters("adding")?;
         if voters.get(key.id).is_some() {
             let reason = format!(
@@ -174,6 +178,7 @@ impl Raft {
             let reason = "Request timed out waiting for leader to establish HWM and fence previous voter changes";
             return Err(timed_out(reason.to_owned()));
         };
+
         let version = self.control.kraft_version();
         if version == 0 {
             let reason = format!(
@@ -181,6 +186,7 @@ impl Raft {
             );
             return Err(voter_error(ErrorCode::UnsupportedVersion, reason));
         }
+
         match self.control.voters_offset() {
             Some(offset) if offset < high_watermark => Ok(self.control.voters()),
             offset => {
@@ -213,6 +219,7 @@ impl Raft {
             self.on_endpoint_checked(from, response.error_code == 0, now, out)?;
             return Ok(true);
         };
+
         match self.voters_with(&change, response, now) {
             Ok(voters) => {
                 change.written = Some(self.write_voters(&voters, now, out)?);
@@ -249,6 +256,7 @@ impl Raft {
             );
             return Err(voter_error(ErrorCode::RequestTimedOut, reason));
         }
+
         let mut features = response.supported_features.iter();
         let feature = features.find(|feature| &*feature.name == KRAFT_VERSION);
         let (min, max) = feature.map_or((0, 0), |f| (f.min_version, f.max_version));
@@ -259,18 +267,20 @@ impl Raft {
             );
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         }
+
         if !leader.is_caught_up(voter.key, now.mono) {
             let reason =
                 format!("Aborted add voter operation for {key} since it is lagging behind");
             return Err(voter_error(ErrorCode::RequestTimedOut, reason));
         }
+
         let mut voter = voter.clone();
         voter.kraft_versions = (min, max);
         let added = self.control.voters().with_added(voter);
         added.ok_or((ErrorCode::DuplicateVoter, None))
     }
 
-    /// The prospective voter did not respond.
+    /// Fails the addition of a voter that did not respond to ApiVersions.
     pub(super) fn on_new_voter_unreachable(&mut self, from: BrokerId, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -300,6 +310,7 @@ impl Raft {
                 return Ok(());
             }
         };
+
         let written = self.write_voters(&voters, now, out)?;
         let deadline = now.mono + self.config.request_timeout;
         if let Role::Leader(leader) = &mut self.role {
@@ -338,6 +349,7 @@ impl Raft {
         let Role::Leader(leader) = &self.role else {
             return Err("This controller does not lead the quorum.".to_owned());
         };
+
         let local_voter = self.config.voter();
         let mut voters = Vec::new();
         for id in self.control.voters().ids() {
@@ -369,6 +381,7 @@ impl Raft {
         if self.control.kraft_version() > 0 {
             return Ok(false);
         }
+
         let records = [
             ControlRecord::KRaftVersion(1),
             ControlRecord::Voters(voters.to_record()),
