@@ -1,4 +1,9 @@
-//! Connects the controller to the probes and the log end queries.
+//! Obtains facts about brokers for the active controller, which cannot contact them itself.
+//!
+//! A *probe* is a connection attempt that shows whether a broker's process has exited, so that its partitions get new
+//! leaders before its session expires (`probes.rs`). A *log end query* shows how many records a replica has, so that
+//! the most complete one is elected if none is known to be in sync (`log_ends.rs`). Those modules send the requests,
+//! and this one passes their results to the controller.
 
 use milena_base::Now;
 use milena_raft::Fault;

@@ -1,4 +1,7 @@
 //! Logs the active controller's changes once they are committed.
+//!
+//! A line has to be built before the records are replayed, while the controller still knows the old state, such as the
+//! name of a deleted topic. It is held back until the commit, because a new leader may discard the records.
 
 use milena_base::Offset;
 use milena_controller::{Decision, LogLine};

@@ -1,4 +1,9 @@
 //! Delivers committed records, and the responses that waited for them.
+//!
+//! A record is *committed* once a majority of the voters has it. Until then a new leader may discard it, so this node
+//! must neither act on it nor confirm it to a client. When raft's high watermark rises, the batches below it are read
+//! back from the log, on the leader as on any other node. They go to the *publisher*, the mailbox that applies metadata
+//! to this node's partitions and makes it visible to requests.
 
 use bytes::Bytes;
 use milena_base::{Now, Offset};

@@ -1,4 +1,10 @@
 //! Performs the effects of the raft replica.
+//!
+//! `raft` sends no message itself. It returns a list of *effects*, such as "store this vote" and "send this response".
+//! They are performed strictly in order, so that a vote is on disk before another node learns of it.
+//!
+//! Only the flush of the log is postponed, so that several events share one fsync. That is safe, because raft does not
+//! count records as durable until [`Quorum::flush_if_needed`] has run.
 
 use milena_base::{Now, Offset};
 use milena_node_dirs::metadata_log::{write_quorum_state, write_quorum_state_copy};

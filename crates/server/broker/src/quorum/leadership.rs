@@ -1,4 +1,11 @@
-//! Activates and deactivates this node's controller.
+//! Activates and deactivates this node's controller when the quorum's leader changes.
+//!
+//! Only the controller on the leader may change metadata, and winning the election is not enough: it must start from
+//! all records of earlier leaders, so it is activated once raft reports that those are committed. A standby controller
+//! keeps no metadata. It receives the *published image*, which is the metadata that this node's requests see, plus the
+//! committed records that are not published yet.
+//!
+//! Each change is also announced to the mailbox that sends this node's own requests to the active controller.
 
 use milena_base::{BrokerId, Epoch, Now, Offset};
 use milena_metadata::{Image, Loader};

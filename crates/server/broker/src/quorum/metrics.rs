@@ -1,4 +1,7 @@
 //! Updates the quorum metrics: the state of this replica, and commit and election latencies.
+//!
+//! Other threads cannot read the raft replica, which belongs to this mailbox. Its state is therefore copied to shared
+//! counters after each event.
 
 use std::collections::VecDeque;
 

@@ -1,15 +1,17 @@
-//! The quorum mailbox, which owns the raft replica and, on the leader, the active controller.
+//! The quorum mailbox, which owns the raft replica and, on the leader, the active controller. A *mailbox* is a state
+//! machine with a queue of events.
 //!
 //! `raft` and `controller` only decide. This mailbox connects them to each other, to the disk and to the network. It
 //! handles one event at a time, so the order of the decisions is the order of the metadata log:
-//! 1. `on_call` passes a request to the controller. `appending.rs` appends and replays the resulting records, and
+//! 1. `requests.rs` passes a request to the controller. `appending.rs` appends and replays the resulting records, and
 //!    *parks* the response until they are committed.
-//! 2. `execute_effects` performs raft's effects in order. A flush is only noted, and runs after the queued events, so
-//!    that they share one fsync.
-//! 3. When the high watermark rises, `deliver_committed` sends the new batches to the *publisher*, the mailbox that
-//!    applies metadata to this node's partitions and makes it visible to requests. The parked responses follow them.
+//! 2. `effects.rs` performs raft's effects in order. A flush is only noted, and runs after the queued events, so that
+//!    they share one fsync.
+//! 3. When the high watermark rises, `committed.rs` sends the new batches to the *publisher*, the mailbox that applies
+//!    metadata to this node's partitions and makes it visible to requests. The parked responses follow them.
 //!
 //! Nodes that do not lead run this mailbox too, and perform steps 2 and 3 for the records that they fetch.
+//! `leadership.rs` switches between the two cases, and `timers.rs` does the work that no request triggers.
 
 mod appending;
 mod broker_checks;

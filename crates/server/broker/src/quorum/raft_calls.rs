@@ -1,4 +1,10 @@
 //! The quorum's requests to its peers, over the channel of [`crate::events::peers`].
+//!
+//! Raft names a peer and a correlation id for each request. This module remembers the API under that id, so that it can
+//! decode the response and return it to raft as an event.
+//!
+//! In *ZooKeeper mode*, in which a node runs with the configuration of a ZooKeeper-based broker, nodes also register
+//! their addresses in ZooKeeper. Those may be newer than the addresses that raft knows, so they are tried first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

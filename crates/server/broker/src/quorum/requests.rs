@@ -1,4 +1,9 @@
-//! Passes requests to the controller or to raft.
+//! Authorizes requests, and passes them to the controller or to raft.
+//!
+//! A *call* is a request together with the recipient of its response. Requests for metadata changes, such as
+//! CreateTopics, need the active controller, so a standby forwards or rejects them. The quorum's own requests, such as
+//! Vote and Fetch, go to the raft replica in any role. Raft may respond many events later and knows no connections, so
+//! the recipient is kept here under a number, the *token*.
 
 use milena_base::{BrokerId, ErrorCode, Now};
 use milena_controller::{ControllerRequest, Voters};

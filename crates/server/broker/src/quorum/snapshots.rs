@@ -1,4 +1,12 @@
 //! Loads and begins snapshots of the metadata.
+//!
+//! A snapshot holds the metadata at one offset, and replaces the log below it. It is loaded at startup, and after raft
+//! has downloaded one from the leader.
+//!
+//! Writing a large snapshot here would delay votes and heartbeats, so the work passes through three mailboxes. When a
+//! snapshot is due, the publisher sends its *image*, the committed metadata in memory. [`Quorum::begin_snapshot`] adds
+//! raft's header, and the housekeeping mailbox writes the file and reports `SnapshotWritten`. Only one snapshot is in
+//! progress at a time.
 
 use milena_base::Now;
 use milena_metadata::{Image, Provenance};

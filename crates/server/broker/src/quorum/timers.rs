@@ -1,4 +1,8 @@
 //! Runs the work that is due at a deadline.
+//!
+//! `raft` and `controller` read no clock. They return their next deadlines, and the mailbox receives a *tick* at the
+//! earliest one. Raft runs first, because it may end this node's leadership, after which the controller must not
+//! append. The flush runs last, so that one fsync covers all records of the tick.
 
 use milena_base::Now;
 use milena_controller::QuorumFacts;
