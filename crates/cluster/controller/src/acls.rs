@@ -1,4 +1,12 @@
-//! CreateAcls and DeleteAcls (Kafka's `AclApis` and `AclControlManager`).
+//! CreateAcls and DeleteAcls (Kafka's `AclApis` and `AclControlManager`). This module only stores ACLs. Each node
+//! enforces them from its own copy of the metadata.
+//!
+//! An ACL is stored under a random id, but clients know only its fields. Creating one that exists therefore succeeds
+//! without a record, and a deletion names *filters*, which are compared with the stored ACLs.
+//!
+//! The controller handles one request at a time, so thousands of filters against thousands of ACLs would delay the
+//! brokers' heartbeats. [`AclSearch`] indexes the ACLs for such a request, and rejects it if the work is still too
+//! much.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +70,7 @@ impl Controller {
         request: &CreateAclsRequest,
     ) -> Result<Decision, ApiError> {
         self.require_authorizer()?;
+
         let version = self.state.image.metadata_version();
         let mut new = BTreeSet::new();
         let mut records = RecordList::default();
@@ -81,6 +90,7 @@ impl Controller {
                 error_message,
             });
         }
+
         let response = CreateAclsResponse {
             results,
             ..CreateAclsResponse::default()
@@ -103,6 +113,7 @@ impl Controller {
 
     pub(crate) fn delete_acls(&self, request: &DeleteAclsRequest) -> Result<Decision, ApiError> {
         self.require_authorizer()?;
+
         let acls = self.state.image.security.acls.values();
         let mut search = AclSearch::new(acls.map(|acl| &**acl).collect(), request.filters.len());
         let mut results = Vec::with_capacity(request.filters.len());
@@ -118,10 +129,12 @@ impl Controller {
                 matching_acls: matching,
             });
         }
+
         let mut records = RecordList::default();
         for id in search.found {
             records.push(RemoveAccessControlEntryRecord { id }, 0);
         }
+
         let response = DeleteAclsResponse {
             filter_results: results,
             ..DeleteAclsResponse::default()
@@ -192,6 +205,7 @@ impl<'a> AclSearch<'a> {
         self.comparisons += candidates.len();
         self.matches += matching.len();
         self.found.extend(matching.iter().map(|acl| acl.id));
+
         if self.found.len() > RECORDS_PER_BATCH_MAX {
             return Err(invalid(format!(
                 "Cannot remove more than {RECORDS_PER_BATCH_MAX} acls in a single delete operation."
@@ -220,6 +234,7 @@ fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
     }
 }
 
+/// Validates a new ACL. Values such as ANY and MATCH are allowed only in filters.
 fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), ApiError> {
     let unknown = "UNKNOWN";
     let invalid_field = |field: &str, name: Option<&'static str>| {
@@ -240,6 +255,7 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), ApiError> {
         }
         Some(_) => {}
     }
+
     match PatternType::from_code(acl.resource_pattern_type) {
         Some(PatternType::Literal | PatternType::Prefixed) => {}
         other => return invalid_field("patternType", other.map(PatternType::name)),
@@ -255,6 +271,7 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), ApiError> {
         Some(Permission::Allow | Permission::Deny) => {}
         other => return invalid_field("permissionType", other.map(Permission::name)),
     }
+
     if !acl.principal.contains(':') {
         return Err(invalid(format!(
             "Could not parse principal from `{}` (no colon is present separating the principal type from the principal name)",
@@ -271,6 +288,7 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), ApiError> {
     if host == WILDCARD || !host.contains('/') {
         return Ok(());
     }
+
     if !version.supports_cidr_acls() {
         let since = MetadataVersion::V4_4_IV1.name();
         let text =

@@ -1,5 +1,11 @@
-//! The first records of a new active controller. An empty log gets the bootstrap records. A metadata transaction that
-//! the last controller left open is aborted (Kafka's `ActivationRecordsGenerator`).
+//! The first records of a newly elected controller (Kafka's `ActivationRecordsGenerator`). Usually there are none.
+//!
+//! In a new cluster, the log has no metadata yet. The controller then appends the *bootstrap records*, which formatting
+//! the storage has prepared, such as the feature levels and the first users.
+//!
+//! These may not fit into one batch, so they form a *metadata transaction* if the `metadata.version` supports that:
+//! records between a begin and an end record, which nodes apply together or not at all (KIP-868). If a controller fails
+//! within a transaction, its successor aborts it.
 
 use milena_base::reached;
 use milena_metadata::{ConfigResource, ELR_VERSION, METADATA_VERSION, MetadataVersion};
@@ -22,9 +28,12 @@ impl Controller {
             };
             records.push(record, 0);
         }
+
+        // The bootstrap records set `metadata.version`, so a log that has it is already initialized.
         if self.state.image.features.metadata_version().is_some() {
             return Decision::records(records).atomic();
         }
+
         let version = self.bootstrap_level(METADATA_VERSION);
         let transactional = MetadataVersion::from_level(version)
             .is_some_and(MetadataVersion::supports_metadata_transactions);
@@ -35,6 +44,8 @@ impl Controller {
             records.push(record, 0);
         }
         records.0.extend(self.bootstrap.iter().cloned());
+
+        // Eligible leader replicas (ELR) need one `min.insync.replicas` on which the controller and all brokers agree.
         if self.bootstrap_level(ELR_VERSION) > 0 {
             let record = ConfigRecord {
                 resource_type: ConfigResource::BROKER,
@@ -44,6 +55,7 @@ impl Controller {
             };
             records.push(record, 0);
         }
+
         if transactional {
             records.push(EndTransactionRecord::default(), 0);
             return Decision::records(records);

@@ -1,4 +1,12 @@
-//! AlterPartition: a leader changes the ISR of its partitions. v3: the ISR has broker epochs (KIP-903).
+//! AlterPartition, with which a partition's leader changes its in-sync replicas (ISR).
+//!
+//! Only the leader sees which followers keep up, but the controller elects the next leader from the ISR. So the leader
+//! proposes each change, and the controller stores it.
+//!
+//! A proposal may be outdated when it arrives, which three counters reveal. The *leader epoch* rises with each new
+//! leader, and the *partition epoch* with any change of the partition. From version 3 on, each member also has its
+//! *broker epoch*, which changes when the broker restarts, possibly without the records that the leader saw it fetch
+//! (KIP-903).
 
 use milena_base::{ApiError, BrokerId, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
@@ -21,6 +29,7 @@ impl Controller {
         }
         let broker = BrokerId(request.broker_id);
         self.check_broker_epoch(broker, request.broker_epoch)?;
+
         let mut records = RecordList::default();
         let mut topics = Vec::new();
         for topic in &request.topics {
@@ -40,6 +49,7 @@ impl Controller {
                 partitions,
             });
         }
+
         let response = AlterPartitionResponse {
             topics,
             ..AlterPartitionResponse::default()
@@ -60,12 +70,14 @@ impl Controller {
         let key = TopicIdPartition::new(topic_id, requested.partition_index);
         let partition = self.state.partition(key);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+
         let recovery = self.check_alter(broker, partition, requested, isr)?;
         let ids: Vec<BrokerId> = isr.iter().map(|state| BrokerId(state.broker_id)).collect();
         if self.adds_demoted(key, partition, &ids) {
             reached("a demoted broker is kept out of the ISR");
             return Err(ErrorCode::IneligibleReplica);
         }
+
         let unclean_enabled = self.unclean_enabled(&topic.name);
         let change = self.change(key, partition, |change| {
             if unclean_enabled {
@@ -77,9 +89,13 @@ impl Controller {
         let Some((record, version)) = change else {
             return Ok(partition_response(requested.partition_index, partition));
         };
+
         let after = partition
             .merge(&record)
             .expect("a change that was decided for this partition fits it");
+
+        // The new ISR can cause an election, for example by completing a reassignment that removes the leader. The
+        // change is stored, and the error notifies the sender that it no longer leads.
         let new_leader = record.leader != broker.0 && record.leader != NO_LEADER_CHANGE;
         records.push(record, version);
         if new_leader {
@@ -88,8 +104,9 @@ impl Controller {
         Ok(partition_response(requested.partition_index, &after))
     }
 
-    /// Validates the change. If the leader has later epochs than this controller, it should retry on another
-    /// controller.
+    /// Validates a proposal, and returns the leader recovery state that it requests. If the leader knows later epochs
+    /// than this controller, the controller has been replaced, and NOT_CONTROLLER makes the leader look for the new
+    /// one.
     fn check_alter(
         &self,
         broker: BrokerId,
@@ -112,10 +129,14 @@ impl Controller {
         if requested.partition_epoch < partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
+
         let ids: Vec<BrokerId> = isr.iter().map(|state| BrokerId(state.broker_id)).collect();
         if !is_isr_of(&partition.replicas, &ids) || !ids.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }
+
+        // A leader is recovering only after an unclean election, and is the only member of the ISR until it has
+        // recovered (KIP-704).
         let recovery = LeaderRecoveryState::from_value(requested.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
         if recovery == LeaderRecoveryState::Recovering {
@@ -124,6 +145,7 @@ impl Controller {
                 return Err(ErrorCode::InvalidRequest);
             }
         }
+
         if isr.iter().any(|state| !self.is_eligible(state)) {
             reached("a replica that is fenced or was restarted is kept out of the ISR");
             return Err(ErrorCode::IneligibleReplica);

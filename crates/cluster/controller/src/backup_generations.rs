@@ -1,5 +1,11 @@
-//! Lets only the first of several brokers begin the next generation of backups. A slow controller receives a request from
-//! each, and a replaced generation would look like the history of another cluster.
+//! Lets only the first of several brokers begin the next generation of backups.
+//!
+//! A *generation* identifies one history of a cluster, and has its own backups in the object store. A restore, for
+//! example, begins a new one, which names the previous one as its *parent*. Brokers store it in a cluster-wide config.
+//!
+//! If the controller is slow, several brokers may each request a new generation. If the last request won, the backups
+//! of the replaced generation would look like those of another cluster. So a change is accepted only if its parent is
+//! the current generation.
 
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::{ConfigChanges, ConfigValues};
@@ -15,7 +21,9 @@ pub(crate) fn check(current: &ConfigValues, changes: &ConfigChanges) -> Result<(
     let Some(([id, origin, parent, _], [current_id, ..])) = new.zip(current) else {
         return Ok(());
     };
-    // The request of a broker that has found a second writer also disables deletions, so it must not fail.
+
+    // A second writer is another cluster that uses the same store. The request of a broker that has found one also
+    // disables deletions, so it must not fail.
     if id == current_id || parent == current_id || origin == Origin::SecondWriter.name() {
         return Ok(());
     }

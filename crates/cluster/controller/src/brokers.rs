@@ -1,4 +1,14 @@
-//! Brokers: registration, heartbeats, fencing, controlled shutdown and unregistration.
+//! The life cycle of a broker, and its consequences for the broker's partitions.
+//!
+//! 1. A new process *registers*, with a random *incarnation id*. It receives a *broker epoch*, which its later requests
+//!    must contain, so that delayed requests of an earlier process are rejected.
+//! 2. It begins *fenced*: it can neither lead nor join an ISR (the in-sync replicas of a partition). It is unfenced
+//!    when a heartbeat shows that it is ready and has read the metadata log up to its own registration.
+//! 3. Heartbeats extend its *session*. If that expires, the broker is fenced, and other replicas take over.
+//! 4. Before it stops, it requests a *controlled shutdown*, which moves its leaderships while it still serves clients.
+//!
+//! A stopped broker stays registered until an operator unregisters it. `heartbeats.rs` chooses the next state, and this
+//! module creates the records for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,27 +45,32 @@ impl Controller {
         let same = existing
             .clone()
             .filter(|b| b.incarnation == request.incarnation_id);
+
         let mut records = RecordList::default();
         let mut record = self.registration_record(request, kraft_version)?;
         if let Some(same) = &same {
+            // The same process has repeated its request, so it keeps its epoch and its state.
             record.fenced = same.fenced;
             record.in_controlled_shutdown = same.in_controlled_shutdown;
             record.broker_epoch = same.epoch;
         } else {
+            // A broker stores its epoch on a clean shutdown, and sends −1 if it has none. −2 matches neither.
             let stored = existing.as_ref().map_or(-2, |broker| broker.epoch);
-            let epoch_matches = ctx.version >= 3 && stored == request.previous_broker_epoch;
+            let has_stored_epoch = ctx.version >= 3 && stored == request.previous_broker_epoch;
             // A migrated broker has no previous epoch in this cluster, and sends 0 after a clean shutdown.
-            let epoch_matches = epoch_matches
-                || existing.is_none()
-                    && request.previous_broker_epoch == 0
-                    && self.state.image.configs.is_migration_unfinished();
+            let is_migrated = existing.is_none()
+                && request.previous_broker_epoch == 0
+                && self.state.image.configs.is_migration_unfinished();
+            let epoch_matches = has_stored_epoch || is_migrated;
             let clean = epoch_matches || planted(Plant::Kip966);
+
             self.log_comparison
                 .on_registration(request, &self.state.image, epoch_matches);
             self.log_comparison.on_request(id, false, now);
             self.clean_up_after(id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;
         }
+
         let response = BrokerRegistrationResponse {
             broker_epoch: record.broker_epoch,
             ..BrokerRegistrationResponse::default()
@@ -78,6 +93,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
+
         if let Some(existing) = self.state.broker(BrokerId(request.broker_id)) {
             let alive = !replaces_exited_process(existing, request, ctx)
                 && self
@@ -90,6 +106,7 @@ impl Controller {
                 return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
             }
         }
+
         if request.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
@@ -102,6 +119,7 @@ impl Controller {
         if !version.supports_directory_assignment() {
             return Ok(());
         }
+
         let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         if request.log_dirs.is_empty() {
             return invalid("No directories specified in request");
@@ -113,6 +131,7 @@ impl Controller {
         if distinct.len() != request.log_dirs.len() {
             return invalid("Duplicate directory ID in request");
         }
+
         for directory in &request.log_dirs {
             let owner = self.state.index.directory_owner(*directory);
             if let Some(owner) = owner.filter(|owner| owner.0 != request.broker_id) {
@@ -147,6 +166,7 @@ impl Controller {
         } else {
             Vec::new()
         };
+
         Ok(RegisterBrokerRecord {
             broker_id: request.broker_id,
             is_migrating_zk_broker: false,
@@ -178,6 +198,7 @@ impl Controller {
         );
         finalized.insert(METADATA_VERSION, features.level(METADATA_VERSION));
         finalized.insert(KRAFT_VERSION, kraft_version);
+
         let mut named_metadata_version = false;
         for feature in &request.features {
             let level = finalized.remove(feature.name.as_str()).unwrap_or(0);
@@ -192,6 +213,7 @@ impl Controller {
             let text = "Request features do not contain 'metadata.version'";
             return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         }
+
         let unnamed = finalized.into_iter().filter(|(_, level)| *level != 0);
         for (name, level) in unnamed {
             check_feature(name, level, VersionRange::default())?;
@@ -199,8 +221,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Removes a broker from its partitions when its next process registers. A process that did not stop cleanly
-    /// may have lost records that it had not flushed.
+    /// Removes a broker from the ISRs when its next process registers. After an unclean shutdown it may have lost
+    /// records that it had not flushed, so it also stops being an eligible leader replica (ELR).
     fn clean_up_after(&self, broker: BrokerId, clean: bool, records: &mut RecordList) {
         let index = &self.state.index;
         if !clean {
@@ -237,6 +259,7 @@ impl Controller {
         let epoch = request.broker_epoch;
         self.heartbeats.contact(broker, epoch, now);
         self.check_broker_epoch(broker, epoch)?;
+
         let registered_at = self
             .state
             .registered_at
@@ -255,6 +278,7 @@ impl Controller {
             .heartbeats
             .next_state(broker, heartbeat)
             .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
+
         let awaited_peers =
             self.reports
                 .update_awaited_peers(request, registered_at, &self.state.image);
@@ -262,6 +286,7 @@ impl Controller {
         if current != next {
             self.move_broker(broker, epoch, next, &mut records);
         }
+
         self.heartbeats
             .touch(broker, next.is_fenced(), request.current_metadata_offset);
         self.log_comparison
@@ -269,6 +294,7 @@ impl Controller {
         if next == BrokerState::ShutdownNow {
             self.heartbeats.end_session(broker, epoch);
         }
+
         self.directories_offline(broker, epoch, &request.offline_log_dirs, &mut records);
         if let Some(cordoned) = &request.cordoned_log_dirs {
             self.directories_cordoned(broker, epoch, cordoned, &mut records);
@@ -276,6 +302,7 @@ impl Controller {
         if next == BrokerState::ControlledShutdown {
             self.stopping_broker = Some(broker);
         }
+
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
             is_fenced: next.is_fenced(),
@@ -287,6 +314,8 @@ impl Controller {
         Ok(Decision::records(records).with_response(response))
     }
 
+    /// Adds the records for a broker's transition to `next`. A broker is unfenced before it gains leaderships, and
+    /// loses them before it is fenced.
     fn move_broker(
         &self,
         broker: BrokerId,
@@ -354,6 +383,7 @@ impl Controller {
             let text = format!("Broker ID {id} is not currently registered");
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         };
+
         let mut records = RecordList::default();
         self.update_leaders(removed(id), self.state.index.in_isr(id), &mut records);
         self.update_leaders(removed(id), self.state.index.in_elr(id), &mut records);

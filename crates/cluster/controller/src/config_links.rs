@@ -1,5 +1,11 @@
-//! Milena's keys of a topic or group are stored among the cluster-wide configs, so one change of a client can be two
-//! resources of an IncrementalAlterConfigs request. If one of them is rejected, the other must not be applied.
+//! Keeps the two halves of one config change together.
+//!
+//! Apache Kafka's controllers reject unknown keys of topics and groups, so Milena stores its own among the cluster-wide
+//! broker configs, as `KEY:TOPIC-ID` or `KEY:GROUP`. If a client sets both kinds of key on one topic, the controller
+//! receives two resources in an IncrementalAlterConfigs request: the topic and the cluster.
+//!
+//! Resources normally succeed or fail independently, but the client sees only one result. Such a key is therefore
+//! *linked* to its *owner*, the topic or group. If either side is rejected, the other one is withdrawn.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +15,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::Str;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
-/// The stored keys in a request whose topic or group is also in that request, each with this owner.
+/// Maps each linked key of a request, by its stored name, to its owner.
 #[derive(Debug, Default)]
 pub struct ConfigLinks(BTreeMap<Str, ConfigResource>);
 
@@ -28,8 +34,10 @@ impl ConfigLinks {
         self.0.is_empty()
     }
 
-    /// Removes from `accepted` what is linked to a resource that is no longer in it. Returns the topics and groups that
-    /// fail with the error of the cluster-wide resource.
+    /// Removes the other half of each rejected change from `accepted`.
+    ///
+    /// If the cluster-wide resource was accepted, it loses the keys of rejected owners. Otherwise all owners are
+    /// removed and returned, so that the caller can give them that resource's error.
     pub fn withdraw(&self, accepted: &mut Vec<AlterConfigsResource>) -> Vec<AlterConfigsResource> {
         let remaining = BTreeSet::from_iter(accepted.iter().map(identity));
         if let Some(cluster) = accepted.iter_mut().find(|it| is_cluster(it)) {
@@ -39,6 +47,7 @@ impl ConfigLinks {
             });
             return Vec::new();
         }
+
         let owners = BTreeSet::from_iter(self.0.values());
         accepted
             .extract_if(.., |it| owners.contains(&identity(it)))

@@ -1,5 +1,11 @@
-//! IncrementalAlterConfigs, AlterConfigs, and the configuration of a new topic. The crate `config` decides which values
-//! are valid. The checks here need the metadata.
+//! IncrementalAlterConfigs, AlterConfigs, and the configuration of a new topic.
+//!
+//! A *resource* is anything that has configs, such as a topic, a group or a broker. The broker resource with an empty
+//! name holds the cluster-wide values. IncrementalAlterConfigs changes single keys of a resource, and the older
+//! AlterConfigs replaces all of them. Both are reduced to a list of keys to set or delete, so they share their checks
+//! and records ([`Controller::alter_each`]).
+//!
+//! The crate `config` decides which values are valid. The checks here are those that need the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +26,7 @@ use crate::decision::{Decision, RecordList};
 use crate::error_text::error_fields;
 use crate::{ConfigLinks, Controller, RequestContext, backup_generations, remote_metadata};
 
+/// These keep leaderships away from brokers (`demotions.rs`).
 const DEMOTION_KEYS: [&str; 3] = [
     DEMOTED_BROKERS,
     DEMOTION_STATE,
@@ -28,6 +35,7 @@ const DEMOTION_KEYS: [&str; 3] = [
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();
 const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
+/// The key that identifies the cluster's remote store.
 const MARKER_ID: &str = "remote.storage.marker.id";
 /// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
 const STORE_GUARDS: [&str; 5] = [
@@ -53,6 +61,7 @@ impl Controller {
         if request.validate_only {
             records = RecordList::default();
         }
+
         let responses = responses
             .into_iter()
             .map(|((resource_type, resource_name), result)| {
@@ -71,7 +80,8 @@ impl Controller {
         Decision::records(records).with_response(response).atomic()
     }
 
-    /// If a resource is rejected, decides again without it and without what is linked to it.
+    /// Alters the resources. If one is rejected, the decision is repeated without it and without the changes that
+    /// belong to it (`config_links.rs`).
     fn alter_linked(
         &self,
         resources: &[AlterConfigsResource],
@@ -82,6 +92,7 @@ impl Controller {
         if links.is_empty() || results.iter().all(|(_, result)| result.is_ok()) {
             return (results, records);
         }
+
         let key = |it: &AlterConfigsResource| (it.resource_type, it.resource_name.clone());
         let mut rejected =
             BTreeMap::from_iter(results.into_iter().filter(|(_, result)| result.is_err()));
@@ -91,6 +102,7 @@ impl Controller {
         if let Some(error) = rejected.get(&(ConfigResource::BROKER, Str::EMPTY)).cloned() {
             rejected.extend(withdrawn.iter().map(|it| (key(it), error.clone())));
         }
+
         let (mut results, records) = self.alter_incrementally(&accepted, ctx);
         results.extend(rejected);
         (results, records)
@@ -113,6 +125,7 @@ impl Controller {
                 ops,
             )
         });
+
         self.alter_each(
             requested.collect(),
             |kind, current, ops| {
@@ -141,14 +154,16 @@ impl Controller {
                 values,
             )
         });
+
         let (responses, mut records) = self.alter_each(
             requested.collect(),
             |kind, current, values| {
                 let mut changes = alter::replace(kind, current, &values);
                 changes.retain(|(key, value)| {
-                    let mut kept = STORE_GUARDS.iter().chain(&DEMOTION_KEYS);
-                    value.is_some()
-                        || !(kept.any(|it| it == key) || key.starts_with(topic_policy::PREFIX))
+                    let mut guarded = STORE_GUARDS.iter().chain(&DEMOTION_KEYS);
+                    let is_guarded =
+                        guarded.any(|it| it == key) || key.starts_with(topic_policy::PREFIX);
+                    value.is_some() || !is_guarded
                 });
                 Ok(changes)
             },
@@ -157,6 +172,7 @@ impl Controller {
         if request.validate_only {
             records = RecordList::default();
         }
+
         let responses = responses
             .into_iter()
             .map(|((resource_type, resource_name), result)| {
@@ -196,6 +212,7 @@ impl Controller {
             .iter()
             .map(|n| (n.clone(), duplicate()))
             .collect();
+
         let mut records = RecordList::default();
         let mut policy_check = self.policy_check();
         for (key, input) in requested
@@ -213,7 +230,8 @@ impl Controller {
                 policy_check.config_change(&resource, &changes)?;
                 Ok(new_records)
             });
-            responses.push((key, result.map(|new_records| records.append(new_records))));
+            let result = result.map(|new_records| records.append(new_records));
+            responses.push((key, result));
         }
         (responses, records)
     }
@@ -264,6 +282,7 @@ impl Controller {
         if topic.configs.is_empty() {
             return Ok(RecordList::default());
         }
+
         let set = topic.configs.iter();
         let set = set.map(|c| (c.name.to_string(), c.value.as_ref().map(Str::to_string)));
         let resource = ConfigResource::new(ConfigResource::TOPIC, topic.name.clone());
@@ -293,7 +312,10 @@ impl Controller {
         }
     }
 
-    /// The ConfigRecords. A new `min.insync.replicas` may also clear the ELR.
+    /// The records that store these changes.
+    ///
+    /// A change of `min.insync.replicas` also clears the eligible leader replicas (ELR). They have all committed
+    /// records only because nothing is committed while the ISR is below the minimum, which a new minimum may end.
     fn config_records(&self, resource: &ConfigResource, changes: ConfigChanges) -> RecordList {
         let mut records = RecordList::default();
         let mut clears_elr = false;
@@ -307,6 +329,7 @@ impl Controller {
             };
             records.push(record, 0);
         }
+
         if clears_elr && self.state.image.features.elr_enabled() {
             let topic_name = match resource.kind {
                 ConfigResource::TOPIC => resource.name.clone(),
@@ -328,6 +351,7 @@ impl Controller {
                 value,
             })
         };
+
         let mut records = RecordList::default();
         if configs
             .value(&ConfigResource::default_broker(), MIN_INSYNC_REPLICAS)
@@ -336,6 +360,7 @@ impl Controller {
             let value = Str::from(self.min_insync_replicas().to_string());
             records.push(record(Str::EMPTY, Some(value)), 0);
         }
+
         for (resource, values) in configs.iter() {
             let is_broker = resource.kind == ConfigResource::BROKER && !resource.name.is_empty();
             if is_broker && values.contains_key(MIN_INSYNC_REPLICAS) {

@@ -1,4 +1,8 @@
 //! Registration and unregistration of controllers (KIP-919).
+//!
+//! Each controller stores its listeners and its supported feature levels in the metadata. Admin clients can then find
+//! it, and `features.rs` can refuse a level that a standby could not run after a failover. Unlike a broker, a
+//! controller has no session. Its registration also does not make it a voter, which `raft` decides.
 
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_protocol::register_controller_record::{ControllerEndpoint, ControllerFeature};
@@ -21,6 +25,7 @@ impl Controller {
                 "The current MetadataVersion is too old to support controller registrations.";
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
+
         let endpoints = request.listeners.iter().map(|listener| ControllerEndpoint {
             name: listener.name.clone(),
             host: listener.host.clone(),
@@ -39,6 +44,7 @@ impl Controller {
             end_points: endpoints.collect(),
             features: features.collect(),
         };
+
         let mut records = RecordList::default();
         records.push(record, 0);
         let response = ControllerRegistrationResponse::default();
@@ -62,6 +68,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
+
         let version = self.state.image.metadata_version();
         if !version.supports_controller_unregistration() {
             let text =
@@ -72,6 +79,7 @@ impl Controller {
             let text = format!("Controller ID {controller_id} is not currently registered.");
             return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
+
         let mut records = RecordList::default();
         let controller_id = request.controller_id;
         records.push(UnregisterControllerRecord { controller_id }, 0);

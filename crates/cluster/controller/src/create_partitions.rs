@@ -1,16 +1,22 @@
-//! CreatePartitions: adds partitions to a topic.
+//! CreatePartitions, which raises the number of partitions of a topic.
+//!
+//! A request names the new total. The new partitions get as many replicas as partition 0, because a topic stores no
+//! replication factor of its own. Their brokers come from the request, or from `placement.rs` as for a new topic.
+//! Existing partitions do not change.
+//!
+//! Each topic succeeds or fails by itself. All records go into one batch, so that a failover cannot leave a topic with
+//! only some of them. That limits the number of partitions per request.
 
 use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_partitions_response::CreatePartitionsTopicResult;
 use milena_protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
-
-use crate::Controller;
-use crate::create_topics::{all_fenced, duplicate_names};
 use milena_quota::Allowance;
 
+use crate::Controller;
 use crate::controller::charge_quota;
+use crate::create_topics::{all_fenced, duplicate_names};
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::error_text::error_fields;
 use crate::fixed_partitions::check_fixed_partitions;
@@ -28,6 +34,7 @@ impl Controller {
             .filter(|t| !duplicates.contains(&t.name));
         let topics: Vec<&CreatePartitionsTopic> = unique.collect();
         self.check_added_count(&topics)?;
+
         let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
         let mut results: Vec<CreatePartitionsTopicResult> = duplicates
             .iter()
@@ -37,6 +44,7 @@ impl Controller {
                 error_message: duplicate.message.clone().map(Into::into),
             })
             .collect();
+
         let mut records = RecordList::default();
         let check = self.policy_check();
         let verdicts = Vec::from_iter(
@@ -48,14 +56,15 @@ impl Controller {
             let added = verdict
                 .map_err(ApiError::from)
                 .and_then(|()| self.add_partitions(topic, allowance));
-            let (error_code, error_message) =
-                error_fields(&added.map(|new_records| records.append(new_records)));
+            let result = added.map(|new_records| records.append(new_records));
+            let (error_code, error_message) = error_fields(&result);
             results.push(CreatePartitionsTopicResult {
                 name: topic.name.clone(),
                 error_code,
                 error_message,
             });
         }
+
         if request.validate_only {
             records = RecordList::default();
         }
@@ -100,6 +109,7 @@ impl Controller {
             )));
         }
         check_fixed_partitions(requested, &self.state.image, self.layers.fixed())?;
+
         let key = TopicIdPartition::new(topic.id, 0);
         let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
         let added = (requested.count - current) as usize;
@@ -122,6 +132,7 @@ impl Controller {
                 self.placed_partitions(&placed, factor as i16)?
             }
         };
+
         charge_quota(allowance, added)?;
         let mut records = RecordList::default();
         for (index, partition) in (current..).zip(&partitions) {
@@ -130,6 +141,7 @@ impl Controller {
         Ok(records)
     }
 
+    /// The partitions for a manual replica assignment. `first` is the index of the first one.
     fn assigned<'a>(
         &self,
         assignments: impl Iterator<Item = &'a [i32]>,

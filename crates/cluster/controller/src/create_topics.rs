@@ -1,4 +1,11 @@
-//! CreateTopics. v5: the response has the topic's configuration. v7: it has the topic id.
+//! CreateTopics. From version 5 on, the response has the topic's configuration, and from version 7 on its id.
+//!
+//! A topic is stored as one record with its name and a random id, followed by one record for each config and each
+//! partition. The replicas come from the request, or from `placement.rs`. The controller creates no files: each broker
+//! does that when it reads these records.
+//!
+//! Each topic succeeds or fails by itself. All records go into one batch, so that no node ever sees a topic with only
+//! some of its partitions. That limits the number of partitions per request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +39,7 @@ impl Controller {
         };
         let topics: Vec<&CreatableTopic> = request.topics.iter().filter(is_valid).collect();
         self.check_partition_count(&topics)?;
+
         let mut records = RecordList::default();
         let mut results = Vec::new();
         let verdicts = self.check_policy(&topics);
@@ -45,6 +53,8 @@ impl Controller {
                 Err(error) => error_result(&topic.name, &error),
             });
         }
+
+        // The topics that were filtered out above get their errors.
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidRequest, text);
         let duplicate = invalid("Duplicate topic name.".to_owned());
         results.extend(duplicates.iter().map(|name| error_result(name, &duplicate)));
@@ -55,6 +65,7 @@ impl Controller {
                 format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
             results.push(error_result(&internal, &invalid(text)));
         }
+
         if request.validate_only {
             records = RecordList::default();
         }
@@ -102,12 +113,14 @@ impl Controller {
         self.check_new_name(&topic.name)?;
         let config_records = self.creation_configs(topic, ctx)?;
         policy_verdict?;
+
         let partitions = if topic.assignments.is_empty() {
             self.place_topic(topic)?
         } else {
             self.assigned_partitions(topic)?
         };
         charge_quota(allowance, partitions.len())?;
+
         let id = Uuid::random(&mut self.prng);
         let mut records = RecordList::default();
         let record = TopicRecord {
@@ -120,6 +133,7 @@ impl Controller {
         for (index, partition) in partitions.iter().enumerate() {
             self.push_partition(id, index as i32, partition, &mut records);
         }
+
         let result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id: id,
@@ -165,6 +179,7 @@ impl Controller {
                 "A manual partition assignment was specified, but numPartitions was not set to -1.",
             ));
         }
+
         let mut partitions = BTreeMap::new();
         let mut replication_factor = None;
         let invalid = |text| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
@@ -180,6 +195,7 @@ impl Controller {
             let partition = self.new_partition(replicas);
             partitions.insert(index, partition.ok_or_else(|| all_fenced(index))?);
         }
+
         if !partitions.keys().copied().eq(0..partitions.len() as i32) {
             let text = "partitions should be a consecutive 0-based integer sequence";
             return Err(invalid(text.to_owned()));
@@ -196,6 +212,7 @@ impl Controller {
             let text = "Number of partitions was set to an invalid non-positive value.";
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
+
         let count = match topic.num_partitions {
             -1 => self.default_partitions(),
             requested => requested,
@@ -204,6 +221,7 @@ impl Controller {
             -1 => self.layers.fixed().get(keys::DEFAULT_REPLICATION_FACTOR) as i16,
             requested => requested,
         };
+
         let placed = self.place(count as usize, replication_factor);
         let placed = placed.map_err(|reason| cannot_replicate(replication_factor, &reason))?;
         self.placed_partitions(&placed, replication_factor)
@@ -246,6 +264,7 @@ impl Controller {
             isr,
             ..Partition::default()
         };
+
         let handicaps = self.handicaps(&partition, || self.reports.min_isr());
         partition.leader = *partition.isr.iter().min_by_key(|id| handicaps.get(*id))?;
         Some(partition)
@@ -279,6 +298,7 @@ impl Controller {
                     "The manual partition assignment includes an empty replica list.".into(),
                 );
             }
+
             let mut sorted = replicas.to_vec();
             sorted.sort_unstable();
             for (at, id) in sorted.iter().enumerate() {
@@ -297,6 +317,7 @@ impl Controller {
                     return Err(format!("{includes} the broker {id} more than once."));
                 }
             }
+
             match replication_factor {
                 Some(before) if before != replicas.len() => Err(format!(
                     "The manual partition assignment includes a partition with {} replica(s), but \

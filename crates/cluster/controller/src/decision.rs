@@ -1,4 +1,11 @@
 //! The result of a decision: records and a response.
+//!
+//! The code that handles a request does not change the metadata. It returns a [`Decision`], and the caller appends its
+//! records to the metadata log. A rejected request therefore leaves nothing to undo, and a `validate_only` request
+//! simply drops its records.
+//!
+//! Even a response without records waits for a commit. It may rest on earlier records that a failover could still
+//! discard, as in "this topic already exists".
 
 use milena_metadata::VersionedRecord;
 use milena_protocol::MetadataRecord;
@@ -54,6 +61,7 @@ impl Decision {
 pub(crate) struct RecordList(pub Vec<VersionedRecord>);
 
 impl RecordList {
+    /// Adds a record, with the version of its schema in which it will be encoded.
     pub fn push(&mut self, record: impl Into<MetadataRecord>, version: i16) {
         self.0.push((record.into(), version));
     }

@@ -1,4 +1,10 @@
-//! DeleteTopics. v5: error messages. v6: topics by id.
+//! DeleteTopics. Version 5 adds error messages, and version 6 can name topics by id.
+//!
+//! One record removes a topic with all its partitions. The brokers delete their logs when they read it, so a deletion
+//! does not wait for a broker that is down.
+//!
+//! Most of this module resolves names and ids to a set of distinct topics, because a second record for the same topic
+//! could not be replayed. As in Kafka, a topic that is named twice is rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +49,7 @@ impl RequestedTopics {
                 }
             }
         }
+
         for name in requested.duplicate_names.clone() {
             requested.names.remove(&name);
             requested.reject(Some(&name), Uuid::ZERO, invalid("Duplicate topic name."));
@@ -93,8 +100,10 @@ impl Controller {
             }
             return Err(ApiError::from(ErrorCode::TopicDeletionDisabled));
         }
+
         let mut requested = RequestedTopics::from_request(request);
         let found = self.resolve(&mut requested);
+
         let mut records = RecordList::default();
         let check = self.policy_check();
         let verdicts = Vec::from_iter(found.values().map(|name| check.deletion(name)));
@@ -108,6 +117,7 @@ impl Controller {
                 requested.reject(Some(&name), topic_id, error);
                 continue;
             }
+
             records.push(RemoveTopicRecord { topic_id }, 0);
             requested.results.push(DeletableTopicResult {
                 name: Some(name),
@@ -116,6 +126,7 @@ impl Controller {
                 error_message: None,
             });
         }
+
         let response = DeleteTopicsResponse {
             responses: requested.results,
             ..DeleteTopicsResponse::default()
@@ -135,6 +146,7 @@ impl Controller {
                 }
             }
         }
+
         for name in std::mem::take(&mut requested.names) {
             let Some(id) = self.state.image.topics.id(&name) else {
                 let unknown = with_default_text(ErrorCode::UnknownTopicOrPartition);

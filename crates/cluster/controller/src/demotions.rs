@@ -1,5 +1,10 @@
-//! Demotes a sick broker, and ends the demotion after it has been healthy for a while. The crate `health` decides which
-//! broker is sick.
+//! Demotes a sick broker, and ends the demotion after it has been healthy for a while.
+//!
+//! A broker with a slow disk or a bad network still sends heartbeats, so it is never fenced, but it delays the writes
+//! to all its partitions. Brokers therefore add *reports* about themselves and their peers to their heartbeats. From
+//! these, the crate `health` derives a *finding*: which broker is *sick*, and why. A *demotion* moves that broker's
+//! leaderships away, and removes it from the in-sync replicas (ISR) wherever enough others remain. It ends after a
+//! *probation*, a time for which the broker must be healthy. Only one broker at a time is demoted automatically.
 //!
 //! For example, a partition has the replicas 1, 2 and 3, `min.insync.replicas` is 2, and the disk of broker 1 is slow:
 //!
@@ -12,8 +17,9 @@
 //! | Broker 3 is in sync again | 2 | 2, 3 |
 //! | Broker 1 has been healthy for 10 s | 2 | 2, 3, 1 |
 //!
-//! The stored configs are the only source of truth. One step compares them with the reports, and another compares the
-//! partitions with them, so a new controller continues wherever the last one stopped.
+//! The demotion is stored in a cluster-wide config. [`Controller::diagnose`] compares that with the reports, and
+//! [`Controller::enforce_demotions`] compares the partitions with it, so a new controller continues wherever the last
+//! one stopped. An operator can also list brokers in `demoted.brokers`, which only moves their leaderships.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +50,7 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(200);
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// If another broker is sick within this time after a demotion, the cause may be load that has followed the leaderships.
 const SUCCESSOR_ACCUSED_WITHIN: Duration = Duration::from_secs(60);
-/// Findings are then only reported, until there has been none for this long.
+/// If load is the suspected cause, demotions are suspended until there has been no finding for this long.
 const SUSPENSION: Duration = Duration::from_secs(600);
 /// A sick controller that is elected again within this time stays active.
 const RESIGNATION_INTERVAL_MIN: Duration = Duration::from_secs(30);
@@ -72,6 +78,7 @@ pub(crate) struct DemotionState {
     stopping: BTreeMap<BrokerId, Instant>,
     /// The last broker that was demoted, and when.
     last_enforced: Option<(BrokerId, Instant)>,
+    /// Until then, findings other than a full disk are only reported; see [`SUSPENSION`].
     suspended_until: Instant,
     /// No partition changes before this time.
     handover_until: Instant,
@@ -133,7 +140,7 @@ impl Controller {
         self.demotions.stored != Demotions::default()
     }
 
-    /// Follows a replayed record.
+    /// Updates the demotions after a record was replayed, and schedules a review if the record may affect them.
     pub(crate) fn replay_for_demotions(&mut self, record: &MetadataRecord) {
         use MetadataRecord as R;
         let demotions = &mut self.demotions;
@@ -152,6 +159,7 @@ impl Controller {
             R::BrokerRegistrationChange(_) => {}
             _ => return,
         }
+
         if self.has_demotions() {
             self.timers.review_demotions_at(Instant::ZERO);
         }
@@ -177,6 +185,7 @@ impl Controller {
         if !self.state.is_active(broker) || !self.state.is_active(demotion.broker) {
             return false;
         }
+
         let mut without = demotion.clone();
         without.stopping.push(broker);
         let needs_demoted = |key: TopicIdPartition| {
@@ -186,15 +195,11 @@ impl Controller {
                     && !without.excludes(partition, &partition.isr, self.isr_floor(key))
             })
         };
-        if !self
-            .state
-            .index
-            .in_isr(broker)
-            .into_iter()
-            .any(needs_demoted)
-        {
+        let partitions = self.state.index.in_isr(broker);
+        if !partitions.into_iter().any(needs_demoted) {
             return false;
         }
+
         reached("a controlled shutdown waits for a demoted broker");
         let until = self.demotions.stopping.entry(broker);
         now < *until.or_insert(now + SHUTDOWN_DELAY_MAX)
@@ -243,6 +248,7 @@ impl Controller {
                 return (decision, true);
             }
         }
+
         let demotions = &mut self.demotions;
         if now < demotions.handover_until {
             demotions.next_review = demotions.next_review.min(demotions.handover_until);
@@ -268,6 +274,7 @@ impl Controller {
             self.demotions.suspect = None;
             return self.store_demotion(None, now);
         }
+
         let acts = mode == "act" && !self.diagnosis(now).only_reports();
         let finding = self.lasting_finding(now);
         if let Some(finding) = finding.as_ref().filter(|_| acts) {
@@ -282,15 +289,19 @@ impl Controller {
                 });
             }
         }
+
         let next = self.next_demotion(finding, acts, now);
         self.store_demotion(next, now)
     }
 
+    /// Returns the decision that stores `next`, or `None` if it is stored already. If the broker is newly demoted, its
+    /// leaderships move only after the rest of [`HANDOVER_TIME`].
     fn store_demotion(&mut self, next: Option<Demotion>, now: Instant) -> Option<Decision> {
         let stored = &self.demotions.stored;
         if next == stored.automatic {
             return None;
         }
+
         let demoted = next
             .as_ref()
             .filter(|it| it.is_enforced)
@@ -301,14 +312,14 @@ impl Controller {
             self.demotions.handover_until = now + wait;
             self.demotions.last_enforced = Some((broker, now));
         }
+
         let mut records = RecordList::default();
-        records.push(
-            config_record(DEMOTION_STATE, next.map(|it| it.to_string())),
-            0,
-        );
+        let value = next.map(|it| it.to_string());
+        records.push(config_record(DEMOTION_STATE, value), 0);
         Some(Decision::records(records))
     }
 
+    /// The demotion that should be stored now. If `acts` is false, it is only reported and changes no partition.
     fn next_demotion(
         &mut self,
         finding: Option<Finding>,
@@ -324,6 +335,7 @@ impl Controller {
             (Some(current), _) => current,
             (None, finding) => self.new_demotion(finding?, now)?,
         };
+
         let state = &self.state;
         self.demotions.stopping.retain(|id, _| state.is_active(*id));
         next.stopping = self.demotions.stopping.keys().copied().collect();
@@ -345,8 +357,11 @@ impl Controller {
         (now.since(since) >= self.demotion_delay()).then_some(finding)
     }
 
-    /// Load follows the leaderships, so demoting one broker after another would only lose records. If the first broker
-    /// has failed meanwhile, it was really sick.
+    /// Suspends demotions if another broker looks sick soon after the last one was demoted.
+    ///
+    /// The cause is then probably load, which moves with the leaderships. Demoting one broker after another would not
+    /// help, and each leader change can lose records with `acks=1`. This does not apply if the first broker has failed
+    /// meanwhile, because then it was really sick.
     fn suspend_if_successor(&mut self, finding: &Finding, now: Instant) {
         let is_successor = self.demotions.last_enforced.is_some_and(|(first, at)| {
             first != finding.broker
@@ -369,8 +384,11 @@ impl Controller {
             .is_none_or(|at| now.since(at) >= RESIGNATION_INTERVAL_MIN)
     }
 
-    /// A demotion ends after its probation. The shortest one is enough after a restart, or if another broker is sick. It
-    /// gives way to that broker at once if its own is fenced.
+    /// Updates the demoted broker's healthy time, and returns whether its demotion ends.
+    ///
+    /// It normally ends after the probation. The shortest probation is enough if the broker has restarted, or if
+    /// another broker is sick and waits to be demoted. In the latter case, the demotion of a fenced broker ends at
+    /// once.
     fn is_over(&mut self, demotion: &Demotion, has_finding: bool, now: Instant) -> bool {
         let is_sick = self
             .demotions
@@ -384,12 +402,14 @@ impl Controller {
             let is_healthy = diagnosis.is_healthy(demotion.broker, was_self_reported);
             self.demotions.recovery.record(is_healthy, now);
         }
+
         let demotions = &mut self.demotions;
         let is_over = self.state.broker(demotion.broker).is_none_or(|broker| {
             let is_shortened = has_finding || broker.epoch != demotion.broker_epoch;
             let required = probation(if is_shortened { 1 } else { demotion.count });
             broker.fenced && has_finding || demotions.recovery.has_lasted(required)
         });
+
         if is_over {
             reached("a demotion ends");
             demotions.recovery = Recovery::default();
@@ -427,6 +447,7 @@ impl Controller {
         keys.extend(stored.manual.iter().flat_map(|id| index.with_leader(*id)));
         keys.sort_unstable();
         keys.dedup();
+
         for key in keys {
             if records.len() >= ELECTIONS_PER_TICK_MAX {
                 return (records, true);
@@ -499,6 +520,7 @@ fn widened(mut demotion: Demotion, finding: Finding) -> Demotion {
         }
         return demotion;
     }
+
     if finding.directories.is_empty() {
         demotion.cause = finding.cause;
         demotion.witnesses = finding.witnesses;

@@ -1,4 +1,10 @@
-//! Log directories: replica assignment (KIP-858), failed directories, and cordoned directories (KIP-1066).
+//! Tracks which log directory holds each replica, so that one failed disk does not take down a whole broker (KIP-858).
+//!
+//! A broker with a failed disk still sends heartbeats, and would remain the leader of partitions that it cannot serve.
+//! So brokers report the directory of each replica with AssignReplicasToDirs, and name their failed directories in
+//! heartbeats. The controller then elects other leaders for exactly the affected partitions.
+//!
+//! Heartbeats also name the *cordoned* directories, which keep their replicas but accept no new ones (KIP-1066).
 
 use std::collections::BTreeSet;
 
@@ -34,11 +40,13 @@ impl Controller {
         if failed.is_empty() || !self.version().supports_directory_assignment() {
             return;
         }
+
         reached("replicas of a failed log directory leave the ISR");
         for directory in failed {
             let partitions = self.state.index.in_directory(directory);
             self.update_leaders(removed(broker), partitions, records);
         }
+
         let mut change = registration_change(broker, epoch);
         change.log_dirs = online;
         records.push(change, 2);
@@ -54,6 +62,7 @@ impl Controller {
         if !self.version().supports_cordoned_log_dirs() {
             return;
         }
+
         let known = self.state.broker(broker);
         let known = known.and_then(|b| b.cordoned_directories.as_deref());
         let set = |directories: &[Uuid]| directories.iter().copied().collect::<BTreeSet<_>>();
@@ -74,6 +83,7 @@ impl Controller {
         }
         let broker = BrokerId(request.broker_id);
         self.check_broker_epoch(broker, request.broker_epoch)?;
+
         let mut records = RecordList::default();
         let mut offline = BTreeSet::new();
         let mut directories = Vec::new();
@@ -82,6 +92,7 @@ impl Controller {
             directories.push(response);
         }
         self.update_leaders(removed(broker), offline, &mut records);
+
         let response = AssignReplicasToDirsResponse {
             directories,
             ..AssignReplicasToDirsResponse::default()
@@ -141,6 +152,7 @@ impl Controller {
         if !partition.replicas.contains(&broker) {
             return ErrorCode::NotLeaderOrFollower;
         }
+
         let change = self.change(key, partition, |c| c.set_directory(broker, directory));
         if let Some((record, version)) = change {
             let is_only_replica = !partition.has_leader() && partition.replicas.len() == 1;
@@ -153,9 +165,11 @@ impl Controller {
         ErrorCode::None
     }
 
-    /// A replica on a replaced disk cannot lead when its broker is unfenced, because the metadata still names the old
-    /// directory. The broker reports a new one only if no failed directory can have the log. Partitions with several
-    /// replicas compare their logs instead.
+    /// Elects a partition's only replica after its broker has reported a new directory for it.
+    ///
+    /// A replica on a replaced disk is not elected when its broker is unfenced, because the metadata still names the
+    /// old directory. The broker reports a new one only if no failed directory can have the log. Partitions with
+    /// several replicas compare their logs instead.
     fn elect_only_replica(
         &self,
         key: TopicIdPartition,

@@ -1,4 +1,11 @@
-//! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
+//! Starts elections of partition leaders. There is no vote: the controller chooses the leader.
+//!
+//! This module selects the partitions and collects the facts about their brokers. `partition_change.rs` then applies
+//! the same rules to all of them. There are three triggers:
+//! - A broker or a log directory fails or returns ([`Controller::update_leaders`]).
+//! - An operator sends ElectLeaders. An *unclean* election may choose a replica that lacks committed records.
+//! - A timer returns leaderships to the *preferred* replicas, the first in each replica list. Otherwise a restarted
+//!   broker would lead nothing ([`Controller::balance_leaders`]).
 
 use std::collections::BTreeMap;
 
@@ -23,7 +30,9 @@ pub(crate) const UNCLEAN: i8 = 1;
 /// The broker event that requires elections. At most one of the three fields is set.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BrokerEvent {
+    /// The broker can no longer serve these partitions.
     pub removed: Option<BrokerId>,
+    /// The broker is being unfenced.
     pub added: Option<BrokerId>,
     /// The broker restarted after an unclean shutdown.
     pub unclean: Option<BrokerId>,
@@ -40,6 +49,8 @@ impl Controller {
         self.change_among(key, partition, &|r| self.state.is_active(r), edit)
     }
 
+    /// Like [`Controller::change`], but `is_live` decides which brokers are available. The metadata does not yet show a
+    /// broker's change of state that is part of the same decision.
     fn change_among(
         &self,
         key: TopicIdPartition,
@@ -60,6 +71,7 @@ impl Controller {
             elr_enabled: image.features.elr_enabled(),
             min_isr: self.effective_min_isr(topic, key.partition),
         };
+
         let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
         change.handicaps = self.handicaps(partition, || self.isr_floor(key));
         edit(&mut change);
@@ -95,6 +107,7 @@ impl Controller {
         let is_removed = |r: BrokerId| Some(r) == event.removed || Some(r) == event.unclean;
         let is_live =
             |r: BrokerId| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
+
         for key in partitions {
             let (Some(topic), Some(partition)) =
                 (self.state.topic(key.topic_id), self.state.partition(key))
@@ -127,6 +140,7 @@ impl Controller {
                 return Err(ApiError::new(ErrorCode::InvalidRequest, text));
             }
         };
+
         let mut records = RecordList::default();
         let mut results = Vec::new();
         let mut elect = |topic: &str, partition_id: i32| {
@@ -139,6 +153,7 @@ impl Controller {
                 error_message,
             }
         };
+
         match &request.topic_partitions {
             None => {
                 for topic in self.state.image.topics.by_name() {
@@ -160,6 +175,7 @@ impl Controller {
                 }
             }
         }
+
         let response = ElectLeadersResponse {
             replica_election_results: results,
             ..ElectLeadersResponse::default()
@@ -180,6 +196,7 @@ impl Controller {
         let partition = self.state.partition(key);
         let partition = partition
             .ok_or_else(|| unknown(format!("No such partition as {topic}-{partition_id}")))?;
+
         let is_done = match election {
             ElectionKind::Unclean => partition.has_leader(),
             _ => partition.has_preferred_leader() && !self.is_damaged(key, partition.leader),
@@ -187,6 +204,7 @@ impl Controller {
         if is_done {
             return Err(with_default_text(ErrorCode::ElectionNotNeeded));
         }
+
         let change = self.change(key, partition, |change| {
             change.election = election;
             if election == ElectionKind::Unclean {

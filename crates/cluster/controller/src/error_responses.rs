@@ -1,4 +1,8 @@
 //! Responses for requests that are rejected as a whole, like Kafka's `getErrorResponse`.
+//!
+//! A request can fail before any of its items is examined, for example because this node is not the active controller.
+//! The protocol has no common error response: some APIs have a top-level error code, and others only one for each
+//! topic, partition or resource. So each API needs its own code, which repeats the error wherever clients look for it.
 
 use milena_base::ApiError;
 use milena_protocol::{
@@ -72,6 +76,7 @@ pub(crate) fn whole_request(
     Decision::response(response)
 }
 
+/// A request that can build the response in which all its items fail with the same error.
 trait RefuseAll: Request {
     fn error_response(&self, code: i16, text: Option<Str>) -> Self::Response;
 }

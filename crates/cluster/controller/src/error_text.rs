@@ -1,4 +1,7 @@
 //! Kafka's default error messages, and the error fields of responses.
+//!
+//! Admin tools print the message of a response, and scripts may match it. If an error has no specific message, the
+//! controller therefore uses the same text as Kafka.
 
 use milena_base::{ApiError, ErrorCode, TOPIC_NAME_LENGTH_MAX};
 use milena_protocol::{Str, authorization_message};

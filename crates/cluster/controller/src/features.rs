@@ -1,4 +1,13 @@
-//! UpdateFeatures (KIP-584). v1: types of upgrades, and validate-only. v2: no result for each feature.
+//! UpdateFeatures (KIP-584). Version 1 adds upgrade types and `validate_only`, and version 2 drops the result for each
+//! feature.
+//!
+//! During a rolling upgrade, new nodes must not use formats that old ones cannot read. A *feature*, such as
+//! `metadata.version`, therefore has one *finalized level* for the whole cluster, and each node registers the range of
+//! levels that it supports. A new level is accepted only if all registered nodes support it. A downgrade of
+//! `metadata.version` is refused if it could lose metadata.
+//!
+//! Features can depend on each other, so dependencies are checked against the levels after the whole request, and one
+//! error rejects all updates.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +57,7 @@ impl Controller {
                     results: results.collect(),
                     ..UpdateFeaturesResponse::default()
                 };
+
                 let accepted = if request.validate_only {
                     RecordList::default()
                 } else {
@@ -79,13 +89,11 @@ impl Controller {
         proposed.insert(METADATA_VERSION, features.level(METADATA_VERSION));
         let updates = request.feature_updates.iter();
         proposed.extend(updates.map(|u| (u.feature.as_str(), u.max_version_level)));
+
         let mut records = RecordList::default();
-        if proposed.get(ELR_VERSION).is_some_and(|level| *level > 0)
-            && request
-                .feature_updates
-                .iter()
-                .any(|u| *u.feature == *ELR_VERSION)
-        {
+        let mut updates = request.feature_updates.iter();
+        let updates_elr = updates.any(|u| *u.feature == *ELR_VERSION);
+        if updates_elr && proposed.get(ELR_VERSION).is_some_and(|level| *level > 0) {
             records.append(self.elr_safety_records());
         }
         for update in &request.feature_updates {
@@ -113,6 +121,7 @@ impl Controller {
                 "The controller does not support the given upgrade type.",
             ));
         }
+
         let current = match name {
             KRAFT_VERSION => voters.kraft_version,
             name => self.state.image.features.level(name),
@@ -132,11 +141,13 @@ impl Controller {
         if level > current && upgrade_type != UPGRADE {
             return Err(invalid("Can't downgrade to a newer version."));
         }
+
         match name {
             METADATA_VERSION => self.check_metadata_version(level, upgrade_type)?,
             KRAFT_VERSION => return self.update_kraft_version(update, voters, &invalid, records),
             _ => check_dependencies(name, level, proposed).map_err(|reason| invalid(&reason))?,
         }
+
         let record = FeatureLevelRecord {
             name: update.feature.clone(),
             feature_level: level,
@@ -152,6 +163,7 @@ impl Controller {
         if reason.is_some() {
             return reason;
         }
+
         let cluster = &self.state.image.cluster;
         for broker in cluster.brokers.values() {
             let range = broker.features.get(name).copied().unwrap_or_default();
@@ -160,12 +172,9 @@ impl Controller {
                 return reason;
             }
         }
-        if !self
-            .state
-            .image
-            .metadata_version()
-            .supports_controller_registration()
-        {
+
+        let version = self.state.image.metadata_version();
+        if !version.supports_controller_registration() {
             return None;
         }
         let others = cluster.controllers.values();
@@ -176,6 +185,7 @@ impl Controller {
                 return reason;
             }
         }
+
         let known = |id: &BrokerId| *id == self.node_id || cluster.controller(*id).is_some();
         let missing = self.voters.iter().find(|id| !known(id))?;
         Some(format!(
@@ -192,6 +202,7 @@ impl Controller {
                 MetadataVersion::LATEST_TESTING.level()
             ));
         };
+
         let current = self.state.image.metadata_version();
         if new >= current || !MetadataVersion::metadata_changed_between(current, new) {
             return Ok(());
@@ -225,6 +236,7 @@ impl Controller {
             }
             return Ok(());
         }
+
         if level != voters.kraft_version
             && let Some(reason) = &voters.upgrade_blocker
         {

@@ -1,6 +1,12 @@
 //! Tracks broker sessions and controlled shutdowns (Kafka's `BrokerHeartbeatManager`).
 //!
-//! This state is in memory only. After an election, the sessions of all unfenced brokers restart.
+//! A broker has a *session* as long as its heartbeats arrive within `broker.session.timeout.ms`. Without one it is
+//! *fenced*, which means that it may not lead partitions. A heartbeat also reports how far the broker has read the
+//! metadata log, and whether it is about to stop. [`Heartbeats::next_state`] derives the broker's next state from that,
+//! and `brokers.rs` creates the records.
+//!
+//! Storing every heartbeat would flood the metadata log, so this state is in memory only. A new controller cannot know
+//! the last heartbeats, and gives every unfenced broker a full session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +19,9 @@ use milena_metadata::Image;
 pub(crate) enum BrokerState {
     Fenced,
     Unfenced,
+    /// The broker keeps running until the other brokers know the new leaders of its partitions.
     ControlledShutdown,
+    /// The broker is fenced, and may exit.
     ShutdownNow,
 }
 
@@ -79,6 +87,7 @@ impl Heartbeats {
         heartbeats
     }
 
+    /// Begins or extends the session of this broker epoch.
     pub fn contact(&mut self, broker: BrokerId, epoch: i64, now: Instant) {
         self.contacts.insert((broker, epoch), now);
         self.exited.remove(&(broker, epoch));
@@ -166,6 +175,7 @@ impl Heartbeats {
         self.touch(broker, fenced, metadata_offset);
     }
 
+    /// Records a broker's state and its progress in the metadata log. Fencing ends a controlled shutdown.
     pub fn touch(&mut self, broker: BrokerId, fenced: bool, metadata_offset: i64) {
         if let Some(known) = self.brokers.get_mut(&broker) {
             known.fenced = fenced;

@@ -1,4 +1,8 @@
-//! An index of the metadata, for fast lookups. It is built from the image only, and changes when records are replayed.
+//! Reverse lookups in the metadata, such as all partitions that a broker leads.
+//!
+//! The *image*, which is the metadata in memory, is organized by topic. Without this index, every heartbeat and every
+//! broker failure would need a scan of all partitions. The index holds no information of its own: it is built from the
+//! image after an election, and `state.rs` updates it for each record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +12,12 @@ use milena_protocol::AccessControlEntryRecord;
 
 use crate::acls::{AclContent, content};
 
-/// Invariant: it is equal to [`Index::from_image`] the current image.
+/// Invariant: it equals the result of [`Index::from_image`] for the current image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// Partitions by the brokers in their ISR.
     in_isr: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
+    /// Partitions by their eligible leader replicas, which have left the ISR but still have all committed records.
     in_elr: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
     by_leader: BTreeMap<BrokerId, BTreeSet<TopicIdPartition>>,
     leaderless: BTreeSet<TopicIdPartition>,

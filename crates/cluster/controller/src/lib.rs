@@ -10,6 +10,19 @@
 //! once the records are committed. Broker sessions are in memory only and restart after each election.
 //!
 //! Start at [`Controller::handle`]. Error codes and messages match Kafka 4.4.0.
+//!
+//! # Terms
+//!
+//! - A *fenced* broker is registered, but may not lead, for example because its heartbeats have stopped. An *active*
+//!   broker is neither fenced nor shutting down (`brokers.rs`).
+//! - The *ISR* of a partition are its in-sync replicas. The *ELR*, or eligible leader replicas, have left the ISR but
+//!   still have all committed records. Electing any other replica is *unclean* (`partition_change.rs`).
+//! - A *sick* broker is running, but impaired. It is *demoted*, so that other replicas lead (`demotions.rs`).
+//!
+//! # Hooks of the simulator
+//!
+//! `reached("...")` marks a rare branch, so that the simulator can show that its runs cover it. `planted(...)` is true
+//! only if a test has enabled that known bug, to show that the simulator finds it. Read it as `false`.
 #![forbid(unsafe_code)]
 
 mod acls;

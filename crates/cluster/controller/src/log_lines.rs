@@ -1,5 +1,11 @@
-//! Log lines that describe a decision: changed topics, configurations and users, broker state changes, and new leaders.
-//! The caller adds the principal that requested the change. Many changes share one line, even ten thousand topics.
+//! Describes metadata changes in the server's log, so that an operator can see what changed and when.
+//!
+//! The lines are derived from the records of a decision, so the code that decides needs no logging. That happens before
+//! the records are replayed, while the old state is still known, such as the name of a deleted topic. The caller adds
+//! the principal that requested the change.
+//!
+//! One decision can change ten thousand partitions, so changes of one kind share a line of limited length. The values
+//! of sensitive and unknown config keys are omitted.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -180,6 +186,7 @@ impl ChangeLog {
             ConfigResource::CLIENT_METRICS => Scope::ClientMetrics,
             _ => Scope::Broker,
         };
+
         let key = milena_config::keys(scope).get(&record.name);
         let text = match &record.value {
             None => format!("{} unset", record.name),
@@ -188,6 +195,7 @@ impl ChangeLog {
             }
             Some(_) => format!("{} set", record.name),
         };
+
         match self.configs.last_mut() {
             Some((last, changes)) if *last == resource => changes.push(text),
             _ => self.configs.push((resource, vec![text])),
@@ -223,6 +231,7 @@ impl ChangeLog {
                 NO_LEADER => format!("no leader for {}", by_topic(partitions)),
                 leader => format!("broker {leader} leads {}", by_topic(partitions)),
             });
+
         let mut lines = self.demotions;
         let mut add_line = |label: &str, items: Vec<String>| {
             if !items.is_empty() {

@@ -1,5 +1,8 @@
-//! Clusters that were migrated from ZooKeeper. They start without eligible leader replicas: otherwise, each broker's
-//! first registration would be treated as an unclean shutdown and leave its partitions without a leader.
+//! Enables eligible leader replicas (ELR, KIP-966) in a cluster that was migrated from ZooKeeper.
+//!
+//! With ELR, a broker that cannot prove a clean shutdown loses its right to lead. The proof is its previous broker
+//! epoch, which a migrated broker does not have in this cluster, so its first registration could leave its partitions
+//! without a leader. Such a cluster therefore starts without ELR, and a timer enables the feature once that is safe.
 
 use milena_metadata::{ConfigResource, ELR_VERSION, MIGRATION_UNFINISHED, feature};
 use milena_protocol::update_features_request::FeatureUpdateKey;
@@ -11,7 +14,8 @@ use crate::decision::RecordList;
 const UPGRADE: i8 = 1;
 
 impl Controller {
-    /// This also works before the first records are replayed.
+    /// Whether the cluster comes from a migration. The bootstrap records are searched too, because the first controller
+    /// needs the result before it has replayed them.
     pub(crate) fn was_migrated(&self) -> bool {
         let marks_migration = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
@@ -34,6 +38,7 @@ impl Controller {
         if image.features.elr_enabled() || !image.configs.is_migration_unfinished() {
             return RecordList::default();
         }
+
         let mut partitions = image.topics.by_name().flat_map(|t| t.partitions.values());
         let is_fully_replicated = |p: &std::sync::Arc<milena_metadata::Partition>| {
             p.has_leader() && p.isr.len() == p.replicas.len()
@@ -41,6 +46,7 @@ impl Controller {
         if !partitions.all(is_fully_replicated) {
             return RecordList::default();
         }
+
         let level = feature(ELR_VERSION).map_or(0, |feature| feature.supported().max);
         let update = FeatureUpdateKey {
             feature: Str::from_static(ELR_VERSION),
@@ -52,6 +58,7 @@ impl Controller {
             feature_updates: vec![update],
             ..UpdateFeaturesRequest::default()
         };
+
         // The feature stays disabled if a node does not support it yet.
         // The request does not name `kraft.version`, so the voters do not matter.
         self.feature_records(&request, &crate::Voters::default())

@@ -54,6 +54,7 @@ pub(crate) enum Handicap {
 pub(crate) struct ChangeEnv<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether the replica's broker has reported damaged records in it.
     pub soundness: &'a dyn Fn(BrokerId) -> Soundness,
     pub default_directory: &'a dyn Fn(BrokerId) -> Uuid,
     pub version: MetadataVersion,
@@ -83,6 +84,7 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     env: ChangeEnv<'a>,
     pub election: ElectionKind,
     pub isr: Vec<BrokerId>,
+    /// All replicas. During a reassignment, they include those in `removing` and `adding`.
     pub replicas: Vec<BrokerId>,
     pub removing: Vec<BrokerId>,
     pub adding: Vec<BrokerId>,
@@ -143,11 +145,13 @@ impl<'a> PartitionChangeBuilder<'a> {
             topic_id: self.topic_id,
             ..PartitionChangeRecord::default()
         };
+
         self.complete_reassignment();
         self.update_elr();
         self.mark_isr_in_doubt();
         self.elect(&mut record);
         self.bump_epoch_for_reassignment(&mut record);
+
         self.write_elr(&mut record);
         let may_be_empty = self.env.elr_enabled || !self.isr.is_empty();
         if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
@@ -159,6 +163,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         if self.recovery != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery.value();
         }
+
         let unchanged = PartitionChangeRecord {
             partition_id: self.partition_id,
             topic_id: self.topic_id,
@@ -207,6 +212,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
+    /// Writes the new leader to the record, if it changes. A leader from outside the ISR becomes its only member.
     fn elect(&mut self, record: &mut PartitionChangeRecord) {
         let elected = self.elected();
         if elected.leader == self.partition.leader {
@@ -217,6 +223,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.isr = vec![elected.leader];
             self.elr.retain(|r| *r != elected.leader);
         }
+
         record.leader = elected.leader.0;
         if elected.unclean {
             record.isr = Some(vec![elected.leader.0]);
@@ -238,6 +245,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: true,
         };
+
         if let Some(leader) = self.best_in_sync() {
             return clean(leader);
         }
@@ -249,6 +257,8 @@ impl<'a> PartitionChangeBuilder<'a> {
             reached("the longest of the compared logs leads");
             return unclean(leader);
         }
+
+        // Among several live replicas, even an unclean election waits until their logs are compared.
         let mut live = self.replicas.iter().copied().filter(live);
         match (live.next(), live.next()) {
             (Some(only), None) if self.election == ElectionKind::Unclean => unclean(only),
@@ -256,8 +266,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// The handicaps decide first, and then damage. Among equals, this is the preferred replica if the election asks for
-    /// it, and otherwise the current leader.
+    /// The best leader among the replicas that have all committed records. The mildest [`Handicap`] wins, and then an
+    /// undamaged log. Among equals, this is the preferred replica if the election asks for it, and otherwise the
+    /// current leader.
     fn best_in_sync(&self) -> Option<BrokerId> {
         let current = self.partition.leader;
         let handicap = |replica: &BrokerId| {
@@ -308,7 +319,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    /// Raises the leader epoch if a replica is removed, so that the replica learns about it.
+    /// Raises the leader epoch if a replica is removed, so that the replica learns about it. Any record that names a
+    /// leader raises the epoch, even if the leader stays the same.
     fn bump_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
         let is_removed = |r: &BrokerId| !self.replicas.contains(r);
         if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(is_removed) {
@@ -330,6 +342,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn write_elr(&mut self, record: &mut PartitionChangeRecord) {
+        // At this point, only an unclean election has set `record.isr`. Its leader's log replaces those of the ELR.
         if record.isr.is_some() || !self.env.elr_enabled {
             self.elr.clear();
         }

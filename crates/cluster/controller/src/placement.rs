@@ -1,6 +1,14 @@
-//! Chooses the brokers for new replicas (Kafka's `StripedReplicaPlacer`). Placement is round-robin over racks and over
-//! the brokers within a rack. The first replica is on a live broker. Once every broker has had a first replica, the
-//! order is shuffled.
+//! Chooses the brokers for new replicas (Kafka's `StripedReplicaPlacer`).
+//!
+//! The replicas of a partition should be in different racks, and the leaders should be spread over all brokers. So
+//! placement is round-robin over the racks, and over the brokers within a rack, and each partition starts one rack
+//! later. The first start is random, or all topics with one partition would share a leader.
+//!
+//! The first replica will lead, so its broker must be *live*, which means not fenced. Fenced brokers are each rack's
+//! last choice for the others, so that topics can be created while a broker restarts.
+//!
+//! After as many partitions as there are live brokers, the order is shuffled. Otherwise all partitions of a leader
+//! would have the same followers, and fail over to the same broker.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +48,7 @@ pub(crate) fn place(
             brokers.len()
         ));
     }
+
     Ok((0..partitions)
         .map(|_| racks.place(replicas, prng))
         .collect())
@@ -48,11 +57,13 @@ pub(crate) fn place(
 struct RackList {
     /// The racks in round-robin order.
     racks: Vec<Rack>,
+    /// The number of live brokers in all racks.
     live: usize,
     /// The number of partitions placed so far. It is never reset, so that each partition starts a new round.
     epoch: usize,
     /// Number of partitions since the last shuffle.
     placed: usize,
+    /// The index of the rack at which the next partition starts.
     offset: usize,
 }
 
@@ -62,12 +73,15 @@ struct Rack {
     fenced: Ring,
 }
 
-/// A round-robin list of brokers. Each epoch starts one broker later.
+/// A round-robin list of brokers. An *epoch* is the placement of one partition: it yields each broker at most once, and
+/// starts one broker later than the previous one.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<BrokerId>,
     epoch: usize,
+    /// The number of brokers that this epoch has yielded.
     index: usize,
+    /// The position at which this epoch starts.
     offset: usize,
 }
 
@@ -83,6 +97,7 @@ impl RackList {
             };
             ring.brokers.push(broker.id);
         }
+
         let mut racks: Vec<Rack> = by_name.into_values().collect();
         for ring in racks
             .iter_mut()
@@ -97,6 +112,7 @@ impl RackList {
             0 => 0,
             count => prng.below(count as u64) as usize,
         };
+
         RackList {
             live: brokers.iter().filter(|b| !b.fenced).count(),
             racks,
@@ -116,6 +132,7 @@ impl RackList {
         let epoch = self.epoch;
         let count = self.racks.len();
         self.offset %= count;
+
         let mut placed = Vec::with_capacity(replicas);
         let mut first_rack = self.offset;
         loop {
@@ -125,6 +142,8 @@ impl RackList {
             }
             first_rack = (first_rack + 1) % count;
         }
+
+        // The leader's rack already has a replica, so it is skipped once.
         let mut skip = Some(first_rack);
         let mut rack = self.offset;
         while placed.len() < replicas {
@@ -135,6 +154,7 @@ impl RackList {
             }
             rack = (rack + 1) % count;
         }
+
         self.epoch += 1;
         self.placed += 1;
         self.offset += 1;

@@ -1,5 +1,13 @@
-//! Applies the `topic.policy.*` keys to requests. Brokers and the controller both do, so the rules hold if only one of
-//! them knows the keys, and for clients that connect to a controller.
+//! Applies the *topic policy* to requests. With the `topic.policy.*` keys, an operator restricts the names of topics,
+//! sets *bounds* for values such as the replication factor, and *protects* topics against deletion and shorter
+//! retention.
+//!
+//! A topic inherits configs from the cluster and from each broker, so a change can shorten its retention without naming
+//! it. The checks therefore compare the effective settings before and after a change. A *mirrored* topic, which copies
+//! a topic of another cluster, must match its source, and is exempt from the bounds on partitions and configs.
+//!
+//! Brokers and the controller both run these checks. So the rules hold if only one of them knows the keys, and for
+//! clients that connect to a controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +61,7 @@ impl<'a> PolicyCheck<'a> {
             return Ok(());
         }
         self.policy.check_name(name)?;
+
         let or_default = |value: i64, default: i64| if value == -1 { default } else { value };
         let (default_partitions, default_replicas) = defaults;
         let (partitions, replicas) = match topic.assignments.first() {
@@ -70,6 +79,7 @@ impl<'a> PolicyCheck<'a> {
             (Property::ReplicationFactor, replicas),
         ];
         values.retain(|(_, value)| *value > 0);
+
         let configs = topic.configs.iter();
         let overrides =
             configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
@@ -101,6 +111,8 @@ impl<'a> PolicyCheck<'a> {
         else {
             return Ok(());
         };
+
+        // During a reassignment, both the original and the target replication factor count as the current one.
         let in_transit = [&partition.adding_replicas, &partition.removing_replicas];
         let factors = in_transit.map(|it| partition.replicas.len().saturating_sub(it.len()));
         if factors.contains(&replicas) {
@@ -126,6 +138,7 @@ impl<'a> PolicyCheck<'a> {
         if self.policy.is_empty() {
             return Ok(());
         }
+
         let before = self.configs(resource);
         let after = alter::apply(&before, changes);
         match resource.kind {
@@ -150,6 +163,7 @@ impl<'a> PolicyCheck<'a> {
         if self.image.topics.id(topic).is_none() {
             return Ok(());
         }
+
         if self.keeps_retention(topic) {
             let cluster = log_configs(&self.configs(&ConfigResource::default_broker()));
             for broker in self.distinct_broker_configs() {
@@ -158,6 +172,7 @@ impl<'a> PolicyCheck<'a> {
                 self.compare(topic, &settings(config, before), &settings(config, after))?;
             }
         }
+
         if self.is_mirror(topic) {
             return Ok(());
         }
@@ -167,6 +182,7 @@ impl<'a> PolicyCheck<'a> {
         changed.try_for_each(|(property, value)| self.policy.check(topic, property, value))
     }
 
+    /// Checks that new defaults, of one broker or of the cluster, do not shorten the retention of a protected topic.
     fn broker_change(
         &self,
         resource: &ConfigResource,
@@ -177,6 +193,7 @@ impl<'a> PolicyCheck<'a> {
         if before == after {
             return Ok(());
         }
+
         let layers = |cluster: &ConfigValues, broker: &ConfigValues| {
             self.layers.with_dynamic(cluster, broker).0
         };
@@ -224,7 +241,8 @@ impl<'a> PolicyCheck<'a> {
         self.policy.check_unprotected(topic, &consequence)
     }
 
-    /// This key of topics is stored among the cluster-wide configs.
+    /// Refuses to enable [`RETENTION_ON_FULL`] for a protected topic. It is a key of topics, but is stored among the
+    /// cluster-wide configs, so it arrives as a change of those.
     fn check_retention_on_full(
         &self,
         before: &ConfigValues,
@@ -257,7 +275,7 @@ impl<'a> PolicyCheck<'a> {
         })
     }
 
-    /// The different overrides of the defaults of topics that brokers have. A new broker has none.
+    /// The distinct sets of `log.*` overrides among the brokers. The empty set stands for a broker that joins later.
     fn distinct_broker_configs(&self) -> BTreeSet<ConfigValues> {
         let registered = self
             .image
@@ -269,8 +287,8 @@ impl<'a> PolicyCheck<'a> {
         configs.chain([ConfigValues::new()]).collect()
     }
 
-    /// Whether the topic's retention may not be shortened. A mirror gives its target the configs of the source while
-    /// the target is still empty, between the mark and the start.
+    /// Whether the topic's retention may not be shortened. A mirrored topic is exempt until the copying starts, because
+    /// it is still empty when it receives the configs of its source.
     fn keeps_retention(&self, topic: &str) -> bool {
         let is_starting = || self.is_mirror(topic) && self.mark(topic, MIRROR_STARTED).is_none();
         self.policy.is_protected(topic) && !is_starting()
@@ -281,6 +299,7 @@ impl<'a> PolicyCheck<'a> {
         self.mark(topic, MIRROR_SOURCE).is_some() && self.mark(topic, MIRROR_PROMOTED).is_none()
     }
 
+    /// The value of one of the keys that store a topic's mirroring state, unless it is switched off.
     fn mark(&self, topic: &str, key: &str) -> Option<&str> {
         let stored = format!("{key}:{}", self.image.topics.id(topic)?);
         let value = self

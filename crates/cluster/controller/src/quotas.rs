@@ -1,4 +1,9 @@
-//! AlterClientQuotas (KIP-546). The response has each entity once.
+//! AlterClientQuotas (KIP-546). This module validates and stores quotas, and the crate `quota` enforces them.
+//!
+//! A quota belongs to an *entity*: a user, a client id, both together, or an IP address. A part without a name is the
+//! default for its type. The protocol sends every value as a float, so the keys that hold integers are checked here.
+//!
+//! Each entity succeeds or fails by itself, and appears once in the response.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,6 +43,7 @@ const CLIENT_KEYS: &[(&str, NumberKind)] = &[
 ];
 const IP_KEYS: &[(&str, NumberKind)] = &[("connection_creation_rate", NumberKind::Int)];
 
+/// The new value of each key, or `None` to remove it.
 type Ops = BTreeMap<Str, Option<f64>>;
 
 fn invalid(text: String) -> ApiError {
@@ -95,6 +101,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, NumberKind)]
             return Err(invalid(format!("Empty {kind} not supported")));
         }
     }
+
     match entity.iter().any(|(kind, _)| *kind == *IP) {
         false => Ok(CLIENT_KEYS),
         true if entity.len() > 1 => Err(invalid(
@@ -125,6 +132,7 @@ fn check_value(keys: &[(&str, NumberKind)], key: &str, value: f64) -> Result<(),
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
+
     let too_large = |kind| {
         Err(invalid(format!(
             "Proposed value for {key} is too large for {kind}."
@@ -153,11 +161,10 @@ impl Controller {
             }
             let new_records =
                 ops_of(entry, &entity).and_then(|ops| self.quota_records(&entity, ops));
-            results.insert(
-                entity,
-                new_records.map(|new_records| records.append(new_records)),
-            );
+            let result = new_records.map(|new_records| records.append(new_records));
+            results.insert(entity, result);
         }
+
         if request.validate_only {
             records = RecordList::default();
         }
@@ -182,6 +189,7 @@ impl Controller {
             if before.copied() == value {
                 continue;
             }
+
             let part = |(kind, name): &(Str, Option<Str>)| client_quota_record::EntityData {
                 entity_type: kind.clone(),
                 entity_name: name.clone(),

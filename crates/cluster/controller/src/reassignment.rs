@@ -1,5 +1,16 @@
-//! Partition reassignments (KIP-455): which replicas are added and removed, when a reassignment is complete, and how to
-//! cancel it.
+//! Moves the replicas of a partition to other brokers (KIP-455).
+//!
+//! An old replica may be removed only after the new ones have copied its records. So the partition temporarily has
+//! both, and the metadata lists which are being added and removed. For example, a move from brokers 1 and 2 to 1 and 3:
+//!
+//! | Event | Replicas | Adding | Removing | In sync (ISR) |
+//! |---|---|---|---|---|
+//! | The reassignment starts | 1, 3, 2 | 3 | 2 | 1, 2 |
+//! | The leader adds broker 3 to the ISR | 1, 3 | | | 1, 3 |
+//!
+//! The controller copies nothing: a new replica fetches like any follower, and every change of the partition checks
+//! whether the reassignment is [`complete`]. A *cancellation* drops the added replicas. A *rollback* is a second
+//! reassignment that removes a replica which the first one is still adding.
 
 use std::collections::BTreeSet;
 
@@ -37,6 +48,7 @@ pub(crate) fn complete(
     if removing.is_empty() && adding.is_empty() {
         return None;
     }
+
     let staying = |ids: &[BrokerId]| -> Vec<BrokerId> {
         ids.iter()
             .copied()
@@ -48,6 +60,7 @@ pub(crate) fn complete(
     if !removing.is_empty() && (new_isr.is_empty() || new_replicas.is_empty()) {
         return None;
     }
+
     let in_sync = |ids: &[BrokerId]| ids.iter().all(|r| new_isr.contains(r));
     if !in_sync(&staying(adding)) || (adding.len() < removing.len() && !in_sync(&new_replicas)) {
         return None;
@@ -93,6 +106,7 @@ impl Controller {
                 partitions,
             });
         }
+
         let response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: allow_change,
             error_message: None,
@@ -120,6 +134,7 @@ impl Controller {
         let partition = self.state.image.topics.partition(id, index);
         let partition = partition
             .ok_or_else(|| unknown(format!("Unable to find partition {topic}:{index}.")))?;
+
         match &target.replicas {
             None => self.cancel_reassignment(topic, id, index, partition),
             Some(replicas) => {
@@ -139,6 +154,7 @@ impl Controller {
         if !partition.is_reassigning() {
             return Err(ApiError::from(ErrorCode::NoReassignmentInProgress));
         }
+
         let original = |ids: &[BrokerId]| -> Vec<BrokerId> {
             let adding = &partition.adding_replicas;
             ids.iter()
@@ -148,6 +164,7 @@ impl Controller {
         };
         let replicas = original(&partition.replicas);
         let mut isr = original(&partition.isr);
+
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         let unclean_enabled = self.unclean_enabled(topic);
         if isr.is_empty() {
@@ -162,17 +179,18 @@ impl Controller {
             }
             isr.push(*first);
         }
-        Ok(
-            self.change(TopicIdPartition::new(id, index), partition, |change| {
-                if unclean_enabled {
-                    change.election = ElectionKind::Unclean;
-                }
-                change.isr = isr;
-                change.replicas = replicas;
-                change.removing.clear();
-                change.adding.clear();
-            }),
-        )
+
+        let key = TopicIdPartition::new(id, index);
+        let record = self.change(key, partition, |change| {
+            if unclean_enabled {
+                change.election = ElectionKind::Unclean;
+            }
+            change.isr = isr;
+            change.replicas = replicas;
+            change.removing.clear();
+            change.adding.clear();
+        });
+        Ok(record)
     }
 
     fn start_reassignment(
@@ -194,17 +212,18 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
+
         let removing = without(&partition.replicas, target);
         let adding = without(target, &partition.replicas);
-        Ok(
-            self.change(TopicIdPartition::new(id, index), partition, |change| {
-                change.replicas = target.iter().chain(&removing).copied().collect();
-                change.removing = removing;
-                if !adding.is_empty() {
-                    change.adding = adding;
-                }
-            }),
-        )
+        let key = TopicIdPartition::new(id, index);
+        let record = self.change(key, partition, |change| {
+            change.replicas = target.iter().chain(&removing).copied().collect();
+            change.removing = removing;
+            if !adding.is_empty() {
+                change.adding = adding;
+            }
+        });
+        Ok(record)
     }
 
     /// Completes the rollbacks that an older controller or Apache Kafka's left unfinished. Returns whether there may be
@@ -249,6 +268,7 @@ impl Controller {
         let named = request.topics.iter().flatten();
         let named =
             self.partition_ids(named.map(|topic| (&*topic.name, &topic.partition_indexes[..])));
+
         let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
         for key in self.state.index.reassigning() {
             let (Some(topic), Some(p)) =
@@ -259,6 +279,7 @@ impl Controller {
             if request.topics.is_some() && !named.contains(&key) {
                 continue;
             }
+
             if topics.last().is_none_or(|last| last.name != topic.name) {
                 topics.push(OngoingTopicReassignment {
                     name: topic.name.clone(),
@@ -273,6 +294,7 @@ impl Controller {
                 removing_replicas: BrokerId::to_wire(&p.removing_replicas),
             });
         }
+
         Decision::response(ListPartitionReassignmentsResponse {
             error_message: None,
             topics,

@@ -1,4 +1,8 @@
-//! Protects `__remote_log_metadata` while topics are tiered. Without its records, their remote segments cannot be read.
+//! Protects the internal topic `__remote_log_metadata` against an operator's mistakes.
+//!
+//! A *tiered* topic keeps its older segments in an object store, and this internal topic records which segments exist.
+//! Without its records, they cannot be read. So while any topic is tiered, the controller refuses to delete the
+//! internal topic, to shorten its retention, or to compact it.
 
 use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::{ConfigChanges, ConfigValues};
@@ -54,7 +58,8 @@ fn dependent_topic<'a>(image: &'a Image, topic: &str) -> Option<&'a str> {
     names.find(|name| image.configs.is_tiered(name))
 }
 
-/// Without a value, the brokers' default applies, which the controller does not know.
+/// Whether this change of a config could remove records sooner. Deleting a value counts as such a change, because the
+/// brokers' default would apply, which the controller does not know.
 fn can_lose_records(key: &str, old: Option<&String>, new: Option<&String>) -> bool {
     let limit = |value: Option<&String>| {
         let limit = value?.trim().parse::<i64>().ok()?;

@@ -1,4 +1,8 @@
-//! The controller's requests and responses, as protocol structures.
+//! One type for all requests that the controller handles, and one for their responses.
+//!
+//! The code that queues, forwards or rejects such a request is the same for every API. The enums here wrap the
+//! protocol's structures for it, and a macro generates them and their conversions from one list. To add an API, add its
+//! row. The compiler then shows the matches that lack it.
 
 use std::any::Any;
 

@@ -1,5 +1,11 @@
-//! AlterUserScramCredentials (KIP-554). The salted password of a request is not stored, only keys that are derived from
-//! it (Kafka's `ScramControlManager`).
+//! AlterUserScramCredentials, which sets and deletes the passwords of SASL/SCRAM users (KIP-554, Kafka's
+//! `ScramControlManager`).
+//!
+//! The client sends a salted hash of the password. That hash is enough to log in, and every node has a copy of the
+//! metadata log, so it is not stored. The record has only the two derived keys with which a server verifies a login and
+//! proves its own identity (RFC 5802).
+//!
+//! The response has one result for each user, so a request may change each user only once.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +56,7 @@ impl Controller {
             let change = self.checked(check_upsertion(upsertion), UserChange::Upsert(upsertion));
             add(&mut changes, &upsertion.name, change);
         }
+
         let mut records = RecordList::default();
         let mut results = Vec::with_capacity(changes.len());
         for (user, change) in changes {
@@ -70,6 +77,7 @@ impl Controller {
             };
             results.push(result_of(user, &result));
         }
+
         let response = AlterUserScramCredentialsResponse {
             results,
             ..AlterUserScramCredentialsResponse::default()

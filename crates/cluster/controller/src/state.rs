@@ -1,4 +1,10 @@
-//! The state that follows from the records: the image and its index. It changes only when records are replayed.
+//! The part of the controller's state that follows from the metadata log: the *image*, which is the metadata in memory,
+//! and the index for reverse lookups in it.
+//!
+//! Both change only when a record is *replayed*, or applied, so a new controller arrives at the same state from the
+//! same log. To keep the index consistent, a replay saves the entries that the record will change, lets the image apply
+//! it, and then replaces the old entries in the index with the new ones. The index thus needs no second implementation
+//! of what each record means.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +26,8 @@ pub(crate) struct ControllerState {
 }
 
 impl ControllerState {
-    /// The state after an election. An image does not have the offsets of registration records. The broker epoch is the
-    /// same offset.
+    /// The state after an election. An image does not have the offsets of registration records, so the broker epochs
+    /// take their place. A broker epoch is the log end offset at the time of the registration.
     pub fn new(image: Image, next_offset: Offset) -> ControllerState {
         let brokers = image.cluster.brokers.values();
         ControllerState {
@@ -210,6 +216,7 @@ fn check_partition(p: &Partition, name: &str) {
     );
 }
 
+/// The entries of the image that a record changes, as they were before it. `None` if an entry did not exist.
 enum Touched {
     Nothing,
     Partitions(Vec<(TopicIdPartition, Option<Arc<Partition>>)>),

@@ -1,4 +1,11 @@
-//! The periodic tasks of an active controller.
+//! The work of an active controller that no request triggers, such as fencing a broker whose heartbeats have stopped.
+//!
+//! The controller has no thread and reads no clock. Each [`Task`] has a due time, and the caller runs
+//! [`Controller::tick`] at the earliest one. A task with the interval `Duration::MAX` is not periodic, and runs only
+//! when it is scheduled.
+//!
+//! Requests wait while a task runs, so a large task does a limited part of its work and continues after a short delay.
+//! A tick returns one decision at a time, because the next task must see its records.
 
 use std::time::Duration;
 
@@ -19,12 +26,14 @@ enum Task {
     /// idle. So does a cluster with a full disk, whose reserve these records would use up.
     WriteNoOp,
     FenceStaleBroker,
+    /// Returns leaderships to the first replica of each partition (`auto.leader.rebalance.enable`).
     ElectPreferred,
+    /// Schedules `CompareLogs` periodically, so that a newly set `unclean.leader.election.enable` takes effect.
     ElectUnclean,
     /// Compares the logs of partitions without a leader: after a change, and when a wait ends.
     CompareLogs,
     RemoveExpiredTokens,
-    /// Runs once, when the controller becomes active.
+    /// Completes reassignments that were reverted under an earlier controller. Runs when this one becomes active.
     CompleteRollbacks,
     /// After a migration from ZooKeeper: turns eligible leader replicas on.
     EnableElr,
@@ -52,6 +61,7 @@ impl Timers {
             .get(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS)
             .max(0) as u64;
         let balance = Duration::from_secs(balance);
+
         let intervals = [
             (Task::WriteNoOp, (idle > Duration::ZERO).then_some(idle)),
             (Task::FenceStaleBroker, Some(controller.session_timeout())),
@@ -78,6 +88,7 @@ impl Timers {
                 controller.was_migrated().then_some(ELR_CHECK_INTERVAL),
             ),
         ];
+
         let task = |(task, interval): (Task, Option<Duration>)| {
             interval.map(|interval| Timer {
                 task,
@@ -86,6 +97,7 @@ impl Timers {
             })
         };
         let mut timers = Vec::from_iter(intervals.into_iter().filter_map(task));
+
         if controller.state.index.reassigning().next().is_some() {
             timers.push(Timer {
                 task: Task::CompleteRollbacks,
@@ -156,6 +168,7 @@ impl Controller {
             let index = self.timers.0.iter().position(|timer| timer.due <= now)?;
             let Timer { task, interval, .. } = self.timers.0[index];
             let (decision, more) = self.run(task, quorum, now, wall);
+
             let wait = match task {
                 _ if more => RERUN_DELAY,
                 Task::FenceStaleBroker => self.heartbeats.until_next_expiry(now),
@@ -170,6 +183,7 @@ impl Controller {
         }
     }
 
+    /// Runs one task. Returns its decision, and whether it may have more work.
     fn run(
         &mut self,
         task: Task,

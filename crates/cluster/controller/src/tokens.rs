@@ -1,5 +1,11 @@
-//! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): temporary credentials for a principal. A
-//! token's HMAC is derived from its id and the cluster's secret, and is not stored.
+//! Delegation tokens (KIP-48, Kafka's `DelegationTokenControlManager`): temporary credentials with which, for example,
+//! the workers of a job act as a user without having that user's password.
+//!
+//! A token's password is its *HMAC*, a keyed hash of its id with the secret that all nodes are configured with. It is
+//! not stored, so the metadata log does not reveal it. Requests to renew or expire a token name only the HMAC, so
+//! [`TokenIndex`] maps that back to the id.
+//!
+//! A token expires unless its owner or one of its *renewers* extends it, at most up to its maximum lifetime.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +44,7 @@ impl TokenIndex {
         index
     }
 
-    /// Updates the index for a record that is about to be replayed.
+    /// Updates the index for a replayed record.
     pub fn replay(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::DelegationToken(record) => self.add(&record.token_id),
@@ -73,12 +79,8 @@ impl Controller {
         let secret = self.tokens.secret.clone();
         let secret =
             secret.ok_or_else(|| ApiError::from(ErrorCode::DelegationTokenAuthDisabled))?;
-        if self
-            .state
-            .image
-            .metadata_version()
-            .supports_delegation_tokens()
-        {
+        let version = self.state.image.metadata_version();
+        if version.supports_delegation_tokens() {
             Ok(secret)
         } else {
             Err(ApiError::from(ErrorCode::UnsupportedVersion))
@@ -116,13 +118,11 @@ impl Controller {
         now: Timestamp,
     ) -> Result<Decision, ApiError> {
         let secret = self.token_secret()?;
-        if request
-            .renewers
-            .iter()
-            .any(|renewer| renewer.principal_type != *USER)
-        {
+        let mut renewers = request.renewers.iter();
+        if renewers.any(|renewer| renewer.principal_type != *USER) {
             return Err(ApiError::from(ErrorCode::InvalidPrincipalType));
         }
+
         let config = self.layers.fixed();
         let lifetime_max = config.get(keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
         let lifetime = match request.max_lifetime_ms {
@@ -131,6 +131,7 @@ impl Controller {
         };
         let max_timestamp = now.0.saturating_add(lifetime);
         let renewed_after = config.get(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
+
         let renewers = request.renewers.iter();
         let record = DelegationTokenRecord {
             owner: owner(request, ctx),
@@ -143,6 +144,7 @@ impl Controller {
             expiration_timestamp: max_timestamp.min(now.0.saturating_add(renewed_after)),
             token_id: Uuid::random(&mut self.prng).to_string().into(),
         };
+
         let response = CreateDelegationTokenResponse {
             issue_timestamp_ms: record.issue_timestamp,
             expiry_timestamp_ms: record.expiration_timestamp,
@@ -165,6 +167,7 @@ impl Controller {
             return Err(ApiError::from(ErrorCode::DelegationTokenExpired));
         }
         check_owner(token, ctx)?;
+
         let period_max = self
             .layers
             .fixed()
@@ -276,7 +279,7 @@ fn base_response(
     };
     let (principal_type, principal_name) = parts(&owner(request, ctx));
     let (token_requester_principal_type, token_requester_principal_name) = match ctx.version {
-        ..3 => Default::default(), // This version has no fields for the owner.
+        ..3 => Default::default(), // This version has no fields for the requester.
         _ => parts(&ctx.principal),
     };
     CreateDelegationTokenResponse {

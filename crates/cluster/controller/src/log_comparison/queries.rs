@@ -1,5 +1,8 @@
 //! Decides which brokers to query for their logs, and records their reports.
 //!
+//! If no replica of a partition is known to have all committed records, the one with the most complete log should lead.
+//! The metadata does not show where a log ends, so the controller has to ask the brokers.
+//!
 //! The controller does no I/O, so its owner sends the queries. A broker may be unable to respond just after its start,
 //! so it is queried repeatedly until it has reported every log.
 
@@ -124,8 +127,10 @@ impl Controller {
         let named = request.topic_partitions.iter().flatten();
         let named = self.partition_ids(named.map(|topic| (&*topic.topic, &topic.partitions[..])));
         let is_named = |key| request.topic_partitions.is_none() || named.contains(key);
+
         let mut leaderless = self.log_comparison.partitions.iter();
-        request.election_type == UNCLEAN
+        let is_unclean = request.election_type == UNCLEAN;
+        is_unclean
             && leaderless.any(|(key, leaderless)| {
                 let partition = self.state.partition(*key);
                 let partition = partition.filter(|_| is_named(key));
@@ -136,7 +141,8 @@ impl Controller {
             })
     }
 
-    /// This is false only during the backoff after a query for this partition has failed.
+    /// Whether the broker's report can be expected soon. That is false only during the backoff after a query for this
+    /// partition has failed.
     fn is_being_queried(&self, leaderless: &Leaderless, broker: BrokerId, now: Instant) -> bool {
         let history = self.log_comparison.brokers.get(&broker);
         let is_backing_off = history
