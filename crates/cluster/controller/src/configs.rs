@@ -315,7 +315,7 @@ impl Controller {
     /// The records that store these changes.
     ///
     /// A change of `min.insync.replicas` also clears the eligible leader replicas (ELR). They have all committed
-    /// records only because nothing is committed while the ISR is below the minimum, which a new minimum may end.
+    /// records only as long as the ISR is too small to commit more, and a lower minimum can end that.
     fn config_records(&self, resource: &ConfigResource, changes: ConfigChanges) -> RecordList {
         let mut records = RecordList::default();
         let mut clears_elr = false;

@@ -30,7 +30,7 @@ impl BatchPrefix {
         }
     }
 
-    /// The size of the whole batch. A negative length yields more than 2 GiB, so that a caller's upper limit rejects it.
+    /// The size of the whole batch. A negative length yields more than 2 GiB, so a caller's upper limit rejects it.
     #[inline]
     pub fn size(self) -> u64 {
         u64::from(self.length as u32) + LOG_OVERHEAD_BYTES as u64

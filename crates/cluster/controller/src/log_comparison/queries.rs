@@ -124,21 +124,23 @@ impl Controller {
         let ControllerRequest::ElectLeaders(request) = request else {
             return false;
         };
+        if request.election_type != UNCLEAN {
+            return false;
+        }
+
         let named = request.topic_partitions.iter().flatten();
         let named = self.partition_ids(named.map(|topic| (&*topic.topic, &topic.partitions[..])));
         let is_named = |key| request.topic_partitions.is_none() || named.contains(key);
 
         let mut leaderless = self.log_comparison.partitions.iter();
-        let is_unclean = request.election_type == UNCLEAN;
-        is_unclean
-            && leaderless.any(|(key, leaderless)| {
-                let partition = self.state.partition(*key);
-                let partition = partition.filter(|_| is_named(key));
-                partition.is_some_and(|partition| {
-                    let mut unreported = self.unreported(partition, leaderless);
-                    unreported.any(|replica| self.is_being_queried(leaderless, replica, now.mono))
-                })
+        leaderless.any(|(key, leaderless)| {
+            let partition = self.state.partition(*key);
+            let partition = partition.filter(|_| is_named(key));
+            partition.is_some_and(|partition| {
+                let mut unreported = self.unreported(partition, leaderless);
+                unreported.any(|replica| self.is_being_queried(leaderless, replica, now.mono))
             })
+        })
     }
 
     /// Whether the broker's report can be expected soon. That is false only during the backoff after a query for this
