@@ -74,8 +74,8 @@ pub(crate) struct LogComparison {
     /// When to check the partitions again.
     pub next_check: Instant,
     waiting: Waiting,
-    /// The brokers that the last message to the operator named.
-    noticed_brokers: BTreeSet<BrokerId>,
+    /// What the last message to the operator described.
+    noticed: Waiting,
 }
 
 /// A partition with several replicas and no leader.

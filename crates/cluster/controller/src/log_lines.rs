@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::{TopicIdPartition, Uuid};
+use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_config::Scope;
 use milena_metadata::{
     ConfigResource, DEMOTION_STATE, Demotion, Demotions, LeaderRecoveryState, NO_LEADER,
@@ -42,8 +42,9 @@ impl Controller {
     /// The lines for records that will be replayed next.
     pub fn log_lines(&self, records: &[(MetadataRecord, i16)]) -> Vec<LogLine> {
         let mut change_log = ChangeLog::default();
+        let has_longest_log = |key, replica| self.has_longest_of_all_logs(key, replica);
         for (record, _) in records {
-            change_log.record(&self.state, record);
+            change_log.record(&self.state, record, &has_longest_log);
         }
         change_log.lines(&self.state)
     }
@@ -58,6 +59,8 @@ struct Added {
     partitions: usize,
     replicas: usize,
 }
+
+type ReplicaCheck<'a> = dyn Fn(TopicIdPartition, BrokerId) -> bool + 'a;
 
 /// Partitions by topic.
 type Partitions = BTreeMap<Str, Vec<i32>>;
@@ -77,14 +80,19 @@ struct ChangeLog {
     /// Partitions by their new leader.
     by_leader: BTreeMap<i32, Partitions>,
     unclean: Partitions,
-    /// Unclean elections of a partition's only replica.
-    unclean_unreplicated: Partitions,
+    /// Elections that are formally unclean, although no replica has more records than the new leader.
+    recovered: Partitions,
     reassigned: Vec<String>,
     demotions: Vec<LogLine>,
 }
 
 impl ChangeLog {
-    fn record(&mut self, state: &ControllerState, record: &MetadataRecord) {
+    fn record(
+        &mut self,
+        state: &ControllerState,
+        record: &MetadataRecord,
+        has_longest_log: &ReplicaCheck<'_>,
+    ) {
         use MetadataRecord as R;
         match record {
             R::Topic(r) => {
@@ -92,7 +100,7 @@ impl ChangeLog {
                 added.is_new = true;
             }
             R::Partition(r) => self.partition(state, r),
-            R::PartitionChange(r) => self.partition_change(state, r),
+            R::PartitionChange(r) => self.partition_change(state, r, has_longest_log),
             R::RemoveTopic(r) => {
                 let name = state.topic(r.topic_id).map(|topic| topic.name.clone());
                 let name = name.unwrap_or_default();
@@ -151,22 +159,30 @@ impl ChangeLog {
         added.replicas = record.replicas.len();
     }
 
-    fn partition_change(&mut self, state: &ControllerState, record: &PartitionChangeRecord) {
+    fn partition_change(
+        &mut self,
+        state: &ControllerState,
+        record: &PartitionChangeRecord,
+        has_longest_log: &ReplicaCheck<'_>,
+    ) {
         let topic = state.topic(record.topic_id);
         let topic = topic.map(|topic| topic.name.clone()).unwrap_or_default();
         let add_to = |partitions: &mut Partitions| {
             let ids = partitions.entry(topic.clone()).or_default();
             ids.push(record.partition_id);
         };
-        let before = state.partition(TopicIdPartition::new(record.topic_id, record.partition_id));
+        let key = TopicIdPartition::new(record.topic_id, record.partition_id);
+        let before = state.partition(key);
         let old_leader = before.map(|partition| partition.leader.0);
         if record.leader != NO_LEADER_CHANGE && old_leader != Some(record.leader) {
             add_to(self.by_leader.entry(record.leader).or_default());
         }
         let is_election = record.leader >= 0;
         if is_election && record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
-            if before.is_some_and(|partition| partition.replicas.len() == 1) {
-                add_to(&mut self.unclean_unreplicated);
+            if before.is_some_and(|partition| partition.replicas.len() == 1)
+                || has_longest_log(key, BrokerId(record.leader))
+            {
+                add_to(&mut self.recovered);
             } else {
                 add_to(&mut self.unclean);
             }
@@ -258,21 +274,21 @@ impl ChangeLog {
         };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(by_leader.map(plain));
-        lines.extend(unclean_election_line(
-            "the new leader was not in sync, and records that only other replicas have may be lost",
+        lines.extend(election_warning(
+            "unclean election: the new leader was not in sync, and records that only other replicas have may be lost",
             &self.unclean,
         ));
-        lines.extend(unclean_election_line(
-            "the only replica did not shut down cleanly, so records may be lost if its machine or disk failed",
-            &self.unclean_unreplicated,
+        lines.extend(election_warning(
+            "election after a crash: no replica has more records than the new leader, so only a failed machine or disk can have lost any",
+            &self.recovered,
         ));
         lines
     }
 }
 
-fn unclean_election_line(risk: &str, partitions: &Partitions) -> Option<LogLine> {
+fn election_warning(risk: &str, partitions: &Partitions) -> Option<LogLine> {
     (!partitions.is_empty()).then(|| LogLine {
-        text: format!("unclean election: {risk}: {}", by_topic(partitions)),
+        text: format!("{risk}: {}", by_topic(partitions)),
         is_warning: true,
     })
 }
@@ -405,7 +421,7 @@ mod tests {
         let mut change_log = ChangeLog::default();
         records
             .iter()
-            .for_each(|record| change_log.record(state, record));
+            .for_each(|record| change_log.record(state, record, &|_, _| false));
         let lines = change_log.lines(state).into_iter();
         let shown =
             |line: LogLine| format!("{}{}", if line.is_warning { "! " } else { "" }, line.text);

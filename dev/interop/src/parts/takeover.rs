@@ -401,7 +401,12 @@ fn check_single_clean_takeover(nodes: &[OldBroker]) -> Result<(), String> {
         .filter(|log| log.contains("taken over in "))
         .count()
     {
-        1 if !logs.concat().contains("unclean election") => Ok(()),
+        1 if !["unclean election", "election after a crash"]
+            .iter()
+            .any(|line| logs.concat().contains(line)) =>
+        {
+            Ok(())
+        }
         _ => Err(format!(
             "not taken over by one node, or uncleanly: {}",
             logs.concat()

@@ -85,13 +85,17 @@ fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
 #[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
     let scenes = [
-        (11, "log directory /more is offline"),
-        (12, "the leader's log starts after this one ends"),
+        (11, "log directory /more is offline", "unclean election"),
+        (
+            12,
+            "the leader's log starts after this one ends",
+            "election after a crash",
+        ),
     ];
-    for (seed, condition) in scenes {
+    for (seed, condition, election) in scenes {
         let outcome = run(&Plan::of_seed(seed), Transcript::recorded());
         assert_eq!(outcome.failure, None, "seed {seed}");
-        for text in [condition, "unclean election"] {
+        for text in [condition, election] {
             let is_logged = outcome.lines.iter().any(|line| line.contains(text));
             assert!(is_logged, "seed {seed}: {text}");
         }

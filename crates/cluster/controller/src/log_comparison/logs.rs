@@ -18,6 +18,7 @@ use milena_base::{BrokerId, TopicIdPartition, reached};
 use milena_metadata::Partition;
 
 use super::Leaderless;
+use super::history::DiskState;
 use crate::Controller;
 
 /// The state of a replica's log, as its broker reports it.
@@ -79,6 +80,21 @@ impl Controller {
         let broker = self.state.broker(replica)?;
         let is_current = broker.epoch == *epoch && self.may_lead(partition, replica);
         is_current.then_some(*end)
+    }
+
+    /// Whether every replica has reported its log, none is known to have lost records, and this one is the most complete.
+    pub(crate) fn has_longest_of_all_logs(&self, key: TopicIdPartition, replica: BrokerId) -> bool {
+        let leaderless = self.log_comparison.partitions.get(&key);
+        let Some((partition, leaderless)) = self.state.partition(key).zip(leaderless) else {
+            return false;
+        };
+        let is_intact = |id: &BrokerId| {
+            self.log_end(partition, leaderless, *id)
+                .is_some_and(|log| !log.has_lost_records)
+                && self.log_comparison.disk_state(key, *id) != DiskState::Replaced
+        };
+        partition.replicas.iter().all(is_intact)
+            && self.longest_log(partition, leaderless) == Some(replica)
     }
 
     /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,

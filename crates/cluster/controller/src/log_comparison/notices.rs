@@ -1,5 +1,5 @@
 //! Reports the brokers for which partitions wait. Some waits have no limit, so the operator has to know which broker to
-//! start. One message covers all partitions, and it is repeated only if they wait for another broker.
+//! start. One message covers all partitions, and it is repeated only if more wait, or for another broker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +15,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(5);
 /// Partitions that could have a leader if these brokers were available.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waiting {
-    /// Whether any partition waits, even if it was not reported yet.
-    any: bool,
+    /// All that wait, also those that would not be reported yet.
     partitions: usize,
     first: Option<TopicIdPartition>,
     brokers: BTreeSet<BrokerId>,
@@ -34,12 +33,11 @@ impl Waiting {
         if awaited.is_empty() {
             return None;
         }
-        self.any = true;
+        self.partitions += 1;
         if since + NOTICE_AFTER > now {
             return Some(since + NOTICE_AFTER);
         }
 
-        self.partitions += 1;
         self.first.get_or_insert(key);
         self.brokers.extend(awaited);
         None
@@ -47,17 +45,16 @@ impl Waiting {
 }
 
 impl Controller {
-    /// Returns a message for the operator that names the nodes for which partitions wait. It is returned once for each
-    /// set of nodes.
+    /// Returns a message for the operator that names the nodes for which partitions wait. It is returned again only if
+    /// there are other nodes or more partitions.
     pub fn take_notice(&mut self) -> Option<String> {
         let LogComparison {
-            waiting,
-            noticed_brokers,
-            ..
+            waiting, noticed, ..
         } = &mut self.log_comparison;
-        let is_new = !waiting.brokers.is_subset(noticed_brokers);
-        if is_new || !waiting.any {
-            noticed_brokers.clone_from(&waiting.brokers);
+        let is_new = !waiting.brokers.is_subset(&noticed.brokers)
+            || waiting.first.is_some() && waiting.partitions > noticed.partitions;
+        if is_new || waiting.partitions == 0 {
+            noticed.clone_from(waiting);
         }
 
         let first = waiting.first.filter(|_| is_new)?;
