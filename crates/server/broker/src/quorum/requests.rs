@@ -37,6 +37,19 @@ impl Quorum {
         let reply_to = call.reply_to();
         let mut allowance = self.broker.view.quotas.mutation_allowance(&call, now.mono);
         match &mut call.request {
+            // The bootstrap records did not fit on the disk. Without them, every feature would seem unsupported.
+            QuorumRequest::Controller(..)
+                if self.resume_at.is_some()
+                    && self
+                        .controller
+                        .image()
+                        .features
+                        .metadata_version()
+                        .is_none() =>
+            {
+                call.reject(ErrorCode::KafkaStorageError, out);
+                Ok(())
+            }
             // An unclean election needs the replicas' log ends first. `run_log_end_queries` retries the call.
             QuorumRequest::Controller(request, _)
                 if self.pending_elections.len() < PENDING_ELECTIONS_MAX
