@@ -34,7 +34,9 @@ fn build_authorizer(
         return None;
     }
     let authorizer = without_acls(config).with_audit_log(audit_log);
-    warn_if_not_super_user(config, &authorizer);
+    if !config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND) {
+        warn_if_not_super_user(config, &authorizer);
+    }
     Some(Arc::new(authorizer))
 }
 
@@ -66,8 +68,8 @@ fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) 
             && !authorizer.is_super_user(&principal)
         {
             warn!(
-                "this node authenticates as {principal} on listener {listener}, which is not among super.users: it needs \
-                 an ACL for CLUSTER_ACTION on the cluster to work with other nodes"
+                "this node authenticates as {principal} on listener {listener}, which is not among super.users: other nodes \
+                 refuse it unless an ACL allows it CLUSTER_ACTION on the cluster"
             );
         }
     }
