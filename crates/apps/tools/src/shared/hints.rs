@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use milena_cli::output::shell_word;
+
 /// The command line of a tool, for hints that a user can paste. It is the script if one of `bin/` has started this program
 /// (they set `MILENA_SCRIPTS` to their folder), and this program otherwise.
 pub fn command(tool: &str) -> String {
@@ -13,13 +15,14 @@ fn command_line(scripts: Option<String>, program: &str, tool: &str) -> String {
     let path = Path::new(program);
     let called_as = path.file_stem().and_then(|stem| stem.to_str());
     let is_link = called_as.is_some_and(|name| crate::NAMES.contains(&name));
+    let program = shell_word(program);
     match scripts {
         // Milena's own commands have no script and no link.
         _ if tool == "balance" && is_link => format!("milena {tool}"),
         _ if tool == "balance" => format!("{program} {tool}"),
-        Some(folder) => format!("{folder}/{tool}.sh"),
+        Some(folder) => shell_word(&format!("{folder}/{tool}.sh")),
         // The program was started by a link with a tool's name. The other tools have such links, too.
-        None if is_link => path.with_file_name(tool).display().to_string(),
+        None if is_link => shell_word(&path.with_file_name(tool).to_string_lossy()),
         None => format!("{program} {tool}"),
     }
 }
@@ -38,5 +41,8 @@ mod tests {
         assert_eq!(command(None, built), "target/release/milena kafka-topics");
         assert_eq!(command(Some("bin"), built), "bin/kafka-topics.sh");
         assert_eq!(command(None, "/opt/kafka-groups"), "/opt/kafka-topics");
+        assert_eq!(command(None, "/a b/milena"), "'/a b/milena' kafka-topics");
+        assert_eq!(command(Some("a b"), built), "'a b/kafka-topics.sh'");
+        assert_eq!(command(None, "/a b/kafka-groups"), "'/a b/kafka-topics'");
     }
 }
