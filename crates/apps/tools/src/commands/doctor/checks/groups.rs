@@ -22,48 +22,72 @@ pub(super) fn is_oversized(group: &ListedGroup) -> bool {
     causes.any(|cause| cause.age_ms < HOUR_MS && cause.setting == "max.message.bytes")
 }
 
+/// Groups with the value of a metric.
+type Counts<'a> = Vec<(&'a str, f64)>;
+
+/// Each fault is one finding, however many groups have it.
+pub fn check(cluster: &Cluster, report: &mut Report) {
+    let at_least = |name, minimum: f64| -> Counts<'_> {
+        let series = cluster
+            .metrics()
+            .flat_map(|(_, metrics)| metrics.series_of(name));
+        series.filter(|(_, count)| *count >= minimum).collect()
+    };
+    let oversized = report_oversized(cluster, report);
+    let unstable = at_least(REBALANCES, REBALANCES_MAX).into_iter();
+    let (too_large, others) = unstable.partition(|(group, _)| oversized.contains(group));
+    report_unstable(&too_large, OVERSIZED_REMEDY, report);
+    report_unstable(&others, SLOW_MEMBERS_REMEDY, report);
+    report_beyond_end(&at_least(BEYOND_END, 1.0), report);
+}
+
 /// Returns the ids of the reported groups. The finding is advice, because the limit may have been raised since.
 fn report_oversized<'a>(cluster: &'a Cluster, report: &mut Report) -> BTreeSet<&'a str> {
     let oversized = cluster.listed_groups().filter(|group| is_oversized(group));
     let ids = BTreeSet::from_iter(oversized.map(|group| group.group_id.as_str()));
-    for id in &ids {
+    if !ids.is_empty() {
+        let subject = subject(ids.iter().copied());
         let message = format!(
-            "Group {id} was too large for one record in the last hour, so its rebalance failed."
+            "{subject} was too large for one record in the last hour, so its rebalance failed."
         );
         report.advice("groups", message, OVERSIZED_REMEDY);
     }
     ids
 }
 
-pub fn check(cluster: &Cluster, report: &mut Report) {
-    let oversized = report_oversized(cluster, report);
-    for (_, metrics) in cluster.metrics() {
-        for (group, count) in metrics
-            .series_of(REBALANCES)
-            .filter(|(_, count)| *count >= REBALANCES_MAX)
-        {
-            let remedy = if oversized.contains(group) {
-                OVERSIZED_REMEDY
-            } else {
-                SLOW_MEMBERS_REMEDY
-            };
-            report.problem(
-                "groups",
-                format!("Group {group} has rebalanced {count} times in the last hour."),
-                remedy,
-            );
-        }
-        for (group, count) in metrics
-            .series_of(BEYOND_END)
-            .filter(|(_, count)| *count > 0.0)
-        {
-            let partitions = pluralize(count as usize, "partition", "partitions");
-            report.problem(
-                "groups",
-                format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records."),
-                "Stop its members, and reset its offsets with kafka-consumer-groups --reset-offsets.",
-            );
-        }
+fn report_unstable(groups: &Counts<'_>, remedy: &str, report: &mut Report) {
+    let times = match groups[..] {
+        [] => return,
+        [(_, count)] => count.to_string(),
+        _ => format!("at least {REBALANCES_MAX}"),
+    };
+    let subject = subject(groups.iter().map(|(group, _)| *group));
+    report.problem(
+        "groups",
+        format!("{subject} has rebalanced {times} times in the last hour."),
+        remedy,
+    );
+}
+
+fn report_beyond_end(groups: &Counts<'_>, report: &mut Report) {
+    let partitions = match groups[..] {
+        [] => return,
+        [(_, count)] => pluralize(count as usize, "partition", "partitions"),
+        _ => "a partition".into(),
+    };
+    let subject = subject(groups.iter().map(|(group, _)| *group));
+    report.problem(
+        "groups",
+        format!("{subject} has an offset beyond the end of {partitions}, so it can skip records."),
+        "Stop its members, and reset its offsets with kafka-consumer-groups --reset-offsets.",
+    );
+}
+
+/// Names all groups, because the remedy applies to each.
+fn subject<'a>(groups: impl Iterator<Item = &'a str>) -> String {
+    match &Vec::from_iter(groups)[..] {
+        [only] => format!("Group {only}"),
+        all => format!("Each of {} groups ({})", all.len(), all.join(", ")),
     }
 }
 
@@ -83,6 +107,21 @@ mod tests {
         *cluster.metrics_mut(1) = Metrics::healthy(&lines);
         let expected =
             ["Group b has an offset beyond the end of 2 partitions, so it can skip records."];
+        assert_eq!(super::super::messages(check, &cluster), expected);
+    }
+
+    #[test]
+    fn groups_with_the_same_fault_are_one_problem() {
+        let mut cluster = Cluster::healthy(2);
+        for (broker, group) in [(1, "a"), (2, "b")] {
+            let lines = [REBALANCES, BEYOND_END]
+                .map(|name| format!("{name}{{consumergroup=\"{group}\"}} 12\n"));
+            *cluster.metrics_mut(broker) = Metrics::healthy(&lines.concat());
+        }
+        let expected = [
+            "Each of 2 groups (a, b) has rebalanced at least 10 times in the last hour.",
+            "Each of 2 groups (a, b) has an offset beyond the end of a partition, so it can skip records.",
+        ];
         assert_eq!(super::super::messages(check, &cluster), expected);
     }
 
