@@ -24,8 +24,8 @@ pub struct Group {
 pub struct Progress {
     /// The committed offset and its leader epoch (−1: none).
     pub committed: Option<(i64, i32)>,
-    pub start: i64,
-    pub end: i64,
+    /// The log start and end offsets, or `None` if the partition has no leader.
+    pub log: Option<(i64, i64)>,
 }
 
 impl Group {
@@ -100,15 +100,27 @@ pub async fn progress(
     group: &Group,
 ) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
     let partitions = group.active_partitions();
-    let at_time = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let topics = BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
+    client
+        .metadata("describeTopics", Some(&Vec::from_iter(topics)))
+        .await?;
+    let is_offline = |(topic, index): &TopicPartition| {
+        let leader = client.topic(topic).and_then(|it| it.partitions.get(index));
+        leader.is_some_and(|leader| !leader.exists())
+    };
+    let mut online = partitions.clone();
+    online.retain(|tp| !is_offline(tp));
+
+    let at_time = |time: i64| online.iter().map(|tp| (tp.clone(), time)).collect();
     let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;
     let end_offsets = offsets::look_up(client, &at_time(LATEST)).await?;
     let committed = collect::committed_offsets(client, &group.described.group_id).await?;
     let progress_of = |tp: TopicPartition| {
+        let start = starts.get(&tp).cloned().transpose()?;
+        let end = end_offsets.get(&tp).cloned().transpose()?;
         let progress = Progress {
             committed: committed.get(&tp).copied(),
-            start: starts[&tp].clone()?,
-            end: end_offsets[&tp].clone()?,
+            log: start.zip(end),
         };
         Ok::<_, Error>((tp, progress))
     };

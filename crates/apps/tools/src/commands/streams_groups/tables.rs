@@ -87,7 +87,10 @@ pub fn offsets(
     if described.members.is_empty() {
         return String::new();
     }
-    let lag = |p: &Progress| p.end - p.committed.map_or(p.start, |(offset, _)| offset);
+    let lag = |p: &Progress| {
+        let committed = p.committed.map(|(offset, _)| offset);
+        or_dash(p.log.map(|(start, end)| end - committed.unwrap_or(start)))
+    };
     let rows: Vec<_> = partitions.iter().collect();
     let mut table = Table::by_chars(&rows);
     table.fitted("GROUP", 15, |_| &described.group_id);
@@ -104,7 +107,9 @@ pub fn offsets(
         let epoch = progress.committed.map(|(_, epoch)| epoch);
         or_dash(epoch.filter(|epoch| *epoch >= 0))
     });
-    table.fitted("LOG-END-OFFSET", 15, |(_, progress)| progress.end);
+    table.fitted("LOG-END-OFFSET", 15, |(_, progress)| {
+        or_dash(progress.log.map(|(_, end)| end))
+    });
     table.fitted("OFFSET-LAG", 15, |(_, progress)| lag(progress));
     table.padded_text()
 }

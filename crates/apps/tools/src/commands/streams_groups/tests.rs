@@ -125,18 +125,15 @@ fn streams_group_tables() {
         let group = group(state.unwrap_or_default());
         let verbose = words.next() == Some("verbose");
         let tp = |topic: &str, partition: i32| (Str::copy(topic), partition);
-        let progress = |committed, start, end| Progress {
-            committed,
-            start,
-            end,
-        };
+        let progress = |committed, log| Progress { committed, log };
         let text = match command {
             "state" => tables::state(&group, verbose),
             "members" => tables::members(&group, verbose),
             "offsets" => {
                 let partitions = BTreeMap::from([
-                    (tp("lines", 0), progress(Some((7, 2)), 0, 9)),
-                    (tp("lines", 1), progress(None, 2, 9)),
+                    (tp("lines", 0), progress(Some((7, 2)), Some((0, 9)))),
+                    (tp("lines", 1), progress(None, Some((2, 9)))),
+                    (tp("lines", 2), progress(Some((4, 2)), None)),
                 ]);
                 tables::offsets(&group, &partitions, verbose)
             }
