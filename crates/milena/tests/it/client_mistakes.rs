@@ -114,7 +114,7 @@ fn a_killed_single_node_does_not_warn_about_other_replicas() {
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     node.kill();
     let _node = node_dir.start();
-    node_dir.wait_for_log("the only replica did not shut down cleanly");
+    node_dir.wait_for_log("election after a crash: no replica has more records");
     assert!(lines(&node_dir, "other replicas").is_empty());
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_auth::NoKerberos;
-use milena_base::{Prng, Timestamp};
+use milena_base::{ErrorCode, Prng, Timestamp};
 use milena_broker::mailbox::{Mailbox, Outbox};
 use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, start};
@@ -12,8 +12,10 @@ use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_log::LogDir;
 use milena_node_dirs::format::{FormatRequest, format};
+use milena_protocol::{ControllerRegistrationRequest, DescribeClusterRequest};
 
 use crate::replica::{CLUSTER, at};
+use crate::test_node::{TestNode, node_config};
 
 pub const NODE: &[u8] = b"process.roles=broker,controller
 node.id=1
@@ -84,4 +86,56 @@ fn a_stop_before_registration_keeps_the_previous_broker_epoch() {
     drop((parts, out));
 
     assert_eq!(load().clean_broker_epoch(), Some(17));
+}
+
+fn formatted_disk(customize: impl FnOnce(&mut FormatRequest)) -> SimDisk {
+    let sim = SimDisk::new(1);
+    let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+    let mut request = FormatRequest::new(&node_config(Path::new("/data"), ""), CLUSTER);
+    customize(&mut request);
+    format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+    sim
+}
+
+#[test]
+fn a_controller_reports_a_storage_error_while_its_bootstrap_records_do_not_fit() {
+    let user = |letter: &str| format!("SCRAM-SHA-256=[name={},password=p]", letter.repeat(30_000));
+    let disk = formatted_disk(|request| request.scram = ["a", "b", "c"].map(user).into());
+    let space = disk.space(Path::new("/data")).unwrap();
+    disk.set_quota(Some(space.total - space.free + 60_000));
+    let mut node = TestNode::start_without_waiting(
+        Arc::new(disk.clone()),
+        Path::new("/data"),
+        "log.dir.reserve.bytes=0",
+    );
+    node.listener = 1;
+    for expected in [ErrorCode::KafkaStorageError, ErrorCode::None] {
+        node.advance_ms(5000);
+        let connection = node.connect();
+        let response = node.request(connection, 0, &ControllerRegistrationRequest::default());
+        assert_eq!(response.error_code, expected.code());
+        disk.set_quota(None);
+    }
+}
+
+#[test]
+fn controllers_cannot_be_described_before_they_register() {
+    for (release, expected) in [
+        ("3.6", ErrorCode::UnsupportedVersion),
+        ("3.7", ErrorCode::None),
+    ] {
+        let disk = formatted_disk(|request| request.release_version = Some(release.into()));
+        let mut node = TestNode::start_on(Arc::new(disk), Path::new("/data"), "");
+        node.listener = 1;
+        let connection = node.connect();
+        let request = DescribeClusterRequest {
+            endpoint_type: 2,
+            ..Default::default()
+        };
+        assert_eq!(
+            node.request(connection, 1, &request).error_code,
+            expected.code(),
+            "{release}"
+        );
+    }
 }
