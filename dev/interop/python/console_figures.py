@@ -12,6 +12,7 @@ import urllib.request
 
 from confluent_kafka import Consumer, Producer
 from console import Chromium, reloads_until
+from console_clients import clients
 from console_cluster import TIMEOUT_S, Cluster, wait
 from console_repair import repair
 
@@ -391,6 +392,7 @@ def main():
             repair(cluster, browser, screenshot)
             for step in (emptying, moves):
                 step(cluster, browser)
+            clients(cluster, browser, screenshot)
             browser.check()
             for count in additional_topics:
                 many_topics(cluster, browser, int(count))

@@ -150,6 +150,12 @@ def deleted_unread(cluster: Cluster, browser: Chromium, screenshot: Screenshot) 
     assert doctor_levels(cluster, "overtaken") == []
 
 
+def replayed(cluster: Cluster) -> None:
+    cluster.tool("replay", "--topic invoices-dlt --origin invoices --execute")
+    assert read(cluster, TopicPartition("invoices", 1, 4), 1) == [(b"customer-1", FAILED, SPRING_HEADERS)]
+    assert "1 dead letter without a value cannot be sent" in cluster.tool("replay", "--topic dlq.all")
+
+
 def repair(cluster: Cluster, browser: Chromium, screenshot: Screenshot) -> None:
     """The topic `products` must begin with a record that has a schema."""
     fill(cluster)
@@ -159,3 +165,4 @@ def repair(cluster: Cluster, browser: Chromium, screenshot: Screenshot) -> None:
     exact_copies(cluster, browser)
     rejected_by_share_group(cluster, browser)
     deleted_unread(cluster, browser, screenshot)
+    replayed(cluster)
