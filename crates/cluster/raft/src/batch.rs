@@ -33,6 +33,7 @@ pub enum ControlRecord {
         last_contained_log_timestamp: Timestamp,
     },
     SnapshotFooter,
+    /// The `kraft.version`: 0 if the voters come from the configuration, and 1 if they are stored in the log.
     KRaftVersion(i16),
     Voters(VotersRecord),
     /// A control record that the quorum does not use, or that a later release added.
@@ -116,6 +117,7 @@ impl ControlRecord {
             Some(ControlType::KRaftVoters) => {
                 ControlRecord::Voters(VotersRecord::from_bytes(value, 0).map_err(corrupt)?)
             }
+            // These two end a producer's transaction, which the metadata log does not have.
             Some(ControlType::Abort | ControlType::Commit) | None => ControlRecord::Other,
         })
     }

@@ -26,7 +26,8 @@ pub(crate) struct VoterChange {
     pub kind: ChangeKind,
     /// Identifies the pending request. It is `None` once the response was sent.
     pub token: Option<u64>,
-    /// Whether the response waits until the new voter set is committed.
+    /// Whether the response waits until the new voter set is committed. A node that adds itself clears this, because it
+    /// cannot fetch while it waits, and the commit may need its fetch.
     pub ack_when_committed: bool,
     /// The deadline after which the request fails with REQUEST_TIMED_OUT.
     pub deadline: Instant,

@@ -5,6 +5,9 @@
 //! snapshot must contain the set that applied at its own offset. Without any such record, the voters are those of
 //! `controller.quorum.voters`.
 //!
+//! Waiting for the commit would be unsafe, because followers learn of it later than the leader. A follower could then
+//! count votes with a set that is two changes old, whose majorities need not overlap with those of the current one.
+//!
 //! The history is rebuilt from the latest snapshot and the log at each start. Kafka class:
 //! `KRaftControlRecordStateMachine`.
 
@@ -23,7 +26,8 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct ControlHistory {
     static_voters: VoterSet,
-    /// Offset −1 denotes the bootstrap snapshot, whose voters are not in the log yet.
+    /// Offset −1 denotes the *bootstrap snapshot*, which formatting the storage writes. Its voters are not in the log
+    /// until the first leader appends them.
     voters: BTreeMap<Offset, VoterSet>,
     kraft_versions: BTreeMap<Offset, i16>,
     /// The first offset that was not read yet.
@@ -64,6 +68,7 @@ impl ControlHistory {
             return Err(Fault::corrupt(format!("snapshot {id} is empty")));
         };
         for record in first.control {
+            // A snapshot describes the state after its last record. For the bootstrap snapshot, that offset is −1.
             self.apply(id.offset - 1, record);
         }
         Ok(())

@@ -54,6 +54,8 @@ impl ReplicaState {
         }
     }
 
+    /// Whether this is the state of `replica`. A voter from `controller.quorum.voters` has no directory id, and matches
+    /// any directory.
     fn is(&self, replica: ReplicaKey) -> bool {
         self.key.id == replica.id
             && (self.key.directory.is_none() || self.key.directory == replica.directory)
@@ -84,7 +86,8 @@ pub(crate) struct Leader {
     /// When the leader next announces itself with BeginQuorumEpoch.
     pub begin_quorum_at: Instant,
     begin_quorum_timeout: Duration,
-    /// The voters that have reported themselves with UpdateRaftVoter. In `kraft.version` 0, no record holds this.
+    /// The voters that have reported themselves with UpdateRaftVoter. In `kraft.version` 0, the voters come from the
+    /// configuration, which lacks the directory ids that an upgrade to version 1 must write to the log.
     pub reported: BTreeMap<BrokerId, Voter>,
     /// The voter change that is in progress.
     pub change: Option<VoterChange>,
@@ -93,6 +96,7 @@ pub(crate) struct Leader {
 }
 
 fn check_quorum_timeout(fetch_timeout: Duration) -> Duration {
+    // Only the simulator enables this bug, with which a disconnected leader never resigns.
     if planted(Plant::Kafka15489) {
         Duration::from_secs(1 << 30)
     } else {
@@ -159,6 +163,8 @@ impl Leader {
         }
     }
 
+    /// Removes the observers that have not fetched within `session`. A leader that is being removed from the voters is
+    /// an observer too. It is kept, because it never fetches.
     fn prune_observers(&mut self, session: Duration, now: Instant) {
         let local = self.local;
         self.observers
@@ -217,6 +223,7 @@ impl Leader {
         if self.is_voter(replica) {
             self.fetched.insert(replica.id);
         }
+        // The leader counts towards the majority without fetching, unless it is being removed from the voters.
         let local_vote = usize::from(self.is_voter(self.local));
         let majority = self.voters.len() / 2 + 1 - local_vote;
         if self.fetched.len() >= majority {
@@ -270,6 +277,7 @@ impl Leader {
     /// Whether an observer has caught up at some point and has fetched within the last hour.
     pub fn is_caught_up(&self, replica: ReplicaKey, now: Instant) -> bool {
         self.observers.get(&replica).is_some_and(|state| {
+            // The time is `Timestamp::NONE`, which is negative, until the replica has caught up for the first time.
             state.last_caught_up > Timestamp(0)
                 && now.since(state.last_fetch_mono) < CAUGHT_UP_SESSION
         })
@@ -277,6 +285,8 @@ impl Leader {
 
     /// Records that an observer requests to become a voter. Returns whether another node that has caught up requested
     /// the same within `window`.
+    ///
+    /// This lets the leader add voters in pairs, so that their number stays odd (`raft/voter_changes.rs`).
     pub fn pair_candidate(&mut self, replica: ReplicaKey, window: Duration, now: Instant) -> bool {
         if let Some(state) = self.observers.get_mut(&replica) {
             state.join_requested_at = Some(now);
@@ -320,6 +330,7 @@ impl Leader {
         let mut end_offsets: Vec<Option<Offset>> =
             self.voters.values().map(|state| state.end).collect();
         end_offsets.sort_by_key(|end| std::cmp::Reverse(*end));
+        // In descending order, the middle voter and those before it are a majority.
         let Some(Some(candidate)) = end_offsets.get(self.voters.len() / 2).copied() else {
             return false;
         };

@@ -12,6 +12,14 @@
 //! *owner*, the quorum mailbox in `broker`, performs them **in order**, so no vote or epoch is sent before it is on
 //! disk. Start at [`Raft`], and see `role.rs` for the path from follower to leader.
 //!
+//! # Terms
+//!
+//! - `kraft.version` is a cluster-wide feature level. At 0, the quorum is *static*: its voters are configured in
+//!   `controller.quorum.voters`. At 1, it is *dynamic*: the voters are stored in the log, and can change.
+//! - A *snapshot* replaces the records below an offset. The *bootstrap snapshot*, at offset 0 and epoch 0, replaces
+//!   none. Formatting the storage writes it, with the initial voters.
+//! - A *quorum recovery* is a run of `milena recover-quorum`, which starts a new quorum from one remaining log.
+//!
 //! # Rules
 //! - An epoch has at most one leader, and each voter votes once per epoch. Both are durable before any message mentions
 //!   them.

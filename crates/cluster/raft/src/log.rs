@@ -6,6 +6,12 @@
 //!
 //! An append writes to the page cache. Only [`ReplicatedLog::flush`] waits for the disk. The owner of a `Raft` calls it
 //! in response to [`crate::Effect::Flush`].
+//!
+//! Records below the *high watermark* are committed, and normally stay. There are three exceptions:
+//! - This node's files are damaged, and the log is cut at the damage.
+//! - The leader's disk was restored from an older copy, and this log is truncated to match it (`raft/divergence.rs`).
+//! - Most voters were lost, and `milena recover-quorum` has started a new quorum from one remaining log. That
+//!   *recovered log* replaces the others, although it may be older (`raft/superseded.rs`).
 
 use std::fmt;
 use std::io;
@@ -55,7 +61,8 @@ impl fmt::Display for OffsetAndEpoch {
 /// The id of a snapshot.
 pub type SnapshotId = OffsetAndEpoch;
 
-/// The snapshot that formatting writes. It holds the first records of a cluster, and no part of a log.
+/// The snapshot that formatting the storage writes, with the first records of a cluster, such as its voters. It
+/// replaces no part of the log, and is never sent to another replica: the first leader appends those records instead.
 pub const BOOTSTRAP_SNAPSHOT: SnapshotId = OffsetAndEpoch {
     offset: Offset::ZERO,
     epoch: Epoch::ZERO,
@@ -77,7 +84,8 @@ impl Fault {
         }
     }
 
-    /// Whether the disk or a quota is full.
+    /// Whether the disk or a quota is full. After an append or a download, this fault is not fatal, and the write is
+    /// retried.
     pub fn is_full(&self) -> bool {
         let kind = self.source.as_ref().map(io::Error::kind);
         matches!(
@@ -142,6 +150,9 @@ pub trait ReplicatedLog: Send + fmt::Debug {
     fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<(), Fault>;
 
     /// Removes all records and all snapshots except the bootstrap snapshot. The log starts at 0 again.
+    ///
+    /// This is needed if the leader lacks records that a local snapshot holds, because a snapshot cannot be truncated.
+    /// The earlier high watermark no longer applies, and the replica learns a new one from the leader.
     fn clear(&mut self, now: Now) -> Result<(), Fault>;
 
     /// If the latest snapshot ends beyond the log, removes all records and starts the log at the snapshot. Returns
@@ -151,7 +162,8 @@ pub trait ReplicatedLog: Send + fmt::Debug {
     /// Records that `epoch` starts at the log end offset.
     fn start_epoch(&mut self, epoch: Epoch) -> Result<(), Fault>;
 
-    /// Sets the high watermark. It never decreases.
+    /// Sets the high watermark. It is lower than the previous one only after `truncate_to` or `clear` has removed
+    /// committed records.
     fn set_high_watermark(&mut self, offset: Offset);
 
     /// Makes the whole log durable (fsync).
@@ -198,7 +210,8 @@ pub trait ReplicatedLog: Send + fmt::Debug {
         Ok(bytes.freeze())
     }
 
-    /// Registers a snapshot that was written and renamed to its final name.
+    /// Adds a snapshot to the list of complete ones, without changing any file. It must have its final name already,
+    /// from the code that wrote it on this node or from `freeze_downloaded`.
     fn snapshot_frozen(&mut self, id: SnapshotId);
 
     /// Size of all segments in bytes.
@@ -208,7 +221,8 @@ pub trait ReplicatedLog: Send + fmt::Debug {
     /// this is allowed.
     fn delete_before(&mut self, id: SnapshotId, now: Now) -> Result<(), Fault>;
 
-    /// Deletes the files of removed segments and snapshots after a delay.
+    /// Deletes the files of removed segments and snapshots whose delay has expired. A removal only renames them,
+    /// because they may still be read.
     fn remove_deleted(&mut self, now: Now) -> Result<(), Fault>;
 
     /// Appends downloaded bytes to an incomplete snapshot. Position 0 starts the snapshot again.
@@ -219,19 +233,25 @@ pub trait ReplicatedLog: Send + fmt::Debug {
         bytes: &[u8],
     ) -> Result<(), Fault>;
 
-    /// Makes a downloaded snapshot durable and complete.
+    /// Verifies a downloaded snapshot, makes it durable, and gives it its final name. The caller then registers it with
+    /// `snapshot_frozen`.
     fn freeze_downloaded(&mut self, id: SnapshotId) -> Result<(), Fault>;
 
     /// Whether records were removed that may be committed, and the log has not caught up with a leader since.
+    ///
+    /// While this is true, the replica neither votes nor becomes a candidate. With its shorter log, it could help to
+    /// elect a leader that lacks those records (`raft/damaged.rs`).
     fn has_lost_records(&self) -> bool;
 
-    /// Records durably that such records are about to be removed.
+    /// Records durably that such records are about to be removed. This comes first, so that a crash cannot leave a
+    /// shortened log without the flag.
     fn set_records_lost(&mut self) -> Result<(), Fault>;
 
     /// Records that the flushed log has all committed records again.
     fn set_caught_up(&mut self) -> Result<(), Fault>;
 
-    /// Records durably that a recovered log must not replace this one, so that the node does not start with it again.
-    /// Returns the error with which the node stops.
+    /// Records durably that a recovered log may lack metadata that this broker has applied, and returns the error with
+    /// which the node stops. Without that record, a restart would replace this log, which may be the better one to
+    /// recover from.
     fn stop_for_recovery(&mut self) -> Fault;
 }

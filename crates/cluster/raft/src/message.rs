@@ -49,7 +49,8 @@ pub struct RaftConfig {
     /// Whether the leader accepts such observers only in pairs while the number of voters is odd
     /// (`controller.quorum.auto.join.voters.odd`).
     pub auto_join_voters_odd: bool,
-    /// Whether the node is a broker, whose logs depend on the metadata that it has applied.
+    /// Whether the node is a broker, whose logs depend on the metadata that it has applied. It therefore stops if a
+    /// quorum recovery may have reverted that metadata (`raft/superseded.rs`).
     pub is_broker: bool,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
@@ -110,7 +111,8 @@ impl RaftConfig {
     }
 }
 
-/// The lowest and highest `kraft.version` that this release supports.
+/// The lowest and highest `kraft.version` that this release supports. At 0, the voters come from the configuration. At
+/// 1, they are stored in the log and can change (*dynamic quorum*).
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 
 /// A decoded request between replicas of the quorum.
@@ -162,7 +164,8 @@ impl RaftResponse {
 pub enum CallError {
     /// There was no connection, or it was closed.
     Unreachable,
-    /// The connection was refused: no process listens on the peer's port.
+    /// The connection was refused: no process listens on the peer's port. If that is the leader, a follower starts an
+    /// election without waiting for its fetch timeout.
     Refused,
     /// The peer does not support the request in the needed version.
     UnsupportedVersion,

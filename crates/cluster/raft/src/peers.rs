@@ -6,7 +6,7 @@
 //! earlier one.
 //!
 //! *Bootstrap servers* are configured addresses at which a replica looks for the leader. Their node ids are unknown, so
-//! they get the ids −2, −3 and so on. Kafka class: `RequestManager`.
+//! they get the ids −2, −3 and so on, because −1 means "no node" in the protocol. Kafka class: `RequestManager`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -121,6 +121,9 @@ impl Peers {
 
     /// When an observer stops waiting for a response: the timeout of the request to its leader, or else the latest
     /// timeout. `None` if no request is in flight.
+    ///
+    /// An *observer* replicates without voting. It sends nothing to its leader while any request is in flight, so it
+    /// must also wake up when a request to a bootstrap server times out.
     pub fn in_flight_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = |connection: &Connection| match connection {
             Connection::Awaiting { until, .. } => Some(*until),
@@ -174,7 +177,7 @@ impl Peers {
             .insert(id, Connection::BackingOff { until });
     }
 
-    /// Removes expired backoffs.
+    /// Removes expired backoffs, which would otherwise keep the replica's next deadline in the past.
     pub fn expire_backoffs(&mut self, now: Instant) {
         self.connections
             .retain(|_, c| !matches!(c, Connection::BackingOff { until } if *until <= now));

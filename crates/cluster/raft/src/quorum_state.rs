@@ -3,8 +3,9 @@
 //! A replica that forgot its vote in a restart could vote again in the same epoch, and two leaders could be elected.
 //! The log does not record votes, so they are stored in this small JSON file before any response mentions them.
 //!
-//! Version 0 goes with `kraft.version` 0 and lists the voters. Version 1 goes with `kraft.version` 1 and has the
-//! directory id of the vote. The bytes are the same as Apache Kafka's.
+//! Version 0 goes with `kraft.version` 0, in which the voters are configured, and lists them. Version 1 goes with
+//! `kraft.version` 1, in which the log stores the voters, and has the directory id of the vote. The bytes are the same
+//! as Apache Kafka's.
 
 use std::fmt;
 
@@ -94,6 +95,7 @@ impl QuorumState {
 
         if kraft_version == 0 {
             let voters = voters.into_iter().map(|id| VoterJson { voter_id: id.0 });
+            // These fields are never read here. They are written because Kafka's version 0 has them.
             stored.cluster_id = Some(String::new());
             stored.applied_offset = Some(0);
             stored.current_voters = Some(voters.collect());
@@ -123,6 +125,7 @@ impl QuorumState {
             return Err(invalid("leaderEpoch is negative"));
         }
 
+        // The file has −1 if there is no leader or no vote.
         let id = |field, name| required(field, name).map(|id| (id >= 0).then_some(BrokerId(id)));
         let directory = match &stored.voted_directory_id {
             Some(text) => text

@@ -95,8 +95,10 @@ pub(crate) struct Follower {
     /// Set while this replica considers the leader lost, after a refused connection or a failed pre-vote. It holds the
     /// regular end of the fetch timeout, because a refused connection makes `fetch_at` expire early.
     pub leader_lost_until: Option<Instant>,
-    /// Whether the leader has responded to a fetch.
+    /// Whether the leader has responded to a fetch. If so, this replica rejects pre-votes.
     pub has_fetched: bool,
+    /// Whether the leader has sent EndQuorumEpoch. The next election then does not count as a timeout
+    /// (`raft/backoff.rs`).
     pub has_leader_resigned: bool,
     /// When a voter next reports to the leader, and when an observer next asks to become a voter.
     pub update_at: Instant,
@@ -104,7 +106,8 @@ pub(crate) struct Follower {
     pub has_updated: bool,
     /// Whether appended records are not on disk yet. The next fetch would wrongly report them as durable.
     pub unflushed: bool,
-    /// Whether the leader has the same last batch as this log.
+    /// Whether the leader has the same last batch as this log. Equal offsets and epochs do not prove that if its disk
+    /// was restored from an older copy (`raft/divergence.rs`).
     pub last_batch_matches: bool,
     pub download: Option<Download>,
 }

@@ -5,8 +5,8 @@
 //! deleted records downloads the leader's snapshot instead.
 //!
 //! A snapshot is a file of batches: a control batch with the header, the controller's records, and a control batch with
-//! the footer. From `kraft.version` 1 on, the first batch also has the `kraft.version` and the voter set. The offsets
-//! in the file begin at 0, and the epoch is that of the snapshot (KIP-630).
+//! the footer. From `kraft.version` 1 on, the voters are stored in the log, so the first batch also has that version
+//! and the voter set. The offsets in the file begin at 0, and the epoch is that of the snapshot (KIP-630).
 
 use std::time::Duration;
 
@@ -66,6 +66,7 @@ impl SnapshotBuilder {
 
     /// Appends one of the controller's records.
     pub fn append(&mut self, value: Bytes, now: Timestamp) {
+        // The 16 bytes estimate a record's framing. The batch size need not be exact.
         self.pending_bytes += value.len() + 16;
         self.pending.push(value);
         if self.pending_bytes >= BATCH_BYTES {
@@ -201,6 +202,7 @@ impl Retention {
 
         let mut total: u64 = sizes.iter().sum();
         let mut cleaned = false;
+        // A snapshot is deleted by starting the log at the next one, so the latest always remains.
         for (i, pair) in snapshots.windows(2).enumerate() {
             if log.size() + total <= self.bytes_max as u64 || !delete_before(log, pair[1], now)? {
                 break;

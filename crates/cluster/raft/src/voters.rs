@@ -67,7 +67,7 @@ pub struct Voter {
     pub key: ReplicaKey,
     /// In the order of `controller.listener.names`.
     pub endpoints: Vec<Endpoint>,
-    /// The lowest and highest `kraft.version` that the voter supports.
+    /// The lowest and highest `kraft.version` that the voter supports: 0 is a static quorum, and 1 a dynamic one.
     pub kraft_versions: (i16, i16),
 }
 

@@ -12,6 +12,8 @@ use crate::message::Effect;
 
 impl Raft {
     /// Whether this replica does not become a candidate even if it is a voter, and looks for a leader instead.
+    ///
+    /// That also applies to a *superseded* log, which is from before a quorum recovery (`superseded.rs`).
     pub(super) fn abstains(&self) -> bool {
         self.is_superseded() || self.log.has_lost_records()
     }
@@ -28,6 +30,8 @@ impl Raft {
         }
 
         let end = self.log.end_offset();
+        // Offsets prove nothing until the last batch was compared with the leader's (`divergence.rs`). Neither does the
+        // −1 that a new leader reports until it has committed a record of its epoch.
         let may_differ = self.fetch_position().compares_last_batch();
         if may_differ || !(Offset(1)..=end).contains(&high_watermark) {
             return Ok(());

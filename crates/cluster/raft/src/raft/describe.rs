@@ -22,6 +22,7 @@ impl Raft {
         let Role::Leader(leader) = &self.role else {
             return false;
         };
+        // This is the time within which a majority must fetch for the leader to stay (`leader.rs`).
         let age_ms_max = (self.config.fetch_timeout * 3 / 2).as_millis() as i64;
         let others = leader.voter_states().filter(|it| !leader.is_local(it));
         let caught_up = others.filter(|it| now.wall.0 - it.last_caught_up.0 <= age_ms_max);
@@ -86,6 +87,7 @@ impl Raft {
             voters.push(describe(state, leader.is_local(state)));
         }
         let observers = leader.observer_states(now.mono);
+        // A leader that is being removed from the voters is among the observers.
         let observers = observers
             .map(|state| describe(state, state.key.id == node))
             .collect();

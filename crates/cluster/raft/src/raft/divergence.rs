@@ -42,6 +42,7 @@ impl Raft {
         if self.log.start_offset() == end {
             return Ok(None);
         }
+        // A read returns at least one whole batch, so a limit of one byte is enough.
         let batches = check_replicated(self.log.read(end - 1, 1)?);
         let batches = batches.map_err(|reason| {
             Fault::corrupt(format!("the metadata log's last batch is broken: {reason}"))
@@ -103,12 +104,17 @@ impl Raft {
     }
 
     /// Truncates the log to the point where it diverges from the leader's, according to the leader epochs.
+    ///
+    /// `leader_end` is the leader's latest epoch that is not after this log's last one, with its end offset. If both
+    /// logs have that epoch, they agree up to the smaller end. Otherwise this log is cut after its preceding epoch, and
+    /// the next fetch checks again. No leader has epoch 0, so that value means that the leader has no such epoch.
     pub(super) fn truncate_to(
         &mut self,
         leader_end: OffsetAndEpoch,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        // A log that `milena recover-quorum` produced must not be truncated for a leader of the old quorum.
         self.check_leader_is_recovered(leader_end.epoch)?;
         let local = self.log.end_offset_for_epoch(leader_end.epoch);
         let offset = if leader_end.epoch == Epoch::ZERO {
@@ -141,6 +147,7 @@ impl Raft {
             Some(high_watermark) => high_watermark,
             // A single voter sends only committed records, except after a power cut.
             None if self.control.voters().len() == 1 => self.log.end_offset(),
+            // The high watermark is unknown after a restart, but a snapshot holds only committed records.
             None => self.snapshot_end(),
         }
     }
@@ -159,6 +166,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        // These stop the node if a quorum recovery makes it unsafe to replace this log (`superseded.rs`).
         self.check_leader_is_recovered(id.epoch)?;
         self.check_recovery_is_current(id)?;
         if id <= self.end() {

@@ -32,6 +32,9 @@ const BACKOFF_BASE: Duration = Duration::from_millis(100);
 
 impl Raft {
     /// Transitions to Prospective and requests pre-votes from the other voters.
+    ///
+    /// `leader` is the lost leader, which this replica follows again if the pre-vote fails. A refused connection starts
+    /// a pre-vote before the fetch timeout ends, so that end (`leader_lost_until`) is kept too.
     pub(super) fn become_prospective(
         &mut self,
         leader: Option<Peer>,
@@ -62,11 +65,15 @@ impl Raft {
             Role::Prospective(role) => role.attempt + 1,
             _ => 1,
         };
+        // If the `quorum-state` file was lost, this replica may have voted in the next epoch already, and skips ahead
+        // (`lost_votes.rs`).
         self.epoch = self.skip_lost_votes().unwrap_or(self.epoch.next());
         let new_election = self.new_election(None, Some(self.config.key()), attempt, now.mono);
         self.become_role(Role::Candidate(new_election), out)
     }
 
+    /// Begins a round with this replica's own vote. A replica whose removal from the voters may not be committed can
+    /// still be a candidate, but has no vote.
     fn new_election(
         &mut self,
         leader: Option<Peer>,
@@ -194,6 +201,7 @@ impl Raft {
             return;
         };
         reached("an election ends without a winner");
+        // The exponent is limited, so that the number of steps cannot overflow.
         let steps = self.prng.below(2 << role.attempt.saturating_sub(1).min(20));
         let pause = (BACKOFF_BASE * steps as u32).min(self.config.election_backoff_max);
         if let Role::Candidate(role) = &mut self.role {
@@ -269,6 +277,7 @@ impl Raft {
             self.scaled(self.config.fetch_timeout),
             now.mono,
         );
+        // A new leader has no high watermark until a majority has the first record of its epoch.
         self.high_watermark = None;
         self.become_role(Role::Leader(Box::new(leader)), out)?;
 
@@ -280,6 +289,9 @@ impl Raft {
 
     /// The voter records that a new leader appends. The first leader of a dynamic quorum appends the voters of the
     /// bootstrap snapshot. Another leader appends the voter set if its own entry is out of date.
+    ///
+    /// A quorum is *dynamic* from `kraft.version` 1 on, which stores the voters in the log. Formatting writes the first
+    /// ones to the local *bootstrap snapshot*, where they have the offset −1 and are not replicated.
     fn voters_to_write(&self) -> Vec<ControlRecord> {
         let version = self.control.kraft_version();
         let Some(offset) = self.control.voters_offset().filter(|_| version > 0) else {
@@ -337,6 +349,8 @@ impl Raft {
             requested.replica_directory_id,
         );
         let wins = requested.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
+        // A log from before `milena recover-quorum` is never elected, or it could replace the recovered one
+        // (`superseded.rs`).
         let up_to_date = last >= self.end() && !spans_recovery(last.epoch, epoch);
         let granted = !wins && self.would_vote(candidate, up_to_date, requested.pre_vote);
         if granted && !requested.pre_vote {
@@ -380,6 +394,7 @@ impl Raft {
             return Ok(false);
         }
 
+        // A follower that has already lost its leader resumes its pre-vote.
         if let Role::Follower(role) = &self.role
             && role.leader_lost_until.is_some()
         {
@@ -414,18 +429,22 @@ impl Raft {
     /// Whether this replica would grant its vote to the candidate.
     fn would_vote(&self, candidate: ReplicaKey, up_to_date: bool, pre_vote: bool) -> bool {
         match &self.role {
+            // A shortened log cannot show whether the candidate has all committed records (`damaged.rs`).
             _ if self.log.has_lost_records() => false,
             Role::Leader(_) => false,
             // A follower with a responsive leader rejects pre-votes.
             Role::Follower(role) => pre_vote && up_to_date && !role.has_fetched,
             _ if pre_vote => up_to_date,
             Role::Unattached(_) | Role::Prospective(_) => {
+                // A candidate may repeat its request, and gets the same vote. No new vote is cast in an epoch that
+                // already has a leader.
                 match (self.role.voted(), self.role.leader(self.config.node)) {
                     (Some(voted), _) => same_vote(voted, candidate),
                     (None, Some(_)) => false,
                     (None, None) => up_to_date,
                 }
             }
+            // These have voted for themselves in this epoch.
             Role::Candidate(_) | Role::Resigned(_) => false,
         }
     }
@@ -500,6 +519,7 @@ impl Raft {
     }
 }
 
+/// Whether the stored vote is for this candidate. Version 0 of the `quorum-state` file has no directory id.
 fn same_vote(voted: ReplicaKey, candidate: ReplicaKey) -> bool {
     voted.id == candidate.id
         && (voted.directory.is_none() || voted.directory == candidate.directory)

@@ -34,6 +34,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<bool, Fault> {
         let known = self.role.leader(self.config.node);
+        // Only an election makes this replica the leader, and it cannot have won an epoch that it does not know.
         if leader == Some(self.config.node) {
             return Ok(epoch <= self.epoch);
         }
@@ -95,6 +96,8 @@ impl Raft {
             return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
 
+        // The leader is followed even if it expects another directory id here, as after a disk replacement. This node
+        // is not that voter, but still needs the log.
         let is_addressed =
             self.is_addressed_to_self(request.voter_id, requested.voter_directory_id);
         let error = if is_addressed {
@@ -217,8 +220,12 @@ impl Raft {
 
     /// How long this replica waits before it becomes candidate. The first successor in the list waits the shortest
     /// time.
+    ///
+    /// The wait doubles with each further position. With four successors and a maximum of 1 s, it is 0, 125, 250 and
+    /// 500 ms. A replica that is not listed waits for the maximum.
     fn succession_backoff(&self, requested: &end_quorum_epoch_request::PartitionData) -> Duration {
         let max = self.config.election_backoff_max;
+        // Version 0 of the request lists node ids. Version 1 has another list, with directory ids.
         let (position, count) = if requested.preferred_candidates.is_empty() {
             let local = self.config.node.0;
             let list = &requested.preferred_successors;
@@ -238,6 +245,7 @@ impl Raft {
 
         match position {
             Some(0) => Duration::ZERO,
+            // The list comes from the network, and a very long one would overflow the shifts.
             Some(position) if count < 31 => {
                 let unit = max.as_millis() as u64 >> (count - 1);
                 Duration::from_millis(unit << (position - 1)).min(max)

@@ -1,4 +1,4 @@
-//! Copies the leader's log, on a follower or an observer.
+//! Copies the leader's log, on a follower or an *observer*, which is a replica without a vote, such as a broker.
 //!
 //! The replica sends one Fetch after another, with its log end offset and its last epoch. A response has one of:
 //! - Records and the high watermark. The replica appends the records, and flushes them before it fetches again, because
@@ -7,8 +7,12 @@
 //! - The id of a snapshot, if the leader has deleted the records. The replica downloads it in pieces with
 //!   FetchSnapshot, and replaces its log with it.
 //!
+//! A leader whose disk was restored from an older copy can have other records at the same offsets and epochs. So
+//! whenever the leader may have restarted, the fetch begins one batch before the log end, and that *last batch* is
+//! compared with the leader's. Until it matches, the replica accepts neither records nor a high watermark.
+//!
 //! Each valid response restarts the *fetch timeout*. If that expires, the replica considers the leader lost
-//! (`timers.rs`).
+//! (`timers.rs`). A voter then starts a *pre-vote*, which asks the others whether they would elect it.
 
 use std::time::Duration;
 
@@ -34,6 +38,10 @@ use crate::voters::ReplicaKey;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 impl Raft {
+    /// The initial state of a follower of `leader`.
+    ///
+    /// `fetch_at` is the end of the fetch timeout, which `scaled` lengthens after several epochs have ended in a
+    /// timeout (`backoff.rs`). At `update_at`, the replica checks its own entry in the voter set (`joining.rs`).
     pub(super) fn follower_role(
         &self,
         leader: Peer,
@@ -82,7 +90,8 @@ impl Raft {
         }
     }
 
-    /// Fetches from a bootstrap server. Any replica responds with the leader's address.
+    /// Fetches from a *bootstrap server*, a configured address at which to look for the leader. Any replica responds
+    /// with the leader's address.
     pub(super) fn fetch_from_bootstrap(&mut self, now: Now, out: &mut Vec<Effect>) {
         if let Some(server) = self.peers.bootstrap(now.mono) {
             self.send(server, Raft::fetch_request, now, out);
@@ -149,6 +158,8 @@ impl Raft {
         let Role::Follower(role) = &self.role else {
             return Ok(true);
         };
+        // A bootstrap server has a negative id, because its node id is unknown. Only the leader responds to a fetch
+        // without an error, so such a response shows that this server is the leader.
         let from_leader = role.leader.id == sent.to || sent.to.0 < 0;
         if !from_leader || partition.error_code != ErrorCode::None.code() {
             return Ok(false);
@@ -165,6 +176,7 @@ impl Raft {
 
         let diverging = &partition.diverging_epoch;
         let snapshot = &partition.snapshot_id;
+        // Both fields of a position are −1 if it is absent. A response with only one of them is malformed.
         if diverging.epoch >= 0 || diverging.end_offset >= 0 {
             if diverging.epoch < 0 || diverging.end_offset < 0 {
                 return Ok(false);
@@ -182,6 +194,7 @@ impl Raft {
                 return Ok(false);
             }
             self.update_high_watermark(Offset(partition.high_watermark), out);
+            // A voter that has lost records stays out of elections until it has all committed ones (`damaged.rs`).
             self.rejoin_if_caught_up(Offset(partition.high_watermark), now, out)?;
         }
 
@@ -217,6 +230,7 @@ impl Raft {
         // The leader may restart with a different log.
         role.last_batch_matches = false;
         if role.has_fetched && reason == CallError::Refused {
+            // The timeout expires now. Its regular end is saved, and applies again if the pre-vote fails.
             role.leader_lost_until = Some(role.fetch_at);
             role.fetch_at = role.fetch_at.min(now.mono);
         }
@@ -281,6 +295,7 @@ impl Raft {
         let advances = self
             .high_watermark
             .is_none_or(|before| high_watermark > before);
+        // A new leader sends −1 until it has committed a record of its epoch.
         if leader_offset >= Offset::ZERO && advances {
             self.high_watermark = Some(high_watermark);
             self.log.set_high_watermark(high_watermark);
@@ -371,6 +386,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        // The first call completes the file, and the second adds it to the log's list of snapshots.
         self.log.freeze_downloaded(id)?;
         self.log.snapshot_frozen(id);
         if let Role::Follower(role) = &mut self.role {
@@ -388,6 +404,7 @@ impl Raft {
         self.flushed = self.log.end_offset();
         self.control.reload(self.log.as_ref())?;
         out.push(Effect::SnapshotLoaded(id));
+        // A snapshot holds only committed records.
         self.update_high_watermark(id.offset, out);
         Ok(())
     }

@@ -56,6 +56,7 @@ impl Raft {
         let Role::Follower(role) = &self.role else {
             return None;
         };
+        // At `kraft.version` 0, the log has no entry to compare with, so a voter reports once to each leader.
         let dynamic = self.control.kraft_version() > 0;
         let known = self.control.voters().get(self.config.node);
         if self.is_voter() {
@@ -101,6 +102,8 @@ impl Raft {
         })
     }
 
+    /// The request does not wait for the commit. This replica cannot fetch while it is in flight, and the commit may
+    /// need that fetch.
     fn add_request(&self) -> RaftRequest {
         let endpoints = self.config.endpoints.iter();
         let listeners = endpoints.map(|endpoint| add_raft_voter_request::Listener {
@@ -128,6 +131,8 @@ impl Raft {
 
     /// Handles the response to AddRaftVoter or RemoveRaftVoter. `expected` is the error which means that the change was
     /// already made. Returns `false` for any other error except a timeout.
+    ///
+    /// The leader also returns REQUEST_TIMED_OUT if it cannot make the change yet. The next report repeats the request.
     pub(super) fn on_change_response(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
         let accepted = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
         let accepted = accepted.iter().any(|code| code.code() == error);
@@ -157,6 +162,7 @@ impl Raft {
             return Ok(true);
         }
 
+        // If the leader does not support the update, repeating it would not help.
         let is_done = [ErrorCode::None, ErrorCode::UnsupportedVersion];
         let is_done = is_done
             .iter()

@@ -90,6 +90,7 @@ impl Raft {
             _ => request.replica_id,
         };
         if id >= 0 {
+            // A later epoch in a replica's fetch shows that this leader is outdated.
             self.resign_for(Epoch(partition.current_leader_epoch), now, out)?;
         }
 
@@ -145,6 +146,8 @@ impl Raft {
 
         let offset = Offset(requested.fetch_offset);
         let epoch = Epoch(requested.last_fetched_epoch);
+        // A replica with an empty log starts from the latest snapshot. The bootstrap snapshot does not count, because
+        // formatting wrote it, and it replaces no records.
         let latest = self
             .log
             .latest_snapshot()
@@ -174,6 +177,7 @@ impl Raft {
     fn read_shared(&mut self, offset: Offset, bytes_max: usize) -> Result<Bytes, Fault> {
         let request = (self.epoch, offset, bytes_max);
         let log_end = self.log.end_offset();
+        // The previous result is still valid if the log has not grown, or if it had reached the size limit.
         if let Some(last) = &self.last_read
             && last.request == request
             && (last.log_end == log_end || last.records.len() >= bytes_max)
@@ -199,6 +203,7 @@ impl Raft {
     pub(super) fn is_withheld(&self, offset: Offset) -> bool {
         let voters = self.control.voters_offset();
         let is_lingering = self.linger_until.is_some() && offset >= self.flushed;
+        // The offset −1 denotes the voters from formatting, which are not in the log and need no flush.
         is_lingering || voters.is_some_and(|at| at >= self.flushed && at >= Offset::ZERO)
     }
 
@@ -211,6 +216,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
         let end = self.log.end_offset();
+        // A client, whose id is negative, acknowledges nothing. The leader's own progress comes from its flushes.
         let known = replica.id.0 >= 0 && replica.id != self.config.node;
         let Role::Leader(leader) = &mut self.role else {
             return Ok(());
@@ -243,6 +249,7 @@ impl Raft {
         self.high_watermark = Some(high_watermark);
         self.log.set_high_watermark(high_watermark);
         out.push(Effect::Committed { high_watermark });
+        // A request to add or remove a voter may be waiting for this commit.
         self.complete_change(out);
         self.complete_parked(now, out)
     }

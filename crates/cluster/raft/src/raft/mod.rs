@@ -8,6 +8,8 @@
 //! Unlike in the Raft paper, followers fetch from the leader. A fetch that finds nothing new is *parked*: the leader
 //! responds when there is something to send, or when the fetch times out. Continue with `election.rs`, `leading.rs` and
 //! `following.rs`.
+//!
+//! Only *voters* elect the leader, and *observers* merely fetch. `role.rs` defines the roles.
 
 mod backoff;
 mod damaged;
@@ -94,7 +96,8 @@ pub enum SnapshotError {
 pub struct Raft {
     config: RaftConfig,
     log: Box<dyn ReplicatedLog>,
-    /// The voter sets and the `kraft.version`, from the log's control records.
+    /// The voter sets and the `kraft.version`, from the log's control records. At version 0, the voters come from the
+    /// configuration instead.
     control: ControlHistory,
     epoch: Epoch,
     role: Role,
@@ -139,6 +142,7 @@ impl Raft {
             "a formatted directory has an id"
         );
 
+        // The node may have crashed after it downloaded a snapshot, and before that replaced the log.
         log.truncate_to_latest_snapshot(now)?;
         let control = ControlHistory::load(config.static_voters.clone(), log.as_ref())?;
         check_kraft_version(&control)?;
@@ -218,6 +222,8 @@ impl Raft {
 
         self.epoch = state.epoch;
         let leader = state.leader.filter(|&leader| leader != self.config.node);
+        // A former leader may have lost unflushed records that its followers have. If it continued in its epoch, it
+        // would write other records at the same offsets.
         let role = if state.leader == Some(self.config.node) {
             self.resigned_role(Vec::new(), now.mono)
         } else if let Some(peer) = leader.and_then(|leader| self.voter_peer(leader)) {
@@ -287,6 +293,7 @@ impl Raft {
     /// disk.
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         self.flush_requested = false;
+        // Parked fetches may be waiting for records that must not be sent before this flush (`leading.rs`).
         let withheld = self.is_withheld(self.flushed);
         self.linger_until = None;
         let end = self.log.end_offset();
@@ -364,6 +371,8 @@ impl Raft {
     }
 
     /// The leader and the epoch, as far as this replica knows.
+    ///
+    /// A leader that has resigned reports no leader, so that the owner deactivates its controller.
     pub fn leader_and_epoch(&self) -> LeaderAndEpoch {
         let leader = match self.role {
             Role::Resigned(_) => None,
@@ -375,7 +384,8 @@ impl Raft {
         }
     }
 
-    /// The current voter set, committed or not.
+    /// The current voter set, committed or not. Followers learn of a commit late, so waiting for it could leave them
+    /// with a set whose majorities no longer overlap with the leader's (`history.rs`).
     pub fn voters(&self) -> &VoterSet {
         self.control.voters()
     }
@@ -440,6 +450,8 @@ impl Raft {
     /// Whether this replica can become candidate. A voter whose removal may not be committed can, too: the other voters
     /// may not have the record of the removal, and could not win against this longer log (Ongaro's dissertation,
     /// 4.2.2). Its own vote does not count.
+    ///
+    /// A replica *abstains* if its log has lost records or is from before a quorum recovery (`damaged.rs`).
     fn may_become_candidate(&self) -> bool {
         let before = self.control.voters_before();
         let may_be_voter = self.has_uncommitted_voters()
@@ -493,6 +505,7 @@ impl Raft {
 
     /// Requests that the state of the current role is made durable, if it has changed.
     fn persist(&mut self, out: &mut Vec<Effect>) {
+        // While earlier votes are unknown, no file is written, because the next start would trust it (`lost_votes.rs`).
         if !self.settle_lost_votes() {
             return;
         }
@@ -605,6 +618,7 @@ impl Raft {
             RaftRequest::ApiVersions(_) => return Ok(()),
         };
 
+        // Version 0 of these responses has no field for the leader's address.
         if version == 0 {
             response.clear_endpoints();
         }
@@ -635,6 +649,8 @@ impl Raft {
         if let (Some(earliest), Some(latest)) =
             (self.log.earliest_snapshot(), self.log.latest_snapshot())
         {
+            // At the log start, the replica's last record must have the epoch with which the snapshot ends. Otherwise
+            // the logs diverge among the deleted records.
             let is_deleted = offset < start
                 || (offset == start && epoch != earliest.epoch)
                 || epoch < earliest.epoch;

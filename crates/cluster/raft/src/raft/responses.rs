@@ -7,6 +7,9 @@
 //!
 //! Each handler returns whether the response was usable. If not, the next request to that peer waits for a backoff, so
 //! that a lasting error does not cause a busy loop.
+//!
+//! The roles are defined in `role.rs`. An *unattached* replica has no leader to fetch from. A *prospective* one asks
+//! whether it would win an election, and a *candidate* requests the votes. A *resigned* one has led the current epoch.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Uuid};
 use milena_protocol::{
@@ -64,6 +67,9 @@ fn error_of(response: &RaftResponse) -> Option<i16> {
 }
 
 /// The position of a bootstrap server in the configured list; `None` for a node id.
+///
+/// Bootstrap servers are addresses at which to look for the leader. Their node ids are unknown, so `peers.rs` numbers
+/// them −2, −3 and so on, and this reverses that.
 fn bootstrap_index(peer: BrokerId) -> Option<usize> {
     usize::try_from(-2 - peer.0).ok()
 }
@@ -76,6 +82,7 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        // The response is ignored if its request was dropped or replaced, for example by a change of role.
         let Some(sent) = self.peers.complete(correlation, result.is_err(), now.mono) else {
             return Ok(());
         };
@@ -101,10 +108,13 @@ impl Raft {
             Ok(RaftResponse::FetchSnapshot(response)) => {
                 self.on_snapshot_response(response, now, out)?
             }
+            // A replica never sends this request. The variant exists for its own responses to admin clients.
             Ok(RaftResponse::DescribeQuorum(_)) => false,
             Ok(RaftResponse::ApiVersions(response)) => {
                 self.on_api_versions(from, &response, now, out)?
             }
+            // This replica has requested to add itself, or to remove the entry of its previous disk (`joining.rs`). The
+            // two errors mean that the change was already made, for example by an earlier attempt.
             Ok(RaftResponse::AddRaftVoter(response)) => {
                 self.on_change_response(response.error_code, ErrorCode::DuplicateVoter, now)
             }
@@ -120,6 +130,7 @@ impl Raft {
                 self.on_leader_call_failed(from, reason, now);
                 self.on_new_voter_unreachable(from, out);
                 self.on_endpoint_checked(from, false, now, out)?;
+                // `Peers::complete` has already started the backoff for a failed call, so no second one is needed.
                 true
             }
         };
@@ -132,6 +143,8 @@ impl Raft {
     }
 
     /// Records that the caller sent a request for a bootstrap server to another address, so that notices name that one.
+    ///
+    /// The caller does that in ZooKeeper mode, where it knows more recent addresses than the configured ones.
     pub fn set_bootstrap_address(&mut self, server: BrokerId, address: (String, u16)) {
         let index = bootstrap_index(server);
         if let Some(configured) = index.and_then(|at| self.config.bootstrap.get_mut(at)) {
@@ -170,6 +183,13 @@ impl Raft {
     }
 
     /// Updates the leader and epoch from a response. Returns whether the rest of the response is still relevant.
+    ///
+    /// Three errors concern the epoch or the leader:
+    /// - UNKNOWN_LEADER_EPOCH: the peer has not reached the request's epoch, so it has nothing new to report.
+    /// - FENCED_LEADER_EPOCH: the peer is in a later epoch than the request.
+    /// - NOT_LEADER_OR_FOLLOWER: the peer is in the same epoch, but does not lead it.
+    ///
+    /// With the last two, the request was *stale*. The response then has no content, but may name the leader.
     fn apply_common(
         &mut self,
         common: CommonFields,
@@ -192,10 +212,12 @@ impl Raft {
         );
         let current = self.epoch;
         let has_update = epoch > current || stale || leader.is_some();
+        // The update returns `false` for a contradiction, such as a second leader of this epoch. The response is then
+        // ignored.
         if has_update && !self.update_leader_and_epoch(epoch, leader, endpoint, now, out)? {
             return Ok(false);
         }
-        // A response to a request from an older epoch is stale.
+        // If the response has moved this replica to a later epoch, the role that sent the request no longer exists.
         Ok(epoch == current && !stale)
     }
 
@@ -287,6 +309,7 @@ impl Raft {
             && let Role::Resigned(role) = &mut self.role
             && accepted
         {
+            // This voter now knows of the resignation, so it is not sent there again.
             role.unacknowledged.remove(&from);
         }
         Ok(accepted)
@@ -365,6 +388,9 @@ impl Raft {
     }
 
     /// Whether a request is meant for this node and this directory.
+    ///
+    /// Version 0 of a request names no voter (−1), and `controller.quorum.voters` has no directory ids (zero). A
+    /// missing value matches.
     pub(super) fn is_addressed_to_self(&self, voter: i32, directory: Uuid) -> bool {
         voter < 0
             || (voter == self.config.node.0

@@ -17,7 +17,8 @@ use crate::message::Effect;
 /// The least increase of the quorum's epoch in a recovery. At one failed election per second, a quorum needs two months
 /// for half of it.
 pub const RECOVERY_EPOCH_STEP: i32 = 10_000_000;
-/// The increase of the metadata offset in a recovery. Broker epochs are metadata offsets, so they advance too.
+/// The increase of the metadata offset in a recovery. A *broker epoch*, which identifies one registration of a broker,
+/// is a metadata offset, so those advance too.
 pub const RECOVERY_OFFSET_STEP: i64 = 1_000_000_000;
 
 /// Whether a recovery lies between two epochs. The lost quorum may have had later epochs than the recovered log, so

@@ -6,6 +6,9 @@
 //!
 //! [`Raft::deadline`] returns the time at which the owner must send a tick if nothing else happens. It has to cover
 //! every time that `poll` checks, or an idle replica would miss that timeout.
+//!
+//! Some voters *abstain*, because their log has lost records or is from before a quorum recovery (`damaged.rs`). They
+//! act like *observers*, the replicas without a vote, which look for a leader at the configured *bootstrap servers*.
 
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ impl Raft {
             _ if self.stopping => Instant::NEVER,
             Role::Unattached(_) if self.abstains() => self.next_bootstrap_fetch(),
             Role::Unattached(role) if self.is_voter() => role.election_at,
+            // This replica's removal from the voters may not be committed, so it also looks for a leader.
             Role::Unattached(role) if self.may_become_candidate() => {
                 role.election_at.min(self.next_bootstrap_fetch())
             }
@@ -78,6 +82,7 @@ impl Raft {
         };
 
         let parked = self.parked.iter().map(|fetch| fetch.until).min();
+        // The leader *lingers*, or delays its flush, so that more appends can share it.
         let linger = self.linger_until.filter(|_| !self.flush_requested);
         let never = Instant::NEVER;
         role.min(parked.unwrap_or(never))
@@ -96,6 +101,8 @@ impl Raft {
     /// Does everything that is due now.
     pub(super) fn poll(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         self.end_backoff_if_stable(now.mono);
+        // A lost `quorum-state` file is written again once a leader has responded (`lost_votes.rs`). That is no change
+        // of role, so nothing else would write it.
         if self.has_lost_votes {
             self.persist(out);
         }
@@ -197,6 +204,7 @@ impl Raft {
         self.expire_change(now, out);
         self.expire_updates(now, out);
         let removed = self.is_removed() && !planted(Plant::Kafka17608);
+        // This keeps a removed leader from rejoining automatically (`joining.rs`).
         self.was_voter |= removed;
 
         let Role::Leader(role) = &mut self.role else {
@@ -231,6 +239,7 @@ impl Raft {
             self.send_end_quorum(now, out);
             return Ok(false);
         }
+        // A single voter has no rival to wait for. If its log has lost records, it must not elect itself.
         if self.control.voters().is_only(self.config.key()) && !self.log.has_lost_records() {
             self.become_candidate(now, out)?;
             return Ok(true);

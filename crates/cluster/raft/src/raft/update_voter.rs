@@ -4,6 +4,9 @@
 //! would still follow this leader, but would receive no vote request in the next election.
 //!
 //! The check does not block other voter changes, so the operator can remove a misconfigured voter.
+//!
+//! At `kraft.version` 0, the quorum is *static*: its voters are configured. The leader then keeps the reports only in
+//! memory, for an upgrade to version 1, which stores the voters in the log and makes the quorum *dynamic*.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now};
 use milena_protocol::{
@@ -36,6 +39,7 @@ impl Raft {
                 return Ok(());
             }
         };
+        // The voter sends this request in place of a fetch, so it counts as contact with the leader.
         if let Role::Leader(leader) = &mut self.role {
             leader.on_contact(voter.key, now.mono);
         }

@@ -31,7 +31,7 @@ use crate::message::{Effect, Peer, RaftRequest, RaftResponse};
 use crate::role::Role;
 use crate::voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 
-/// The feature that has to be at level 1 before voters can change.
+/// The feature that has to be at level 1 before voters can change. At level 0, they are fixed by the configuration.
 const KRAFT_VERSION: &str = "kraft.version";
 
 /// The error code and Kafka's message for a rejected request.
@@ -96,6 +96,7 @@ impl Raft {
 
         let listeners = request.listeners.iter();
         let endpoints = listeners.map(|l| endpoint(l.name.as_str(), l.host.as_str(), l.port));
+        // The supported versions are a placeholder until the ApiVersions response arrives.
         let voter = Voter {
             key,
             endpoints: endpoints.collect(),
@@ -164,6 +165,8 @@ impl Raft {
     }
 
     /// The voter set, if it can change now.
+    ///
+    /// As in Kafka, a temporary obstacle is reported at once as REQUEST_TIMED_OUT, which clients may retry.
     pub(super) fn changeable_voters(&self, action: &str) -> Result<&VoterSet, VoterError> {
         let timed_out = |reason: String| voter_error(ErrorCode::RequestTimedOut, reason);
         let Role::Leader(leader) = &self.role else {
@@ -174,6 +177,8 @@ impl Raft {
                 "Request timed out waiting for leader to handle previous voter change request";
             return Err(timed_out(reason.to_owned()));
         }
+        // A new leader must first commit a record of its epoch. Until then, another replica could still be elected with
+        // an earlier leader's uncommitted change, and the two sets could differ by two voters.
         let Some(high_watermark) = leader.high_watermark else {
             let reason = "Request timed out waiting for leader to establish HWM and fence previous voter changes";
             return Err(timed_out(reason.to_owned()));
@@ -190,6 +195,7 @@ impl Raft {
         match self.control.voters_offset() {
             Some(offset) if offset < high_watermark => Ok(self.control.voters()),
             offset => {
+                // This imitates Java's formatting in Kafka's message.
                 let offset = match offset {
                     Some(offset) => format!("Optional[{offset}]"),
                     None => "Optional.empty".to_owned(),
@@ -216,6 +222,7 @@ impl Raft {
             change.written.is_none()
                 && matches!(&change.kind, ChangeKind::Add(voter) if voter.key.id == from)
         }) else {
+            // The only other use of ApiVersions is to check a voter's new address (`update_voter.rs`).
             self.on_endpoint_checked(from, response.error_code == 0, now, out)?;
             return Ok(true);
         };
@@ -268,6 +275,7 @@ impl Raft {
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         }
 
+        // The new voter counts immediately, so commits could stall until it has copied the log.
         if !leader.is_caught_up(voter.key, now.mono) {
             let reason =
                 format!("Aborted add voter operation for {key} since it is lagging behind");
