@@ -211,6 +211,7 @@ impl<'a> AclSearch<'a> {
                 "Cannot remove more than {RECORDS_PER_BATCH_MAX} acls in a single delete operation."
             )));
         }
+        // A request with few filters is never rejected for its comparisons, however many ACLs there are.
         let comparisons_max = COMPARISONS_MAX.max(SCANS_MAX * self.all.len());
         if self.comparisons > comparisons_max || self.matches > MATCHES_MAX {
             return Err(invalid(
@@ -281,6 +282,8 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), ApiError> {
     check_host(&acl.host, version)
 }
 
+/// Only a host with a slash is parsed, as an address range such as `10.0.0.0/8`. Ranges need a `metadata.version` at
+/// which all nodes can match them.
 fn check_host(host: &str, version: MetadataVersion) -> Result<(), ApiError> {
     if host.is_empty() {
         return Err(invalid("Host pattern cannot be null or empty"));

@@ -73,6 +73,8 @@ impl Controller {
 
         let recovery = self.check_alter(broker, partition, requested, isr)?;
         let ids: Vec<BrokerId> = isr.iter().map(|state| BrokerId(state.broker_id)).collect();
+        // An impaired broker is *demoted* (`demotions.rs`). It stays out of an ISR that has enough other members,
+        // because every write with `acks=all` would wait for it.
         if self.adds_demoted(key, partition, &ids) {
             reached("a demoted broker is kept out of the ISR");
             return Err(ErrorCode::IneligibleReplica);
@@ -135,8 +137,9 @@ impl Controller {
             return Err(ErrorCode::InvalidRequest);
         }
 
-        // A leader is recovering only after an unclean election, and is the only member of the ISR until it has
-        // recovered (KIP-704).
+        // A leader is *recovering* after an unclean election, in which it may have lacked committed records. It is the
+        // only member of the ISR until it reports that it has recovered, and cannot return to that state itself
+        // (KIP-704).
         let recovery = LeaderRecoveryState::from_value(requested.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
         if recovery == LeaderRecoveryState::Recovering {
@@ -154,6 +157,8 @@ impl Controller {
     }
 
     /// A broker can join the ISR only if it is active, and still in the broker epoch of its last fetch.
+    ///
+    /// The epoch is −1 if the leader did not send one, as before version 3. It is then not checked.
     fn is_eligible(&self, state: &BrokerState) -> bool {
         let broker = self.state.broker(BrokerId(state.broker_id));
         broker.is_some_and(|b| {

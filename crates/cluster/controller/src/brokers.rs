@@ -27,6 +27,7 @@ use crate::elections::BrokerEvent;
 use crate::heartbeats::{BrokerState, Heartbeat};
 use crate::{Controller, RequestContext};
 
+// The values of a BrokerRegistrationChangeRecord's fields, in which 0 means "unchanged".
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
 const IN_CONTROLLED_SHUTDOWN: i8 = 1;
@@ -57,17 +58,20 @@ impl Controller {
             // A broker stores its epoch on a clean shutdown, and sends −1 if it has none. −2 matches neither.
             let stored = existing.as_ref().map_or(-2, |broker| broker.epoch);
             let has_stored_epoch = ctx.version >= 3 && stored == request.previous_broker_epoch;
-            // A migrated broker has no previous epoch in this cluster, and sends 0 after a clean shutdown.
+            // A broker that was migrated from ZooKeeper has no previous epoch in this cluster, and sends 0 after a
+            // clean shutdown.
             let is_migrated = existing.is_none()
                 && request.previous_broker_epoch == 0
                 && self.state.image.configs.is_migration_unfinished();
             let epoch_matches = has_stored_epoch || is_migrated;
             let clean = epoch_matches || planted(Plant::Kip966);
 
+            // An election without an in-sync replica needs to know when the broker returned, and with which disks.
             self.log_comparison
                 .on_registration(request, &self.state.image, epoch_matches);
             self.log_comparison.on_request(id, false, now);
             self.clean_up_after(id, clean, &mut records);
+            // The log end offset only grows, so each registration gets a higher epoch than the one before.
             record.broker_epoch = self.state.next_offset.0;
         }
 
@@ -107,6 +111,7 @@ impl Controller {
             }
         }
 
+        // This flag belongs to Apache Kafka's own migration from ZooKeeper (KIP-866), which Milena does not use.
         if request.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
@@ -124,6 +129,7 @@ impl Controller {
         if request.log_dirs.is_empty() {
             return invalid("No directories specified in request");
         }
+        // Reserved ids stand for states such as "unassigned" or "lost", and identify no directory.
         if request.log_dirs.iter().any(|d| d.is_reserved_directory()) {
             return invalid("Reserved directory ID in request");
         }
@@ -197,6 +203,7 @@ impl Controller {
                 .map(|(name, level)| (name.as_str(), level)),
         );
         finalized.insert(METADATA_VERSION, features.level(METADATA_VERSION));
+        // The quorum stores this level in its own records, so it is not among the features of the metadata.
         finalized.insert(KRAFT_VERSION, kraft_version);
 
         let mut named_metadata_version = false;
@@ -267,6 +274,8 @@ impl Controller {
             .copied()
             .unwrap_or(epoch);
         self.record_health(request, now);
+        // A shutdown is ignored for a short time if a demoted broker must first replace this one in an ISR
+        // (`demotions.rs`).
         let heartbeat = Heartbeat {
             fence: request.want_fence,
             shut_down: request.want_shut_down && !self.delays_shutdown(broker, now),
@@ -279,6 +288,8 @@ impl Controller {
             .next_state(broker, heartbeat)
             .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
 
+        // A broker that has just started waits until its peers can reach it. Until then, it is elected only if no
+        // better replica is in sync.
         let awaited_peers =
             self.reports
                 .update_awaited_peers(request, registered_at, &self.state.image);
@@ -300,9 +311,11 @@ impl Controller {
             self.directories_cordoned(broker, epoch, cordoned, &mut records);
         }
         if next == BrokerState::ControlledShutdown {
+            // The broker may exit once the others have read these records. `batch_end` notes their offset.
             self.stopping_broker = Some(broker);
         }
 
+        // Apache Kafka's controllers do not set `enforces_demotions`, and brokers then ignore stored demotions.
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
             is_fenced: next.is_fenced(),
@@ -342,6 +355,7 @@ impl Controller {
                 if registration.is_none_or(|b| !b.in_controlled_shutdown) {
                     let mut change = registration_change(broker, epoch);
                     change.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
+                    // Version 1 is the first with this field.
                     records.push(change, 1);
                 }
                 let partitions = self.state.index.in_isr(broker);

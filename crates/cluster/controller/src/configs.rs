@@ -6,6 +6,9 @@
 //! and records ([`Controller::alter_each`]).
 //!
 //! The crate `config` decides which values are valid. The checks here are those that need the metadata.
+//!
+//! `layers` is this node's own configuration, which supplies the defaults. `fixed()` has the values from its start, and
+//! `current()` adds the dynamic ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +41,8 @@ const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(
 /// The key that identifies the cluster's remote store.
 const MARKER_ID: &str = "remote.storage.marker.id";
 /// These protect remote storage. Brokers, restores and recoveries set most of them, so a client may not know them.
+///
+/// `GENERATION` identifies the history of the cluster under which its backups are stored (`backup_generations.rs`).
 const STORE_GUARDS: [&str; 5] = [
     MARKER_ID,
     milena_metadata::GENERATION,
@@ -80,8 +85,10 @@ impl Controller {
         Decision::records(records).with_response(response).atomic()
     }
 
-    /// Alters the resources. If one is rejected, the decision is repeated without it and without the changes that
-    /// belong to it (`config_links.rs`).
+    /// Alters the resources. If one is rejected, the decision is repeated without it and without its linked changes.
+    ///
+    /// Milena stores its own keys of topics and groups among the cluster-wide configs. One change by a client can
+    /// therefore arrive as two resources, which are *linked*: they must succeed or fail together (`config_links.rs`).
     fn alter_linked(
         &self,
         resources: &[AlterConfigsResource],
@@ -99,6 +106,8 @@ impl Controller {
         let mut accepted = resources.to_vec();
         accepted.retain(|it| !rejected.contains_key(&key(it)));
         let withdrawn = links.withdraw(&mut accepted);
+        // If the cluster-wide resource failed, its linked topics and groups are withdrawn, and need an error to report.
+        // A failed topic or group has its own error, and the cluster-wide resource continues without its keys.
         if let Some(error) = rejected.get(&(ConfigResource::BROKER, Str::EMPTY)).cloned() {
             rejected.extend(withdrawn.iter().map(|it| (key(it), error.clone())));
         }
@@ -223,10 +232,14 @@ impl Controller {
                 let resource = ConfigResource::new(key.0, key.1.clone());
                 let current = self.current(&resource);
                 let changes = changes(kind, &current, input)?;
+                // The topic that lists the remote segments must not get a shorter retention.
                 remote_metadata::check_configs(&self.state.image, &resource, &current, &changes)?;
+                // If several brokers request a new generation of backups, only the first one may succeed.
                 backup_generations::check(&current, &changes)?;
                 let new_records = self.alter_resource(&resource, &current, changes.clone(), ctx)?;
+                // The order matters only for the error: as in Kafka, an invalid value precedes a missing resource.
                 self.check_exists(&resource)?;
+                // This comes last, because it remembers an accepted change when it checks the next resources.
                 policy_check.config_change(&resource, &changes)?;
                 Ok(new_records)
             });
@@ -245,6 +258,9 @@ impl Controller {
     }
 
     /// The records for changes of one resource, after checking them. The caller checks that the resource exists.
+    ///
+    /// A request is `forwarded` if it came through a broker, which has checked it. A client that connects to the
+    /// controller bypasses those checks, so some changes, such as cordoning a log directory, are refused to it.
     fn alter_resource(
         &self,
         resource: &ConfigResource,
@@ -289,6 +305,8 @@ impl Controller {
         self.alter_resource(&resource, &alter::ConfigValues::new(), set.collect(), ctx)
     }
 
+    /// Only topics and nodes can be missing, because the metadata lists no groups. Controllers also use the broker
+    /// resource type for their configs.
     fn check_exists(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         let name = &resource.name;
         match resource.kind {
@@ -331,6 +349,7 @@ impl Controller {
         }
 
         if clears_elr && self.state.image.features.elr_enabled() {
+            // The empty name stands for all topics, since any of them may inherit the value.
             let topic_name = match resource.kind {
                 ConfigResource::TOPIC => resource.name.clone(),
                 _ => Str::EMPTY,
@@ -341,6 +360,9 @@ impl Controller {
     }
 
     /// The records needed to enable ELR: `min.insync.replicas` must be set cluster-wide and not on individual brokers.
+    ///
+    /// The controller considers a replica eligible because the leader commits nothing while the ISR is below the
+    /// minimum. A leader with a lower minimum of its own would continue, and that replica would lack committed records.
     pub(crate) fn elr_safety_records(&self) -> RecordList {
         let configs = &self.state.image.configs;
         let record = |resource_name: Str, value: Option<Str>| {
@@ -423,6 +445,9 @@ impl Controller {
 
 /// The first broker that adopts a remote store wins. One with older metadata must not replace the id with that of
 /// another store.
+///
+/// Only IncrementalAlterConfigs has this check, which is the API with which brokers set the id. A deletion is allowed,
+/// because `milena adopt-store` deletes the old id before it sets another.
 fn check_marker(
     current: &alter::ConfigValues,
     ops: &[(String, AlterOp, Option<String>)],

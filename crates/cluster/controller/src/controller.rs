@@ -32,7 +32,8 @@ pub struct Options {
     pub cluster_id: String,
     /// The configuration of the node at its start.
     pub config: NodeConfig,
-    /// The records of the bootstrap checkpoint, with which an empty log begins.
+    /// The records with which an empty log begins, such as the feature levels. Formatting the storage has prepared
+    /// them.
     pub bootstrap: Vec<VersionedRecord>,
     /// The seed for topic ids and the placement of replicas.
     pub seed: u64,
@@ -41,9 +42,10 @@ pub struct Options {
 /// The quorum's voters at the time of a request.
 #[derive(Clone, Debug, Default)]
 pub struct Voters {
-    /// The latest voter set, committed or not.
+    /// The latest voter set, committed or not, because the quorum uses a set as soon as it is appended.
     pub ids: Vec<BrokerId>,
-    /// The finalized `kraft.version`.
+    /// The finalized `kraft.version`: 0 if the voters are configured (*static*), and 1 if the metadata log stores them
+    /// (*dynamic*).
     pub kraft_version: i16,
     /// Why the quorum cannot raise `kraft.version` now.
     pub upgrade_blocker: Option<String>,
@@ -52,9 +54,10 @@ pub struct Voters {
 /// The state of the quorum at the time of a tick.
 #[derive(Clone, Copy, Debug)]
 pub struct QuorumFacts {
-    /// Whether other nodes read the metadata log, and this node has room for NoOp records.
+    /// Whether other nodes read the metadata log, and this node has room for the NoOp records that show them that it is
+    /// live.
     pub has_followers: bool,
-    /// Whether the other voters form a majority that has caught up.
+    /// Whether the other voters form a majority that has caught up. Only then does an unhealthy controller resign.
     pub has_successors: bool,
 }
 
@@ -172,6 +175,9 @@ impl Controller {
     /// Becomes active, since this node leads the quorum in `epoch`. `committed` has all records below the start of the
     /// epoch, except those of an open metadata transaction; `in_transaction` says whether there is one. `next_offset`
     /// is the log end offset.
+    ///
+    /// A *metadata transaction* spans several batches that apply together. One that an earlier controller left open is
+    /// aborted (`activation.rs`).
     pub fn on_elected(
         &mut self,
         epoch: i32,
@@ -231,6 +237,7 @@ impl Controller {
         let decision = self.decide(request, ctx, voters, allowance, now);
         match decision {
             Err(error) => error_responses::whole_request(request, &error, ctx.version),
+            // Atomic records cannot be split into several batches.
             Ok(decision) if decision.atomic && decision.records.len() > RECORDS_PER_BATCH_MAX => {
                 let text = "Unable to perform excessively large batch operation.";
                 let error = ApiError::new(ErrorCode::PolicyViolation, text);
@@ -297,6 +304,7 @@ impl Controller {
 
         match record {
             R::RegisterBroker(r) => {
+                // A new process must not inherit the controlled shutdown of the previous one.
                 self.heartbeats.remove(BrokerId(r.broker_id));
                 self.heartbeats.register(BrokerId(r.broker_id), r.fenced);
             }
@@ -338,8 +346,9 @@ impl Controller {
         self.state.check();
     }
 
-    /// The brokers on which new replicas may be placed: they are not shutting down, and have a log directory that is
-    /// not cordoned. They may be fenced.
+    /// The brokers on which new replicas may be placed: they are not shutting down, and have a log directory that the
+    /// operator has not *cordoned*, or closed to new replicas. They may be fenced, so that topics can be created while
+    /// a broker restarts.
     pub(crate) fn usable_brokers(&self) -> Vec<UsableBroker> {
         let usable = |(id, fenced)| {
             let broker = self.state.broker(id)?;

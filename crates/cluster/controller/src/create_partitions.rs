@@ -78,6 +78,7 @@ impl Controller {
     fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), ApiError> {
         let added = |requested: &&CreatePartitionsTopic| {
             let topic = self.state.image.topics.named(&requested.name);
+            // An unknown topic adds nothing here, and gets its error later.
             let current = topic.map_or(requested.count as i64, |t| t.partitions.len() as i64);
             (requested.count as i64 - current).max(0)
         };
@@ -108,6 +109,7 @@ impl Controller {
                 requested.name, requested.count
             )));
         }
+        // Some internal topics locate their records by the number of partitions, which must therefore stay.
         check_fixed_partitions(requested, &self.state.image, self.layers.fixed())?;
 
         let key = TopicIdPartition::new(topic.id, 0);

@@ -80,6 +80,7 @@ impl Controller {
         self.layers.fixed().get(keys::NUM_PARTITIONS)
     }
 
+    /// Checks each topic against the operator's `topic.policy.*` rules (`policy_check.rs`).
     fn check_policy(&self, topics: &[&CreatableTopic]) -> Vec<Result<(), Violation>> {
         let replication_factor = self.layers.fixed().get(keys::DEFAULT_REPLICATION_FACTOR);
         let defaults = (self.default_partitions(), replication_factor as i16);
@@ -90,6 +91,7 @@ impl Controller {
             .collect()
     }
 
+    /// Rejects a request whose partitions cannot fit into one batch. A count of −1 requests the default.
     fn check_partition_count(&self, topics: &[&CreatableTopic]) -> Result<(), ApiError> {
         let count = |t: &&CreatableTopic| match (t.assignments.len(), t.num_partitions) {
             (0, -1) => self.default_partitions().max(0) as usize,
@@ -152,6 +154,7 @@ impl Controller {
             let text = format!("Topic '{name}' already exists.");
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
+        // Names that differ only in `.` and `_` would have the same metric names.
         if let Some(other) = self.state.index.colliding(name) {
             let text = format!("Topic '{name}' collides with existing topic: {other}");
             return Err(ApiError::new(ErrorCode::InvalidTopicException, text));
@@ -251,6 +254,9 @@ impl Controller {
     }
 
     /// A new partition: all active replicas are in sync, and one of them leads. `None` if no replica is active.
+    ///
+    /// A broker is *active* if it is neither fenced nor shutting down. All logs are still empty, so none has to catch
+    /// up.
     pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>) -> Option<Partition> {
         let active = replicas
             .iter()
@@ -265,6 +271,8 @@ impl Controller {
             ..Partition::default()
         };
 
+        // A *handicap* is a reason not to lead, such as a demotion. `None` sorts first, so the first replica without
+        // one leads.
         let handicaps = self.handicaps(&partition, || self.reports.min_isr());
         partition.leader = *partition.isr.iter().min_by_key(|id| handicaps.get(*id))?;
         Some(partition)
@@ -308,6 +316,7 @@ impl Controller {
                         "{includes} broker {id}, but no such broker is registered."
                     ));
                 };
+                // The operator *cordons* a log directory to keep new replicas away from it.
                 if !broker.has_uncordoned_dirs() {
                     return Err(format!(
                         "{includes} broker {id}, but all its log directories are cordoned."

@@ -23,10 +23,10 @@ pub struct Decision {
     pub response: Option<ControllerResponse>,
     /// Whether all records have to be in one batch. Otherwise they may be split at [`RECORDS_PER_BATCH_MAX`].
     pub atomic: bool,
-    /// Whether the quorum has to raise `kraft.version` to 1 before the records.
+    /// Whether the quorum has to raise `kraft.version` to 1 before the records, which stores its voters in the log.
     pub raises_kraft_version: bool,
-    /// Whether the owner should resign the quorum's leadership, because this node's broker is sick. There are no
-    /// records then.
+    /// Whether the owner should resign the quorum's leadership, because this node's broker is *sick*: it has a bad disk
+    /// or network, which may also delay the controller. There are no records then.
     pub resigns: bool,
 }
 

@@ -95,6 +95,7 @@ impl Controller {
         allowance: &mut Option<Allowance>,
     ) -> Result<Decision, ApiError> {
         if !self.layers.fixed().get(keys::DELETE_TOPIC_ENABLE) {
+            // Clients before version 3 do not know TOPIC_DELETION_DISABLED.
             if ctx.version < 3 {
                 return Err(invalid("Topic deletion is disabled."));
             }

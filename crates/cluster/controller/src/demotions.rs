@@ -20,6 +20,10 @@
 //! The demotion is stored in a cluster-wide config. [`Controller::diagnose`] compares that with the reports, and
 //! [`Controller::enforce_demotions`] compares the partitions with it, so a new controller continues wherever the last
 //! one stopped. An operator can also list brokers in `demoted.brokers`, which only moves their leaderships.
+//!
+//! A stored demotion is *enforced* if it changes partitions. It is only reported with `broker.demotion.mode=report`, or
+//! if load is the suspected cause (`follows_load`). Its *witnesses* are the peers whose reports led to it. Its
+//! `directories` are the affected log directories, and an empty list means the whole broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,6 +60,8 @@ const SUSPENSION: Duration = Duration::from_secs(600);
 const RESIGNATION_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
 /// The longest timeout for slow or silent brokers that a configuration sets. No broker is demoted sooner.
+///
+/// Only values that the operator has set count, because they state how much delay is acceptable.
 pub fn demotion_delay(config: &NodeConfig) -> Duration {
     let lag = keys::REPLICA_LAG_TIME_MAX_MS;
     let session = keys::BROKER_SESSION_TIMEOUT_MS;
@@ -110,6 +116,7 @@ impl Recovery {
 }
 
 impl Controller {
+    /// Restores the state after an election. The times are not stored, so they begin again.
     pub(crate) fn start_demotions(&mut self, now: Instant) {
         let stored = Demotions::read(&self.state.image.configs);
         let is_suspended = stored.automatic.as_ref().is_some_and(|it| it.follows_load);
@@ -186,6 +193,8 @@ impl Controller {
             return false;
         }
 
+        // `excludes` is true if the ISR is large enough without the demoted broker and the stopping ones. This copy
+        // shows whether that would still hold if `broker` stopped too.
         let mut without = demotion.clone();
         without.stopping.push(broker);
         let needs_demoted = |key: TopicIdPartition| {
@@ -220,7 +229,8 @@ impl Controller {
         })
     }
 
-    /// `min.insync.replicas` as the partition's leader applies it. Without ELR, its default may differ from this node's.
+    /// `min.insync.replicas` as the partition's leader applies it. Unless eligible leader replicas (ELR) are enabled,
+    /// each broker may have its own default, so the largest one is assumed.
     pub(crate) fn isr_floor(&self, key: TopicIdPartition) -> usize {
         let Some(topic) = self.state.topic(key.topic_id) else {
             return usize::MAX;
@@ -275,10 +285,12 @@ impl Controller {
             return self.store_demotion(None, now);
         }
 
+        // One active broker with the mode `report` is enough to keep the controller from acting.
         let acts = mode == "act" && !self.diagnosis(now).only_reports();
         let finding = self.lasting_finding(now);
         if let Some(finding) = finding.as_ref().filter(|_| acts) {
             self.suspend_if_successor(finding, now);
+            // The fault of this node's broker may also delay its controller, so another voter should take over.
             let is_own_broker = finding.broker == self.node_id && !self.may_be_load(finding, now);
             if is_own_broker && quorum.has_successors && self.may_resign(now) {
                 reached("a sick active controller resigns");
@@ -307,6 +319,7 @@ impl Controller {
             .filter(|it| it.is_enforced)
             .map(|it| it.broker);
         if let Some(broker) = demoted.filter(|_| demoted != stored.enforced().map(|it| it.broker)) {
+            // The broker may have begun to hold its responses already. If it cannot hold them, waiting is useless.
             let held_for = self.diagnosis(now).acks_held_for(broker);
             let wait = held_for.map_or(Duration::ZERO, |time| HANDOVER_TIME.saturating_sub(time));
             self.demotions.handover_until = now + wait;
@@ -375,6 +388,8 @@ impl Controller {
         }
     }
 
+    /// Whether the finding falls into a suspension. A full disk is exempt, because it does not move with the
+    /// leaderships.
     fn may_be_load(&self, finding: &Finding, now: Instant) -> bool {
         finding.cause != Cause::FullDisk && now < self.demotions.suspended_until
     }
@@ -405,6 +420,7 @@ impl Controller {
 
         let demotions = &mut self.demotions;
         let is_over = self.state.broker(demotion.broker).is_none_or(|broker| {
+            // A broker gets a new epoch at each restart.
             let is_shortened = has_finding || broker.epoch != demotion.broker_epoch;
             let required = probation(if is_shortened { 1 } else { demotion.count });
             broker.fenced && has_finding || demotions.recovery.has_lasted(required)

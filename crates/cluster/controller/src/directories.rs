@@ -49,6 +49,7 @@ impl Controller {
 
         let mut change = registration_change(broker, epoch);
         change.log_dirs = online;
+        // Version 2 is the first with this field.
         records.push(change, 2);
     }
 
@@ -69,6 +70,7 @@ impl Controller {
         if known.is_none_or(|known| set(known) != set(cordoned)) {
             let mut change = registration_change(broker, epoch);
             change.cordoned_log_dirs = Some(cordoned.to_vec());
+            // Version 3 is the first with this field.
             records.push(change, 3);
         }
     }
@@ -117,6 +119,7 @@ impl Controller {
             for partition in &topic.partitions {
                 let key = TopicIdPartition::new(topic.topic_id, partition.partition_index);
                 let result = self.assign_replica(broker, key, requested.id, records);
+                // `result` is an error code, so "none" means success.
                 if result.is_none() && !is_online {
                     offline.insert(key);
                 }

@@ -24,6 +24,7 @@ use crate::partition_change::{ChangeEnv, ElectionKind, Handicap, PartitionChange
 /// The maximum number of leader changes per timer run.
 pub(crate) const ELECTIONS_PER_TICK_MAX: usize = 1000;
 
+// The values of `election_type` in an ElectLeaders request.
 const PREFERRED: i8 = 0;
 pub(crate) const UNCLEAN: i8 = 1;
 
@@ -34,7 +35,7 @@ pub(crate) struct BrokerEvent {
     pub removed: Option<BrokerId>,
     /// The broker is being unfenced.
     pub added: Option<BrokerId>,
-    /// The broker restarted after an unclean shutdown.
+    /// The broker restarted after an unclean shutdown, and may have lost records that it had not flushed.
     pub unclean: Option<BrokerId>,
 }
 
@@ -79,6 +80,9 @@ impl Controller {
     }
 
     /// The brokers that should lead this partition only if no other replica can.
+    ///
+    /// These are brokers that the operator has demoted, that their peers cannot reach yet, or that are *sick*, which
+    /// means running with a bad disk or network (`demotions.rs`).
     pub(crate) fn handicaps(
         &self,
         partition: &Partition,
@@ -94,6 +98,7 @@ impl Controller {
             .enforced()
             .filter(|it| should_not_lead(it, partition, min_isr()));
         let sick = sick.map(|it| (it.broker, Handicap::Sick));
+        // The last entry for a broker wins, so the strongest reason comes last.
         manual.chain(unreached).chain(sick).collect()
     }
 
@@ -155,6 +160,7 @@ impl Controller {
         };
 
         match &request.topic_partitions {
+            // The request covers all partitions. As in Kafka, those that need no election are omitted.
             None => {
                 for topic in self.state.image.topics.by_name() {
                     let all = topic.partitions.keys().map(|p| elect(&topic.name, *p));
@@ -215,6 +221,8 @@ impl Controller {
     }
 
     /// The error for a requested election that changes nothing.
+    ///
+    /// A partition with its preferred leader gets here if that replica is damaged, and no better one is in sync.
     fn election_error(
         &self,
         key: TopicIdPartition,
@@ -234,6 +242,7 @@ impl Controller {
         }
     }
 
+    /// Whether the replica's broker has reported damaged records in this log.
     fn is_damaged(&self, key: TopicIdPartition, replica: BrokerId) -> bool {
         self.reports.soundness(replica, key) == Soundness::Damaged
     }

@@ -110,6 +110,7 @@ top_level_error_responses! {
     ExpireDelegationTokenRequest ExpireDelegationTokenResponse (),
 }
 
+/// From version 6 on, the request lists its topics in another field, which can also have ids.
 fn delete_topics(request: &DeleteTopicsRequest, code: i16, version: i16) -> DeleteTopicsResponse {
     use delete_topics_response::DeletableTopicResult;
     let result = |name: Option<&Str>, topic_id| DeletableTopicResult {

@@ -8,6 +8,9 @@
 //!
 //! Features can depend on each other, so dependencies are checked against the levels after the whole request, and one
 //! error rejects all updates.
+//!
+//! `kraft.version` is special, because the quorum stores it. Level 1 moves the list of voters from the configuration
+//! into the metadata log.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +28,13 @@ use milena_protocol::{
 use crate::decision::{Decision, RecordList};
 use crate::{Controller, RequestContext, Voters};
 
+// The values of `upgrade_type` in the request.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 impl Controller {
+    /// The texts "null" and "NONE" are what Kafka's responses have in place of a message.
     pub(crate) fn update_features(
         &self,
         request: &UpdateFeaturesRequest,
@@ -93,6 +98,8 @@ impl Controller {
         let mut records = RecordList::default();
         let mut updates = request.feature_updates.iter();
         let updates_elr = updates.any(|u| *u.feature == *ELR_VERSION);
+        // Eligible leader replicas (ELR) are safe only if all nodes use the same `min.insync.replicas`, so that is
+        // arranged first.
         if updates_elr && proposed.get(ELR_VERSION).is_some_and(|level| *level > 0) {
             records.append(self.elr_safety_records());
         }
@@ -157,6 +164,8 @@ impl Controller {
     }
 
     /// Returns a reason if this node or a registered node does not support the level.
+    ///
+    /// A node that does not list the feature supports only level 0, which means disabled.
     fn unsupported(&self, name: &str, level: i16) -> Option<String> {
         let local = supported_features().get(name).copied().unwrap_or_default();
         let reason = range_error(level, &format!("Local controller {}", self.node_id), local);
@@ -174,6 +183,7 @@ impl Controller {
         }
 
         let version = self.state.image.metadata_version();
+        // At this `metadata.version`, controllers do not register, so their ranges cannot be checked.
         if !version.supports_controller_registration() {
             return None;
         }

@@ -5,6 +5,9 @@
 //! metadata log, and whether it is about to stop. [`Heartbeats::next_state`] derives the broker's next state from that,
 //! and `brokers.rs` creates the records.
 //!
+//! A *broker epoch* identifies one registration, and changes at each restart. In a *controlled shutdown*, a broker
+//! keeps serving clients while its leaderships move.
+//!
 //! Storing every heartbeat would flood the metadata log, so this state is in memory only. A new controller cannot know
 //! the last heartbeats, and gives every unfenced broker a full session.
 
@@ -67,7 +70,8 @@ pub(crate) struct Heartbeats {
     exited: BTreeSet<(BrokerId, i64)>,
 }
 
-/// A broker is considered silent after the session timeout divided by this number.
+/// A broker is considered silent after the session timeout divided by this number. It is then probed, and its session
+/// ends early if its listener refuses the connection.
 const SILENCE_DIVISOR: u32 = 3;
 
 impl Heartbeats {
@@ -161,6 +165,8 @@ impl Heartbeats {
     }
 
     /// Applies a replayed registration or registration change.
+    ///
+    /// The broker's offset is kept if it was fenced or unfenced. Otherwise it is unknown until the next heartbeat.
     pub fn register(&mut self, broker: BrokerId, fenced: bool) {
         let known = self.brokers.get(&broker);
         let metadata_offset = match known {
@@ -239,6 +245,7 @@ impl Heartbeats {
             .brokers
             .values()
             .filter(|h| !h.fenced && !h.is_stopping());
+        // Without another active broker, there is none to wait for.
         let lowest = active.map(|h| h.metadata_offset).min().unwrap_or(i64::MAX);
         if !heartbeat.has_leaderships && known.shutdown_offset <= lowest {
             return BrokerState::ShutdownNow;
@@ -247,6 +254,7 @@ impl Heartbeats {
     }
 }
 
+/// A broker is unfenced only after it has read its own registration, and thereby all changes from before its start.
 fn when_fenced(heartbeat: Heartbeat) -> BrokerState {
     match heartbeat {
         Heartbeat {

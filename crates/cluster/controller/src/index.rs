@@ -100,6 +100,7 @@ impl Index {
         for broker in &partition.elr {
             add(&mut self.in_elr, *broker, key);
         }
+        // Reserved ids, such as "unassigned", identify no directory that could fail.
         for directory in partition
             .directories
             .iter()

@@ -18,6 +18,9 @@
 //! - The *ISR* of a partition are its in-sync replicas. The *ELR*, or eligible leader replicas, have left the ISR but
 //!   still have all committed records. Electing any other replica is *unclean* (`partition_change.rs`).
 //! - A *sick* broker is running, but impaired. It is *demoted*, so that other replicas lead (`demotions.rs`).
+//! - A *broker epoch* identifies one registration of a broker, and changes at each restart.
+//! - `layers` is this node's configuration. `fixed()` has the values from its start, and `current()` adds dynamic ones.
+//! - The number in `records.push(record, 0)` is the version of the record's schema.
 //!
 //! # Hooks of the simulator
 //!

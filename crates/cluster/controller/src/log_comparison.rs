@@ -4,7 +4,8 @@
 //! all committed records. A broker loses that status when it returns from a crash, so after a power failure of all
 //! nodes there may be none. Followers truncate their logs to match the leader's, so a wrong choice deletes records on
 //! every replica. The controller therefore queries each replica for the end of its log (`queries`), and finds the most
-//! complete one (`logs`). That replica is the *candidate*.
+//! complete one (`logs`). That replica, `longest`, is normally the *candidate*, which leads if no further report
+//! arrives. The exception is a last leader that is running but has not reported, because it probably has more records.
 //!
 //! A replica that has not reported its log may have more records than the candidate, so the election waits for it. The
 //! first matching row applies, and each row is a [`Rule`]. A replica is *live* if its broker is unfenced and its log
@@ -26,7 +27,12 @@
 //! | `Down` | Its broker is down | 30 s | its last request (1) |
 //!
 //! 1. Or from the time at which the most complete log was found, if that is later.
-//! 2. The same, unless the disks are unchanged.
+//! 2. As in note 1. If the disks are unchanged, however, the wait counts from the unfencing alone.
+//!
+//! Followers copy from the leader, so the last leader is the most likely to have records that no other replica has.
+//! Unregistering its broker does not bring those back, and does not end the wait. Conversely, if it and the candidate
+//! have kept their disks, an absent replica is unlikely to have more, so two waits are shorter. That does not hold if a
+//! disk may be empty or an older copy.
 //!
 //! Each timeout counts from an event of the awaited replica. Otherwise a long wait for one broker would use up the
 //! time of the next one, and the election would end just before that broker could report.
@@ -90,7 +96,8 @@ struct Leaderless {
     longest_since: Option<Instant>,
     /// When each live replica that has not reported its log was first queried.
     queried_at: BTreeMap<BrokerId, Instant>,
-    /// The log ends by broker, each with the broker epoch of the response.
+    /// The log ends by broker, each with the broker epoch of the response. That epoch changes when the broker restarts,
+    /// possibly with a shorter log.
     log_ends: BTreeMap<BrokerId, (i64, LogEnd)>,
 }
 
@@ -121,6 +128,11 @@ enum Outcome {
 }
 
 /// The last leader, as far as the metadata shows.
+///
+/// Despite its name, `last_known_elr` holds only the last leader, which `partition_change.rs` stores there when the
+/// partition loses it. Without the ELR feature, that broker stays in the ISR as its only member instead. If it then
+/// returns from a crash, the ISR is *in doubt*, because that member may have lost records. A list of another length
+/// identifies no single broker.
 fn last_leader(partition: &Partition) -> Option<BrokerId> {
     let last = if is_isr_in_doubt(partition) {
         &partition.isr
@@ -154,6 +166,7 @@ impl Election<'_> {
         match self.controller.state.broker(replica) {
             _ if self.eligible().any(|eligible| eligible == replica) => Rule::Eligible,
             _ if has_eligible || self.log_end(replica).is_some() => Rule::Irrelevant,
+            // The arm above needs a current report. This one uses a report from before the replica failed.
             _ if self.is_stale_against(candidate, replica) => Rule::CandidateIsStale,
             _ if !is_live && self.last_leader() == Some(replica) => Rule::LastLeader,
             None => Rule::Unregistered,
@@ -201,6 +214,7 @@ impl Election<'_> {
                 reached("logs are compared while a replica's log directory is offline");
             }
             let deadline = self.deadline(rule, replica);
+            // The message names the brokers that the operator should start. A silent one is running already.
             if deadline > self.now && rule != Rule::Silent {
                 reached("a partition waits for a replica that may have more");
                 awaited.push(replica);
@@ -248,7 +262,8 @@ impl Election<'_> {
             .unwrap_or(self.first_live)
     }
 
-    /// The replicas that are known to have all committed records.
+    /// The replicas that are known to have all committed records. There are none if the ISR is in doubt, which means
+    /// that its only member has crashed since it was in sync.
     fn eligible(&self) -> impl Iterator<Item = BrokerId> {
         let is_trusted = !is_isr_in_doubt(self.partition);
         let replicas = self.partition.isr.iter().chain(&self.partition.elr);
@@ -317,6 +332,7 @@ impl Election<'_> {
         self.controller.unreported(self.partition, self.leaderless)
     }
 
+    /// The replica's current report. It is `None` again if the replica is no longer live, or its broker has restarted.
     fn log_end(&self, replica: BrokerId) -> Option<LogEnd> {
         self.controller
             .log_end(self.partition, self.leaderless, replica)

@@ -34,7 +34,7 @@ const PARTITIONS_NAMED_MAX: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
     pub text: String,
-    /// Whether records may be lost, or a broker is sick.
+    /// Whether records may be lost, or a broker is *sick*, which means running with a bad disk or network.
     pub is_warning: bool,
 }
 
@@ -106,6 +106,7 @@ impl ChangeLog {
                 let name = name.unwrap_or_default();
                 self.deleted.push(format!("{name} (id {})", r.topic_id));
             }
+            // The controller stores the demotion of a sick broker in this config (`demotions.rs`).
             R::Config(r) if *r.name == *DEMOTION_STATE => self.demotions = demotion_lines(state, r),
             R::Config(r) => self.config(r),
             R::ClientQuota(r) => self.quotas.push(quota(r)),
@@ -174,9 +175,12 @@ impl ChangeLog {
         let key = TopicIdPartition::new(record.topic_id, record.partition_id);
         let before = state.partition(key);
         let old_leader = before.map(|partition| partition.leader.0);
+        // A record may repeat the current leader, only to raise the leader epoch.
         if record.leader != NO_LEADER_CHANGE && old_leader != Some(record.leader) {
             add_to(self.by_leader.entry(record.leader).or_default());
         }
+        // Negative values mean "no leader" or "unchanged". The state `Recovering` marks an *unclean* election, whose
+        // winner is not known to have all committed records.
         let is_election = record.leader >= 0;
         if is_election && record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
             if before.is_some_and(|partition| partition.replicas.len() == 1)
@@ -303,6 +307,7 @@ fn demotion_lines(state: &ControllerState, record: &ConfigRecord) -> Vec<LogLine
     });
     let current = new.map(|new| {
         let status = match (new.is_enforced, &new.stopping[..]) {
+            // The symptom may be load that would move with the leaderships, so a demotion would not help.
             (false, _) if new.follows_load => "sick, but not demoted".to_owned(),
             (false, _) => "sick, but broker.demotion.mode=report does not demote it".to_owned(),
             (true, []) => "demoted".to_owned(),
@@ -357,6 +362,7 @@ fn by_topic(partitions: &Partitions) -> String {
 
 fn registration_change(record: &BrokerRegistrationChangeRecord) -> Option<String> {
     let id = record.broker_id;
+    // In these fields, 1 sets the state, −1 clears it, and 0 leaves it unchanged.
     match (record.fenced, record.in_controlled_shutdown) {
         (-1, _) => Some(format!("broker {id} is unfenced")),
         (1, _) => Some(format!("broker {id} is fenced")),

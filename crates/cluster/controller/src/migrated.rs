@@ -11,6 +11,7 @@ use milena_protocol::{MetadataRecord, Str, UpdateFeaturesRequest};
 use crate::Controller;
 use crate::decision::RecordList;
 
+/// The `upgrade_type` of an upgrade in an UpdateFeatures request.
 const UPGRADE: i8 = 1;
 
 impl Controller {

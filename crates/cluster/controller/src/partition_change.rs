@@ -12,7 +12,8 @@
 //! | Broker 2 comes back | 2 | 2 | 1, 3 |
 //!
 //! A broker that did not stop cleanly leaves the ELR, since it may have lost records. If no replica is left in ISR and
-//! ELR, only an unclean election finds a leader.
+//! ELR, only an *unclean* election finds a leader, which may lack committed records. The partition is then marked as
+//! `Recovering` until that leader reports that it has recovered (KIP-704).
 //!
 //! A caller creates a [`PartitionChangeBuilder`] from the partition and sets what it wants, for example a smaller ISR.
 //! [`PartitionChangeBuilder::build`] then completes reassignments, updates the ELR, elects a leader and raises the
@@ -47,6 +48,7 @@ pub(crate) enum Handicap {
     Maintenance,
     /// Its peers cannot reach it yet. It keeps the leaderships that it has.
     Unreached,
+    /// It is running with a bad disk or network, and the controller has demoted it (`demotions.rs`).
     Sick,
 }
 
@@ -153,6 +155,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.bump_epoch_for_reassignment(&mut record);
 
         self.write_elr(&mut record);
+        // Without ELR, the last member stays in the ISR, because nothing else would show which replica has all records.
         let may_be_empty = self.env.elr_enabled || !self.isr.is_empty();
         if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
             record.isr = Some(BrokerId::to_wire(&self.isr));
@@ -186,6 +189,9 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Updates the ELR. While the ISR is too small, its old members stay eligible, except after an unclean shutdown
     /// (KIP-966). A broker that is no replica any more leaves the ELR. Kafka 4.4.0 keeps it, although it can never
     /// lead.
+    ///
+    /// A leader commits nothing while the ISR is below `min.insync.replicas`, so those members miss no committed
+    /// record. That ends as soon as the ISR is large enough again.
     fn update_elr(&mut self) {
         if !self.env.elr_enabled {
             return;
@@ -305,7 +311,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
-    /// The last leader, if ISR and ELR are empty and there is no other replica.
+    /// The last leader, if ISR and ELR are empty and there is no other replica. With several replicas, another one may
+    /// have kept more records in a crash, so the logs are compared first (`log_comparison.rs`).
     fn last_known_leader(&self) -> Option<BrokerId> {
         let empty = self.isr.is_empty() && self.elr.is_empty();
         let is_only_replica = self.replicas.len() == 1 || planted(Plant::LessMayLead);
@@ -328,6 +335,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
+    /// Below `metadata.version` 3.6-IV0, Kafka raises the leader epoch for each removal from the ISR, so this does too.
     fn bump_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
         if !self.env.version.bumps_leader_epoch_on_isr_shrink() {
             return;

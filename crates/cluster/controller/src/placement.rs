@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use milena_base::{BrokerId, Prng};
 use milena_protocol::Str;
 
-/// A broker that can get new replicas.
+/// A broker that can get new replicas. It is not stopping, and not all of its log directories are *cordoned*, or closed
+/// to new replicas. A *fenced* broker is registered, but may not lead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UsableBroker {
     pub id: BrokerId,
@@ -87,6 +88,7 @@ struct Ring {
 
 impl RackList {
     fn new(brokers: &[UsableBroker], prng: &mut Prng) -> RackList {
+        // Brokers without a rack form one rack together.
         let mut by_name: BTreeMap<Option<Str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.clone()).or_default();

@@ -57,6 +57,7 @@ impl<'a> PolicyCheck<'a> {
     /// `defaults` holds the number of partitions and the replication factor that replace −1, or −1 if they are unknown.
     pub fn creation(&self, topic: &CreatableTopic, defaults: (i32, i16)) -> Result<(), Violation> {
         let name = &topic.name;
+        // An existing topic passes, so that the client gets the usual TOPIC_ALREADY_EXISTS.
         if self.policy.is_empty() || topic.is_mirror || self.image.topics.id(name).is_some() {
             return Ok(());
         }
@@ -78,6 +79,7 @@ impl<'a> PolicyCheck<'a> {
             (Property::Partitions, partitions),
             (Property::ReplicationFactor, replicas),
         ];
+        // An unknown default cannot be checked, and an invalid count gets its own error from the controller.
         values.retain(|(_, value)| *value > 0);
 
         let configs = topic.configs.iter();
@@ -294,12 +296,14 @@ impl<'a> PolicyCheck<'a> {
         self.policy.is_protected(topic) && !is_starting()
     }
 
-    /// Until its promotion, a mirrored topic has the partitions and configs of its source.
+    /// Until its *promotion*, which ends the copying, a mirrored topic has the partitions and configs of its source.
     fn is_mirror(&self, topic: &str) -> bool {
         self.mark(topic, MIRROR_SOURCE).is_some() && self.mark(topic, MIRROR_PROMOTED).is_none()
     }
 
     /// The value of one of the keys that store a topic's mirroring state, unless it is switched off.
+    ///
+    /// Milena stores its own topic keys among the cluster-wide configs, as `KEY:TOPIC-ID` (`config_links.rs`).
     fn mark(&self, topic: &str, key: &str) -> Option<&str> {
         let stored = format!("{key}:{}", self.image.topics.id(topic)?);
         let value = self
@@ -323,6 +327,7 @@ fn settings(config: &NodeConfig, overrides: &ConfigValues) -> TopicSettings {
     TopicSettings::resolve_lenient(config, overrides).0
 }
 
+/// The effective values of the configs that can have bounds. A retention of −1 is unlimited.
 fn bounded_values(config: &NodeConfig, overrides: &ConfigValues) -> Vec<(Property, i64)> {
     let settings = settings(config, overrides);
     let configs = BoundedConfigs {

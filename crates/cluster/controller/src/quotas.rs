@@ -59,6 +59,7 @@ fn entity_of(parts: &[EntityData]) -> QuotaEntity {
     map.into_iter().collect()
 }
 
+/// The entity as Kafka's error messages show it.
 fn format_entity(entity: &QuotaEntity) -> String {
     let part =
         |(kind, name): &(Str, Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
@@ -155,6 +156,7 @@ impl Controller {
         let mut records = RecordList::default();
         for entry in &request.entries {
             let entity = entity_of(&entry.entity);
+            // The error replaces the first entry's result, but that entry's records are kept.
             if let Some(result) = results.get_mut(&entity) {
                 *result = Err(duplicate(&entity));
                 continue;

@@ -167,6 +167,7 @@ impl Controller {
 
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         let unclean_enabled = self.unclean_enabled(topic);
+        // No original replica is in sync, so returning to them can lose committed records. The topic must allow that.
         if isr.is_empty() {
             let first = replicas.first().ok_or_else(|| {
                 invalid("Invalid replica assignment: addingReplicas contains all replicas.".into())
@@ -202,6 +203,7 @@ impl Controller {
         allow_change: bool,
     ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         self.check_manual_assignment(target, None)?;
+        // If a reassignment is running, its target counts as the current replication factor.
         let current = partition.replicas.iter().chain(&partition.adding_replicas);
         let current: Vec<BrokerId> = current.copied().collect();
         let current = without(&current, &partition.removing_replicas).len();
@@ -219,6 +221,7 @@ impl Controller {
         let record = self.change(key, partition, |change| {
             change.replicas = target.iter().chain(&removing).copied().collect();
             change.removing = removing;
+            // If nothing new is added, the list of a running reassignment stays. Its replicas may still be catching up.
             if !adding.is_empty() {
                 change.adding = adding;
             }

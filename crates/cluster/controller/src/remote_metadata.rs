@@ -67,6 +67,8 @@ fn can_lose_records(key: &str, old: Option<&String>, new: Option<&String>) -> bo
     };
     match key {
         _ if old == new => false,
+        // A negative limit is unlimited. `None` sorts lowest, so a deleted value counts as shorter, and a missing old
+        // one counts as unlimited.
         "retention.ms" | "retention.bytes" => limit(new) < limit(old).or(Some(i64::MAX)),
         "cleanup.policy" => new.is_none_or(|policy| policy.contains("compact")),
         _ => false,

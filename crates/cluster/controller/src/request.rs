@@ -161,7 +161,8 @@ pub struct RequestContext {
     pub forwarded: bool,
     /// Whether the request comes from the controller's own process.
     pub is_local: bool,
-    /// For a registration: whether the broker's earlier process has no open connection.
+    /// For a registration: whether the broker's earlier process has no open connection. A restarted broker then need
+    /// not wait for the old session to expire (`brokers.rs`).
     pub previous_disconnected: bool,
 }
 

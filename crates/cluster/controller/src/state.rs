@@ -60,6 +60,8 @@ impl ControllerState {
             R::Partition(r) => self.touched_partitions([(r.topic_id, r.partition_id)]),
             R::PartitionChange(r) => self.touched_partitions([(r.topic_id, r.partition_id)]),
             R::RemoveTopic(r) => Touched::Topic(self.image.topics.get(r.topic_id).cloned()),
+            // An empty name stands for all topics. It has no id, so all partitions with eligible leader replicas (ELR)
+            // are selected.
             R::ClearElr(r) => {
                 let topic = self.image.topics.id(&r.topic_name);
                 let keys = self.index.with_elr(topic).into_iter();
@@ -156,6 +158,10 @@ impl ControllerState {
 
     /// The log directory of a new replica (Kafka's `defaultDir`): the only one of the broker, or else the broker will
     /// choose.
+    ///
+    /// Two reserved ids stand in for a directory, and both count as online. `DIRECTORY_UNASSIGNED` means that the
+    /// broker will report its choice. `DIRECTORY_MIGRATING` means that the cluster or the broker tracks no directories
+    /// yet.
     pub fn default_directory(&self, broker: BrokerId) -> Uuid {
         let version = self.image.metadata_version();
         if !version.supports_directory_assignment() {

@@ -35,9 +35,11 @@ enum Task {
     RemoveExpiredTokens,
     /// Completes reassignments that were reverted under an earlier controller. Runs when this one becomes active.
     CompleteRollbacks,
-    /// After a migration from ZooKeeper: turns eligible leader replicas on.
+    /// After a migration from ZooKeeper: turns eligible leader replicas on, once every replica is in sync
+    /// (`migrated.rs`).
     EnableElr,
-    /// Demotes and restores brokers: after a suspicious heartbeat, and after any change during a demotion.
+    /// Moves leaderships away from impaired brokers, and ends such *demotions* (`demotions.rs`). Runs after a heartbeat
+    /// that reports a problem, and after any change during a demotion.
     ReviewDemotions,
 }
 
@@ -123,6 +125,7 @@ impl Timers {
         self.run_at(Task::ReviewDemotions, at);
     }
 
+    /// Makes a task due at this time, unless it is due earlier. Callers without a clock pass `Instant::ZERO` for "now".
     fn run_at(&mut self, task_to_run: Task, now: Instant) {
         for Timer { task, due, .. } in &mut self.0 {
             if *task == task_to_run {
@@ -199,6 +202,7 @@ impl Controller {
                 }
                 (records, false)
             }
+            // One broker is fenced per run, so that the elections for the next one see the result.
             Task::FenceStaleBroker => match self.fence_one_stale_broker(now) {
                 Some(records) => (records, true),
                 None => (RecordList::default(), false),

@@ -29,6 +29,7 @@ const USER: &str = "User";
 #[derive(Clone, Debug)]
 pub(crate) struct TokenIndex {
     secret: Option<TokenSecret>,
+    /// The token ids by `lookup_key`, a second hash of the HMAC, so that the time of a lookup reveals nothing about it.
     ids: BTreeMap<Vec<u8>, Str>,
 }
 
@@ -61,6 +62,7 @@ impl TokenIndex {
     fn add(&mut self, id: &Str) {
         if let Some(secret) = &self.secret {
             let key = secret.lookup_key(&secret.hmac(id));
+            // The id is copied, so that the index does not keep the buffer alive from which it was decoded.
             self.ids.insert(key, id.detached());
         }
     }
@@ -88,6 +90,7 @@ impl Controller {
     }
 
     fn token_of(&self, hmac: &[u8]) -> Result<&DelegationTokenRecord, ApiError> {
+        // If tokens are disabled, the client gets that error instead of "not found".
         self.token_secret()?;
         let token = self.tokens.id_of(hmac);
         let token = token.and_then(|id| self.state.image.security.tokens.get(id));
@@ -125,6 +128,7 @@ impl Controller {
 
         let config = self.layers.fixed();
         let lifetime_max = config.get(keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
+        // Clients send −1 to request the server's maximum.
         let lifetime = match request.max_lifetime_ms {
             requested if requested > 0 => requested.min(lifetime_max),
             _ => lifetime_max,

@@ -69,6 +69,9 @@ impl LogComparison {
     }
 
     /// Records the registration of a restarted broker. `image` still has its previous one.
+    ///
+    /// A broker stores its *broker epoch*, the number of its registration, on a clean shutdown, and sends it when it
+    /// returns. `is_clean` is true if that is the registered one.
     pub fn on_registration(
         &mut self,
         request: &BrokerRegistrationRequest,
@@ -79,6 +82,8 @@ impl LogComparison {
         let before = image.cluster.broker(broker);
         // A clean shutdown with another epoch than the registered one shows that the disk is an older copy.
         let is_older_copy = !is_clean && before.is_some() && request.previous_broker_epoch > 0;
+        // A broker that was shutting down should have stored its epoch. If it has none, it either crashed while
+        // stopping or has another disk.
         let was_shutting_down = before.is_some_and(|before| before.in_controlled_shutdown);
         self.brokers.entry(broker).or_default().are_disks_known =
             is_clean || is_older_copy || !was_shutting_down;

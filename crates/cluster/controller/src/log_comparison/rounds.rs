@@ -23,7 +23,8 @@ impl LogComparison {
         !self.partitions.is_empty()
     }
 
-    /// Records the new state of a partition. Returns whether it has no leader.
+    /// Records the new state of a partition. Returns whether it needs a comparison, because it has no leader and more
+    /// than one replica.
     fn track(&mut self, key: TopicIdPartition, partition: Option<&Partition>) -> bool {
         let leaderless =
             partition.filter(|partition| !partition.has_leader() && partition.replicas.len() > 1);
@@ -32,6 +33,7 @@ impl LogComparison {
             return false;
         };
         let known = self.partitions.entry(key).or_default();
+        // The partition may have had a leader in between, so the reports are outdated.
         if known.leader_epoch != partition.leader_epoch {
             known.leader_epoch = partition.leader_epoch;
             known.log_ends.clear();
@@ -132,6 +134,7 @@ impl Controller {
                         records.push(record, version);
                     }
                 }
+                // This round has reached its limit, so the next one elects the leader.
                 Outcome::Elect(_) => next_check = now,
                 Outcome::Wait { until, awaited } => {
                     let notice_at = waiting.add(key, &awaited, election.longest_since, now);
