@@ -38,6 +38,9 @@ fn encode_records(records: &[VersionedRecord]) -> Result<Vec<Bytes>, EncodeError
 
 impl Quorum {
     /// Appends a decision's records, replays them, and parks its response until they are committed.
+    ///
+    /// To *replay* a record is to apply it to the controller's state. That does not wait for the commit, because the
+    /// next decision must see it.
     pub(super) fn append(
         &mut self,
         decision: Decision,
@@ -53,6 +56,7 @@ impl Quorum {
             }
         };
 
+        // `kraft.version` 1 stores the voters in the log. Raft writes that change with records of its own.
         if decision.raises_kraft_version {
             let mut effects = Vec::new();
             self.raft.become_dynamic(now, &mut effects)?;
@@ -83,6 +87,8 @@ impl Quorum {
     }
 
     /// Appends records in as many batches as their size requires. Atomic records go into one batch or fail.
+    ///
+    /// The outer error stops the node. The inner one fails only this decision.
     fn append_records(
         &mut self,
         records: &[VersionedRecord],
@@ -137,11 +143,12 @@ impl Quorum {
             }
         }
         self.execute_effects(effects, now, out)?;
+        // The effects may have ended this node's leadership.
         Ok(self.active_epoch.map(drop).ok_or(AppendFailure::NotActive))
     }
 
-    /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
-    /// unchanged.
+    /// Abandons a decision whose records were not all appended. Only appended batches were replayed, so the
+    /// controller's state has nothing that the log lacks.
     fn abandon_decision(
         &mut self,
         failure: AppendFailure,
@@ -152,12 +159,15 @@ impl Quorum {
         let code = match failure {
             AppendFailure::NotActive => {
                 if let Some(call) = call {
+                    // Some records may be in the log already, so the audit must note that this attempt may have
+                    // succeeded.
                     self.broker.security.audit_lost_attempt(&call);
                     self.forward(call, out);
                 }
                 return;
             }
             AppendFailure::Unencodable(error) => {
+                // A client gets the reason in its response. Without one, only the log can show it.
                 if call.as_ref().is_none_or(|call| call.client.is_none()) {
                     error!("the controller's records cannot be encoded: {error}");
                 }
@@ -185,6 +195,8 @@ impl Quorum {
     }
 
     /// Leaves the demotion of this node's own broker to another controller, whose work the same fault does not delay.
+    ///
+    /// A broker is *sick* if it runs with a bad disk or network, and its *demotion* moves its leaderships away.
     pub(super) fn resign_as_sick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let Some(epoch) = self.active_epoch else {
             return Ok(());
@@ -208,7 +220,8 @@ impl Quorum {
             .controller
             .on_elected(epoch.0, image, self.in_transaction, next, now);
         self.append(decision, None, now, out)?;
-        // The record that ends the transaction may not have fit on the disk.
+        // The first records abort a multi-batch *transaction* that an earlier controller left open. If the disk was
+        // full, which sets `resume_at`, it may still be open.
         self.in_transaction &= self.resume_at.is_some();
         Ok(())
     }

@@ -24,6 +24,7 @@ impl Quorum {
         out: &mut Outbox,
     ) -> Result<(), Fault> {
         let latest = self.raft.log().latest_snapshot();
+        // After a start, the latest snapshot replaces the records below it, which may have been deleted.
         if let Some(id) = latest.filter(|id| id.offset > self.next_offset) {
             self.load_snapshot(id, out)?;
         }

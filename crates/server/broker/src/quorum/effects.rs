@@ -35,6 +35,7 @@ impl Quorum {
                     request,
                 } => {
                     let deadline = now.mono + self.raft.request_timeout();
+                    // Only ZooKeeper mode has these addresses, which may be newer than raft's own (`raft_calls.rs`).
                     let controllers = self.broker.peers.controllers();
                     let discovery = controllers.as_deref().map(|running| Discovery {
                         node: self.broker.view.node(),
@@ -101,6 +102,8 @@ impl Quorum {
 
     fn persist_quorum_state(&self, bytes: &[u8]) -> Result<(), Fault> {
         let disk = &*self.broker.partitions.dirs.disk;
+        // The Kubernetes operator Strimzi deletes `quorum-state` at every start, which would lose the vote. The copy is
+        // written first, so that it is never the older file.
         if self.broker.view.runs_under_strimzi() {
             write_quorum_state_copy(disk, &self.dir, bytes)?;
         }

@@ -86,6 +86,7 @@ impl Quorum {
         self.in_transaction = committed.in_transaction();
         self.begin_epoch(epoch, image, now, out)?;
 
+        // No address is needed, because requests to this node's own controller do not use the network.
         out.post(ToControllerEvent::ActiveControllerChanged(Some(
             ActiveController {
                 node: self.broker.view.node(),

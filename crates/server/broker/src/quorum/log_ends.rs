@@ -9,6 +9,9 @@
 //!    or a later one (KIP-595). A few of these fetches, which read no records, find the last epoch by binary search.
 //!
 //! Each request contains all partitions of the query that are not complete yet.
+//!
+//! A *leader epoch* numbers the terms of a partition's leaders. A log is *emptied* if retention or DeleteRecords has
+//! removed all its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -152,6 +155,7 @@ impl LogEndQueries {
         self.send(pending, request, i16::MAX, now, out);
     }
 
+    /// Sends the query's next request. With a `version_max` of `i16::MAX`, the latest common version is used.
     fn send(
         &mut self,
         pending: PendingQuery,
@@ -284,6 +288,7 @@ impl PendingQuery {
             if offset > 0 {
                 self.end_offsets.insert(id, offset);
             } else {
+                // A log that ends at 0 has neither a start offset nor an epoch to search for.
                 let empty_log = LogEnd {
                     epoch: -1,
                     offset,
@@ -304,6 +309,7 @@ impl PendingQuery {
                 .get(&queried.id)
                 .zip(end_offsets.get(&queried.id))
             {
+                // Only the simulator enables this bug, to show that it detects the election of a stale replica.
                 let start = if planted(Plant::EmptiedLogLoses) {
                     0
                 } else {
@@ -328,6 +334,7 @@ impl PendingQuery {
                 };
                 let diverging = partition.diverging_epoch;
                 let next = match ErrorCode::from_code(partition.error_code) {
+                    // The log has neither the probed epoch nor a later one.
                     Some(ErrorCode::OffsetOutOfRange) => search.on_probe_response(None),
                     Some(ErrorCode::None) if diverging.epoch >= 0 => {
                         search.on_probe_response(Some((diverging.epoch, diverging.end_offset)))
@@ -362,6 +369,7 @@ impl PendingQuery {
             partitions,
             ..FetchTopic::default()
         };
+        // The two values of −1 make this a consumer's fetch without a fetch session.
         FetchRequest {
             replica_id: -1,
             session_epoch: -1,

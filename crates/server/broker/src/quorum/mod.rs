@@ -87,7 +87,8 @@ pub struct Quorum {
     log_ends: LogEndQueries,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
     pending_elections: Vec<ControllerCall>,
-    /// The leader that this node's raft replica followed last.
+    /// The leader that this node's raft replica followed last. If this node succeeds it, its broker is probed first,
+    /// because its process may have exited.
     last_leader: Option<BrokerId>,
     /// Directory of `__cluster_metadata-0`.
     dir: PathBuf,
@@ -100,7 +101,8 @@ pub struct Quorum {
     caught_up: bool,
     /// Notices about other nodes that have already been logged.
     logged_notices: BTreeSet<String>,
-    /// A metadata transaction of an earlier controller is still open.
+    /// Whether an earlier controller has left a *metadata transaction* open: several batches that apply only together.
+    /// The next active controller aborts it.
     in_transaction: bool,
     /// When the controller retries its background work after the disk was full.
     resume_at: Option<Instant>,
@@ -180,6 +182,7 @@ impl Quorum {
         match event {
             QuorumEvent::Call(call) => self.on_call(call, now, out)?,
             QuorumEvent::Response(response) => {
+                // Probes, log end queries and raft share this event. Each recognizes its own call ids.
                 if let Some(result) = self.probes.on_response(&response, now, out) {
                     self.on_probe_result(&result, now);
                 } else if let Some(response) = self.try_handle_log_ends(response, now, out)
@@ -192,6 +195,7 @@ impl Quorum {
                 self.probes.on_disconnect(connection, now, out)
             }
             QuorumEvent::SnapshotImage(image) => self.begin_snapshot(*image, now, out),
+            // The write has failed, so the partial file is removed. The log still has the records.
             QuorumEvent::SnapshotWritten(id, false) => {
                 self.snapshot_in_progress = false;
                 remove_part(&*self.broker.partitions.dirs.disk, &self.dir, id);
@@ -224,6 +228,7 @@ impl Mailbox for Quorum {
         }
 
         let partitions = self.broker.partitions.clone();
+        // The wrapper lets other threads see if this step is stalled on the disk.
         let result = partitions.run_metadata_step(now.mono, || {
             self.handle(event, now, out)?;
             self.events_since_flush += 1;
@@ -246,10 +251,12 @@ impl Mailbox for Quorum {
     }
 
     fn deadline(&self) -> Instant {
+        // A deadline in the past requests a tick, which runs the flush.
         if self.needs_flush {
             return Instant::ZERO;
         }
         let controller = match self.active_epoch {
+            // While the disk is full, the controller's timers are paused until `resume_at`.
             Some(_) => self.resume_at.unwrap_or(self.controller.next_deadline()),
             None => Instant::NEVER,
         };

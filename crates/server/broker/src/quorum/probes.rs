@@ -5,6 +5,9 @@
 //! A broker is probed when its heartbeat connection closes, and when it has been silent for a third of its session. In
 //! the first case, a refused connection counts only if that listener responded before, because it may never have been
 //! reachable from here.
+//!
+//! A broker's *session* lasts while its heartbeats arrive. When it ends, the broker is *fenced*, and may no longer
+//! lead.
 
 use std::collections::BTreeMap;
 
@@ -51,6 +54,8 @@ impl Probes {
         self.0.clear();
         if let Some(previous_leader) = previous_leader {
             let state = self.0.entry(previous_leader).or_default();
+            // This node followed that leader, so it counts as reachable. Its heartbeats did not come here, so there is
+            // no closed connection to wait for.
             state.is_reachable = true;
             state.disconnected_at = Some(now.mono);
             self.send(previous_leader, now, out);
@@ -74,6 +79,7 @@ impl Probes {
         if state.connection.replace(from.connection) != Some(from.connection) {
             state.is_reachable = false;
         }
+        // The running broker is probed until it has responded once, so that a later refusal counts.
         if !state.is_reachable {
             self.send(broker, now, out);
         }
@@ -122,6 +128,7 @@ impl Probes {
         if response.call_id & PROBE_CALL_ID_FLAG == 0 {
             return None;
         }
+        // The lower 32 bits of the call id are the broker id.
         let broker = BrokerId((response.call_id & u64::from(u32::MAX)) as u32 as i32);
         let state = self.0.entry(broker).or_default();
         state.in_flight = false;

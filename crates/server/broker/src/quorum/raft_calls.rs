@@ -171,6 +171,7 @@ fn decode(api: ApiKey, response: PeerResponse) -> Result<RaftResponse, CallError
             RaftResponse::UpdateRaftVoter(response.decode::<UpdateRaftVoterRequest>()?)
         }
         ApiKey::ApiVersions => RaftResponse::ApiVersions(response.decode::<ApiVersionsRequest>()?),
+        // This is the only other request that raft sends. DescribeQuorum comes only from clients.
         _ => RaftResponse::FetchSnapshot(response.decode::<FetchSnapshotRequest>()?),
     })
 }

@@ -4,6 +4,8 @@
 //! CreateTopics, need the active controller, so a standby forwards or rejects them. The quorum's own requests, such as
 //! Vote and Fetch, go to the raft replica in any role. Raft may respond many events later and knows no connections, so
 //! the recipient is kept here under a number, the *token*.
+//!
+//! An *envelope* is the request in which a broker wraps a client's request to forward it. It has its own error code.
 
 use milena_base::{BrokerId, ErrorCode, Now};
 use milena_controller::{ControllerRequest, Voters};
@@ -37,7 +39,8 @@ impl Quorum {
         let reply_to = call.reply_to();
         let mut allowance = self.broker.view.quotas.mutation_allowance(&call, now.mono);
         match &mut call.request {
-            // The bootstrap records did not fit on the disk. Without them, every feature would seem unsupported.
+            // The cluster's first records, which set the feature levels, did not fit on the disk. Without them, every
+            // feature would seem unsupported.
             QuorumRequest::Controller(..)
                 if self.resume_at.is_some()
                     && self
@@ -59,6 +62,8 @@ impl Quorum {
                 Ok(())
             }
             QuorumRequest::Controller(request, context) => {
+                // If the broker's previous process has disconnected, the new one may register before the old session
+                // expires.
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
                     let broker = BrokerId(request.broker_id);
                     context.previous_disconnected = self.probes.has_disconnected(broker);

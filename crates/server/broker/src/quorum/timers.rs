@@ -19,6 +19,7 @@ impl Quorum {
         self.execute_effects(effects, now, out)?;
 
         let is_full = self.broker.partitions.dirs.is_full_at(&self.dir);
+        // The controller writes NoOp records only if it has followers. On a full disk, they would use up the reserve.
         let facts = QuorumFacts {
             has_followers: self.raft.has_followers(now) && !is_full,
             has_successors: self.raft.has_successors(now),
