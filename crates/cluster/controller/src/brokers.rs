@@ -257,6 +257,9 @@ impl Controller {
         }
     }
 
+    /// Extends the session (`contact`), moves the broker to its next state, and remembers that state (`touch`). It also
+    /// stores which log directories have failed or are *cordoned*, which means closed to new replicas. A *demoted*
+    /// broker is one that is to lead as little as possible, because it is unhealthy or under maintenance.
     pub(crate) fn heartbeat(
         &mut self,
         request: &BrokerHeartbeatRequest,
@@ -288,8 +291,8 @@ impl Controller {
             .next_state(broker, heartbeat)
             .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
 
-        // A broker that has just started waits until its peers can reach it. Until then, it is elected only if no
-        // better replica is in sync.
+        // The other brokers may still have an old address of one that has just started. Until they reach it, elections
+        // prefer other in-sync replicas.
         let awaited_peers =
             self.reports
                 .update_awaited_peers(request, registered_at, &self.state.image);
@@ -373,7 +376,7 @@ impl Controller {
     }
 
     /// Fences one broker whose session has expired, or returns `None` if there is none. The list is empty if the broker
-    /// has re-registered since.
+    /// has re-registered since. These records must be replayed before the next broker's elections are decided.
     pub(crate) fn fence_one_stale_broker(&mut self, now: Instant) -> Option<RecordList> {
         let (broker, epoch) = self.heartbeats.take_expired(now)?;
         let mut records = RecordList::default();
@@ -427,7 +430,7 @@ pub(crate) fn registration_change(broker: BrokerId, epoch: i64) -> BrokerRegistr
 }
 
 /// Whether the broker's previous process has certainly exited, although its session has not expired. This holds if the
-/// new broker runs in the controller's process, or if it has the same address and log directories and the previous
+/// new broker runs in the controller's process, or if it has the same address, shares a log directory, and the previous
 /// process has no open connection.
 fn replaces_exited_process(
     existing: &Broker,

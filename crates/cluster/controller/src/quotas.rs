@@ -105,6 +105,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, NumberKind)]
 
     match entity.iter().any(|(kind, _)| *kind == *IP) {
         false => Ok(CLIENT_KEYS),
+        // The missing space is in Kafka's text too.
         true if entity.len() > 1 => Err(invalid(
             "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId".into(),
         )),
@@ -156,7 +157,7 @@ impl Controller {
         let mut records = RecordList::default();
         for entry in &request.entries {
             let entity = entity_of(&entry.entity);
-            // The error replaces the first entry's result, but that entry's records are kept.
+            // As in Kafka, the error replaces the first entry's result, but that entry's records are kept.
             if let Some(result) = results.get_mut(&entity) {
                 *result = Err(duplicate(&entity));
                 continue;
@@ -174,6 +175,7 @@ impl Controller {
             entries: results.iter().map(|(e, result)| entry(e, result)).collect(),
             ..AlterClientQuotasResponse::default()
         };
+        // The accepted changes share one batch, so a failover cannot apply only some of them.
         Decision::records(records).with_response(response).atomic()
     }
 

@@ -6,7 +6,8 @@
 //! A recovery advances the epoch further than elections do. Every message has the sender's epoch, and a replica
 //! persists the highest one that it has seen. So a former voter learns of the recovery from any replica that knows of
 //! it, and still knows after a restart. Its log then ends far before its epoch, and such a log is never elected. The
-//! replica continues as an observer, and replaces its log if it reaches the recovered leader.
+//! replica continues as an *observer*, which fetches without a vote. If it reaches the recovered leader, it replaces
+//! its log with the snapshot that the recovery has written.
 
 use milena_base::Epoch;
 
@@ -18,7 +19,7 @@ use crate::message::Effect;
 /// for half of it.
 pub const RECOVERY_EPOCH_STEP: i32 = 10_000_000;
 /// The increase of the metadata offset in a recovery. A *broker epoch*, which identifies one registration of a broker,
-/// is a metadata offset, so those advance too.
+/// is a metadata offset, so no registration after the recovery repeats an epoch of the lost quorum.
 pub const RECOVERY_OFFSET_STEP: i64 = 1_000_000_000;
 
 /// Whether a recovery lies between two epochs. The lost quorum may have had later epochs than the recovered log, so
@@ -58,7 +59,8 @@ impl Raft {
         // Without the recovery's step, this is how far the recovered log was ahead of the applied offset. If it was
         // behind, the remainder wraps around to the upper half of the range.
         let ahead = (id.offset - applied).rem_euclid(RECOVERY_OFFSET_STEP);
-        // A snapshot that the leader has taken since does not show where the recovered log ended.
+        // The recovery's snapshot precedes the leader's election, so it has an earlier epoch. One that the leader has
+        // taken since does not show where the recovered log ended, so the broker stops even if it has lost nothing.
         if ahead < RECOVERY_OFFSET_STEP / 2 && id.epoch < self.epoch {
             return Ok(());
         }
