@@ -292,8 +292,18 @@ pub async fn commit(
     id: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
+    commit_with_metadata(client, id, offsets, &Str::EMPTY).await
+}
+
+/// Like [`commit`], and stores a text with each offset.
+pub async fn commit_with_metadata(
+    client: &mut Client,
+    id: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+    metadata: &Str,
+) -> Result<(), Error> {
     let partitions = offsets.iter();
-    let partitions = partitions.map(|(tp, offset)| (tp, *offset, -1, Some(Str::EMPTY)));
+    let partitions = partitions.map(|(tp, offset)| (tp, *offset, -1, Some(metadata.clone())));
     let request = commit_request(&Str::copy(id), partitions);
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;

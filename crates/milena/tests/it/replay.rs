@@ -204,15 +204,28 @@ fn a_rejected_copy_is_neither_skipped_nor_overtaken() {
         &node,
         ["a", &"b".repeat(2000), "c"].map(|value| letter("small", 0, value)),
     );
-    for _ in 0..2 {
-        check(
-            &node,
-            "--origin small --execute",
-            1,
-            "offset 1 of partition 0 was not sent",
-        );
-        assert_eq!(committed(&mut wire, "small"), ["a"]);
-    }
+    check(
+        &node,
+        "--origin small --execute",
+        1,
+        "A dead letter was not sent",
+    );
+    check(
+        &node,
+        "--origin small --execute --rate 10",
+        1,
+        "offset 1 of partition 0 was not sent",
+    );
+    assert_eq!(committed(&mut wire, "small"), ["a"]);
+}
+
+#[test]
+fn one_of_two_simultaneous_runs_stops() {
+    let (node, _) = start();
+    produce(&node, (0..100).map(|number| letter("orders", 0, number)));
+    let runs = [(); 2].map(|()| run_slowly(&node, "1"));
+    let has_stopped = |run: &&Terminal| run.screen().contains("another replay may be running");
+    eventually("one run stops", || runs.iter().find(has_stopped));
 }
 
 #[test]

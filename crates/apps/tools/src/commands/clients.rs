@@ -72,6 +72,9 @@ pub fn main(args: &[String]) -> i32 {
             err(format_args!("Warning: {warning}\n"));
         }
         err(format_args!("{CLOSED_NOT_SHOWN}\n"));
+        if !command.filter.includes_internal {
+            err("The cluster's own connections are shown only with --internal.\n");
+        }
     }
     if list.is_complete() { 0 } else { FAILED }
 }

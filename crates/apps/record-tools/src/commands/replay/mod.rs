@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
 use milena_cli::connect;
-use milena_cli::output::{out, report_failure};
+use milena_cli::output::{err, out, report_failure};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
@@ -62,6 +62,12 @@ async fn execute(
 ) -> Result<i32, Error> {
     let target = Target::look_up(client, command, origin).await?;
     let position = SavedPosition::load(client, command, source, origin).await?;
+    if let deleted @ 1.. = position.deleted_offsets() {
+        err(format_args!(
+            "Warning: up to {deleted} records of {} were deleted before a replay read them.\n",
+            command.topic
+        ));
+    }
     let survey = Survey::take(client, command, source, &position.offsets, Some(origin)).await?;
     if survey.has_unusable() {
         out(survey.describe_unusable());

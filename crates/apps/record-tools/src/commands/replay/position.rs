@@ -1,12 +1,18 @@
 //! How far the dead letters of one origin were sent. That is stored as the offsets of a consumer group without members.
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, groups};
+use std::collections::BTreeMap;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_client::offsets::{receive_committed, request_committed};
+use milena_client::{Client, Error, Node, Target, groups};
 use milena_protocol::Str;
 
 use super::flags::Command;
 use super::reader::Source;
 use super::{Offsets, refusal};
+
+/// The offset and its metadata, by partition.
+type Commits = BTreeMap<i32, (i64, Str)>;
 
 pub struct SavedPosition {
     pub group: String,
@@ -14,7 +20,9 @@ pub struct SavedPosition {
     /// Where the run begins in each partition.
     pub offsets: Offsets,
     /// What the group had when this process last read or wrote it.
-    committed: Offsets,
+    committed: Commits,
+    /// The metadata of this run's commits. Two runs in step would otherwise commit the same, and not notice each other.
+    run_id: Str,
 }
 
 impl SavedPosition {
@@ -33,12 +41,16 @@ impl SavedPosition {
             group,
             topic: command.topic.clone(),
             offsets: source.starts.clone(),
-            committed: Offsets::new(),
+            committed: Commits::new(),
+            run_id: Uuid::random(client.random()).to_string().into(),
         };
         position.committed = position.fetch(client).await?;
 
         for (index, offset) in &mut position.offsets {
-            let committed = position.committed.get(index).copied().unwrap_or(0);
+            let committed = position
+                .committed
+                .get(index)
+                .map_or(0, |(offset, _)| *offset);
             if committed > source.ends[index] {
                 return Err(refusal(format!(
                     "The group {} is beyond the end of {}-{index}, so it is unknown what was sent. Reset its offsets",
@@ -55,6 +67,15 @@ impl SavedPosition {
         self.committed.is_empty()
     }
 
+    /// How many offsets were deleted after the last run, before any run has read them.
+    pub fn deleted_offsets(&self) -> i64 {
+        let gaps = self
+            .offsets
+            .iter()
+            .filter_map(|(index, start)| Some(start - self.committed.get(index)?.0));
+        gaps.sum()
+    }
+
     /// Commits all partitions, also unchanged ones, because each offset of such a group expires separately.
     pub async fn commit(&mut self, client: &mut Client, offsets: &Offsets) -> Result<(), Error> {
         if self.fetch(client).await? != self.committed {
@@ -66,21 +87,35 @@ impl SavedPosition {
         let by_partition = offsets
             .iter()
             .map(|(index, offset)| ((self.topic.clone(), *index), *offset));
-        let result = groups::commit(client, &self.group, &by_partition.collect()).await;
+        let result = groups::commit_with_metadata(
+            client,
+            &self.group,
+            &by_partition.collect(),
+            &self.run_id,
+        )
+        .await;
         result.map_err(|error| self.explain(error))?;
-        self.committed.extend(offsets);
+        for (index, offset) in offsets {
+            self.committed
+                .insert(*index, (*offset, self.run_id.clone()));
+        }
         Ok(())
     }
 
-    async fn fetch(&self, client: &mut Client) -> Result<Offsets, Error> {
-        let all = groups::committed_offsets(client, &self.group).await;
+    async fn fetch(&self, client: &mut Client) -> Result<Commits, Error> {
+        let group = Str::copy(&self.group);
+        let call = async |client: &mut Client, coordinator: &Node| {
+            let connection = client.connection(Target::Node(coordinator.id)).await?;
+            receive_committed(request_committed(&connection, &group, None, false)?).await
+        };
+        let all = groups::at_coordinator(client, &group, "listConsumerGroupOffsets", call).await;
         let all = all.map_err(|error| self.explain(error))?;
         let own = all
             .into_iter()
             .filter(|((topic, _), _)| *topic == self.topic);
-        Ok(own
-            .map(|((_, index), (offset, _))| (index, offset))
-            .collect())
+        let commits =
+            own.map(|((_, index), it)| (index, (it.offset, it.metadata.unwrap_or_default())));
+        Ok(commits.collect())
     }
 
     fn explain(&self, error: Error) -> Error {

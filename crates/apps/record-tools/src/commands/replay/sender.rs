@@ -119,7 +119,7 @@ impl Sender {
                 copy.tag = tag;
                 bytes += copy.bytes_max();
                 let appended = self.producer.append(copy).await;
-                appended.map_err(|error| self.write_error(tag, &error))?;
+                appended.map_err(|error| self.write_error(&error))?;
             }
         }
         Ok(())
@@ -138,7 +138,7 @@ impl Sender {
                 self.sent += 1;
             }
             if let Some(failed) = self.producer.take_failed().first() {
-                return Err(self.write_error(failed.tag, &failed.error));
+                return Err(self.write_error(&failed.error));
             }
             if self.producer.is_idle() {
                 return Ok(());
@@ -157,19 +157,29 @@ impl Sender {
         offsets
     }
 
-    fn write_error(&self, tag: u64, error: &Error) -> Error {
-        let (partition, offset) = self.unacknowledged[&tag];
+    /// Names an offset only if no other copy is outstanding. A batch fails as a whole, so a user who moved the group past
+    /// one of several would also skip sound records.
+    fn write_error(&self, error: &Error) -> Error {
+        let subject = match Vec::from_iter(self.unacknowledged.values())[..] {
+            [(partition, offset)] => {
+                format!("The dead letter at offset {offset} of partition {partition}")
+            }
+            _ => "A dead letter".into(),
+        };
         let reason = error.to_string();
         let remedy = match error.code() {
             Some(ErrorCode::MessageTooLarge) => {
                 "Raise the limit, or set compression.type in --command-config"
             }
-            _ => "Repeat the command to continue there",
+            Some(ErrorCode::InvalidRecord) if self.unacknowledged.len() > 1 => {
+                "Repeat the command with --rate 10, which stops exactly at that record"
+            }
+            _ => "Repeat the command when that is fixed",
         };
+        let reason = reason.trim_end_matches('.');
         refusal(format!(
-            "The dead letter at offset {offset} of partition {partition} was not sent to {}: {}. {remedy}",
-            self.target.topic,
-            reason.trim_end_matches('.')
+            "{subject} was not sent to {}: {reason}. {remedy}",
+            self.target.topic
         ))
     }
 }
