@@ -10,6 +10,7 @@ from .node import Node
 from .ports import free_port
 from .programs import (
     DIES_WITH_CALLER,
+    KAFKA_RELEASE,
     LaunchError,
     Server,
     apache_kafka,
@@ -23,6 +24,7 @@ from .programs import (
 __all__ = [
     "CLUSTER_ID",
     "DIES_WITH_CALLER",
+    "KAFKA_RELEASE",
     "Cluster",
     "LaunchError",
     "Node",

@@ -9,6 +9,7 @@ mod batches;
 mod bytes;
 mod chains;
 mod class_archive;
+mod client_tests;
 pub mod configs;
 mod console;
 mod crashes;
@@ -29,7 +30,7 @@ mod groups;
 mod helm;
 mod histories;
 mod image;
-mod java;
+pub mod java;
 mod jmx_rules;
 mod kafka_python;
 mod kcat;
@@ -330,6 +331,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         kcat::run,
     ),
     (
+        "client-tests",
+        "a few of librdkafka's own tests",
+        client_tests::run,
+    ),
+    (
         "librdkafka",
         "a current librdkafka: codecs, a group, transactions, fencing, a login and client metrics",
         librdkafka::run,
@@ -457,6 +463,11 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
         "backlogs --long",
         "nine clients read nine seeded logs, also over TLS, with a quota, from a follower and from a mirror",
         backlogs::run_long,
+    ),
+    (
+        "client-tests --long",
+        "the tests of librdkafka, franz-go, Sarama and kafka-go. MILENA_CLIENT_TESTS selects tests",
+        client_tests::run_long,
     ),
     (
         "txn --long",
