@@ -7,8 +7,8 @@ from functools import partial
 
 from confluent_kafka import TopicPartition
 from faults import FAULTS, Fault, Verdict, make_unreadable, select
-from launcher import apache_kafka, machines, milena, run
-from records import KAFKA, JavaConsumer, Values
+from launcher import KAFKA_RELEASE, apache_kafka, machines, milena, run
+from records import JavaConsumer, Values
 from results import TIMEOUT_S, expect, require
 from testbed import SMALL_SEGMENTS, Testbed, await_pass, folder_of, kept_folders
 from verdicts import Damage, DamagedFile
@@ -203,7 +203,7 @@ def accept_loss(file: DamagedFile, committed: Values) -> None:
 
 def mixed(testbed: Testbed) -> None:
     """Apache Kafka is the only controller, and the leader from which the new copies are fetched."""
-    testbed.nodes[2].server = apache_kafka(KAFKA)
+    testbed.nodes[2].server = apache_kafka(KAFKA_RELEASE)
     testbed.nodes[1].is_controller = False
     testbed.nodes[3].is_controller = False
     damage_running_node(testbed, FEW_FAULTS)

@@ -15,11 +15,10 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from launcher import DIES_WITH_CALLER, Cluster, kafka_classpath, spawn
+from launcher import DIES_WITH_CALLER, KAFKA_RELEASE, Cluster, kafka_classpath, spawn
 from launcher.programs import SMALL_JVM
 from results import TIMEOUT_S, expect, require
 
-KAFKA = "4.4.0"
 BATCH_RECORDS = 20
 # The values of a topic's only partition by their offsets.
 Values = dict[int, bytes]
@@ -120,7 +119,7 @@ class JavaConsumer:
         self.records = records
         self.topics = topics
         self.output = records.cluster.folder / f"java-{time.monotonic_ns()}.out"
-        java = ["java", *kafka_classpath(KAFKA), *SMALL_JVM, "org.apache.kafka.tools.consumer.ConsoleConsumer"]
+        java = ["java", *kafka_classpath(KAFKA_RELEASE), *SMALL_JVM, "org.apache.kafka.tools.consumer.ConsoleConsumer"]
         options = {
             "bootstrap-server": records.cluster.bootstrap,
             "include": "|".join(topics),

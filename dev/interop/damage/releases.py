@@ -7,6 +7,7 @@ from cases import await_compaction
 from faults import Fault, Verdict, flip
 from launcher import (
     DIES_WITH_CALLER,
+    KAFKA_RELEASE,
     apache_kafka,
     free_port,
     milena,
@@ -20,7 +21,7 @@ from testbed import Testbed, await_pass, folder_of
 from verdicts import Damage
 
 ZOOKEEPER_RELEASES = ("1.0.2", "2.5.0")
-RELEASES = (*ZOOKEEPER_RELEASES, "3.5.2", "3.9.2", "4.0.1", "4.4.0")
+RELEASES = (*ZOOKEEPER_RELEASES, "3.5.2", "3.9.2", "4.0.1", KAFKA_RELEASE)
 ZOOKEEPER = (PROJECT / "dev/interop/zookeeper", "3.4.13")
 COMPACTED = {"cleanup.policy": "compact", "delete.retention.ms": "1"}
 TOPICS = {

@@ -16,9 +16,8 @@ from subprocess import TimeoutExpired
 
 import cases
 from confluent_kafka import KafkaException
-from launcher import LaunchError, kafka_classpath, machines, run
+from launcher import KAFKA_RELEASE, LaunchError, kafka_classpath, machines, run
 from launcher.programs import WaitTimeoutError
-from records import KAFKA
 from releases import RELEASES, ZOOKEEPER, scan_release
 from results import WrongResultError, require
 from testbed import Testbed
@@ -68,7 +67,7 @@ def run_case(name: str) -> int:
 
 def download_jars(names: list[str]) -> None:
     releases = [release for release in RELEASES if f"kafka-{release}" in names]
-    for release in (KAFKA, *releases):
+    for release in (KAFKA_RELEASE, *releases):
         kafka_classpath(release)
     if releases:
         run([*ZOOKEEPER, "fetch"])

@@ -16,10 +16,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from launcher import kafka_classpath, run
+from launcher import KAFKA_RELEASE, kafka_classpath, run
 from launcher.programs import PROJECT, SMALL_JVM
 from settings import certificate_path
-from testbed import CLIENTS, KAFKA_RELEASE, Testbed
+from testbed import CLIENTS, Testbed
 
 HERE = Path(__file__).resolve().parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", PROJECT / "target")).resolve() / "histories"

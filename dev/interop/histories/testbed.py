@@ -11,6 +11,7 @@ from pathlib import Path
 
 import settings
 from launcher import (
+    KAFKA_RELEASE,
     Cluster,
     LaunchError,
     Node,
@@ -23,7 +24,6 @@ from launcher import (
 from launcher.programs import SMALL_JVM
 from options import Options
 
-KAFKA_RELEASE = "4.4.0"
 # The number of the clients' host. The nodes use their ids.
 CLIENTS = 9
 # A private tmpfs, for the disk images, the clocks, and the shared memory of libfaketime.

@@ -27,6 +27,7 @@ from clusters import (
     start_with_topics,
 )
 from launcher import (
+    KAFKA_RELEASE,
     Cluster,
     LaunchError,
     Node,
@@ -37,7 +38,7 @@ from launcher import (
     wait_until,
 )
 from launcher.programs import WaitTimeoutError, milena_binary
-from workload import CLIENT_RELEASE, Workload, WrongResultError, require
+from workload import Workload, WrongResultError, require
 
 # The exit status after a failed download, or after a timeout, which a busy machine can cause.
 RETRIABLE = 75
@@ -170,7 +171,7 @@ def run_case(case: Case, cluster: Cluster) -> None:
 
 def download_jars(case: Case) -> None:
     try:
-        for release in (case.release, CLIENT_RELEASE):
+        for release in (case.release, KAFKA_RELEASE):
             kafka_classpath(release)
     except LaunchError as error:
         exit_for_retry(error)

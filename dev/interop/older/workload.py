@@ -7,12 +7,18 @@ from contextlib import closing
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from launcher import DIES_WITH_CALLER, Cluster, kafka_classpath, spawn, wait_until
+from launcher import (
+    DIES_WITH_CALLER,
+    KAFKA_RELEASE,
+    Cluster,
+    kafka_classpath,
+    spawn,
+    wait_until,
+)
 from launcher.programs import SMALL_JVM
 from transactor import PARTITIONS, TIMEOUT_S, client_settings
 
 HERE = Path(__file__).parent
-CLIENT_RELEASE = "4.4.0"
 TOPICS = ("java", "librdkafka")
 IDLE_GROUP = "idle"
 
@@ -94,7 +100,7 @@ class Workload:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.idle_offset = 0
-        java = ["java", *kafka_classpath(CLIENT_RELEASE), *SMALL_JVM, HERE / "Transactor.java"]
+        java = ["java", *kafka_classpath(KAFKA_RELEASE), *SMALL_JVM, HERE / "Transactor.java"]
         librdkafka = [sys.executable, HERE / "transactor.py"]
         self.clients = [Client(cluster, "java", java), Client(cluster, "librdkafka", librdkafka)]
 

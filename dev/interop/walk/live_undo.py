@@ -8,15 +8,13 @@ from pathlib import Path
 from random import Random
 
 import daily
-from launcher import kafka_classpath
+from launcher import KAFKA_RELEASE, kafka_classpath
 from launcher.programs import SMALL_JVM
 from mistakes import accept_undone, of_topic, returnable, undo_command
 from model import Log, Record, Topic
 from nodes import Failure, end, spawn, until
 from sites import Site
 from world import World, require, step
-
-KAFKA_RELEASE = "4.4.0"
 
 
 def start_java(site: Site, log: Path, tool: str, name: str, *flags: str) -> subprocess.Popen[bytes]:

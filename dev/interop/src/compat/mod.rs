@@ -14,12 +14,12 @@ use milena_broker::settings::ListenerKind;
 use milena_protocol::ApiKey;
 use milena_xtask::files;
 
+use crate::parts::java::KAFKA;
 use differences::DIFFERENCES;
 use evidence::Evidence;
 
 const FILE: &str = "KAFKA.md";
-const INTRODUCTION: &str = "# Compatibility with Apache Kafka 4.4.0
-
+const INTRODUCTION: &str = "\
 `cargo xtask compat` generates this file from tables in the code, and a test checks that it is current. Do not edit it.
 Unsupported features are rejected or not advertised. They never report a false success.
 ";
@@ -40,6 +40,7 @@ pub fn run(_: &[String]) -> Result<(), String> {
 fn generate() -> Result<String, String> {
     let evidence = Evidence::collect(&files::all()?)?;
     let parts = [
+        format!("# Compatibility with Apache Kafka {KAFKA}\n"),
         INTRODUCTION.to_owned(),
         missing(),
         DIFFERENCES.to_owned(),
@@ -108,7 +109,7 @@ fn apis() -> String {
     let head = [
         "Key",
         "API",
-        "Kafka 4.4.0",
+        &format!("Kafka {KAFKA}"),
         "Broker listeners",
         "Controller listeners",
     ];

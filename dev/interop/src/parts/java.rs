@@ -12,7 +12,7 @@ use super::server::with_options;
 use crate::parts::retriable;
 
 /// The Kafka release that Milena is compatible with.
-pub const KAFKA: &str = "4.4.0";
+pub const KAFKA: &str = include_str!("../../../kafka-release").trim_ascii_end();
 /// The classes whose compiler warnings are errors. Add each new one.
 const LINTED: &[&str] = &["MetadataBarrier"];
 
