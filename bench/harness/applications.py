@@ -3,13 +3,12 @@
 import functools
 import os
 
-from launcher import kafka_classpath
+from launcher import KAFKA_RELEASE, kafka_classpath
 
 from . import BENCH, tools
 from .driver import Driver
 from .row import Figures
 
-RELEASE = "4.4.0"
 # With only its first compiler, the JVM is warm within seconds, and takes no CPU time from a broker for compiling later.
 JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch"]
 
@@ -19,7 +18,7 @@ def command() -> list[str]:
     """Compiles the program if necessary, and returns the command that runs it."""
     sources = BENCH / "applications"
     classes = tools.CACHE / f"applications-{tools.source_hash(sources)}"
-    *options, jars = kafka_classpath(RELEASE)
+    *options, jars = kafka_classpath(KAFKA_RELEASE)
     if not classes.exists():
         unfinished = classes.with_suffix(f".{os.getpid()}")
         # The manifests of some of Apache Kafka's dependencies name jars that do not exist.

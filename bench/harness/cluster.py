@@ -16,7 +16,7 @@ from typing import Protocol, TypeVar, cast
 
 import launcher
 import secure
-from launcher import CLUSTER_ID
+from launcher import CLUSTER_ID, KAFKA_RELEASE
 
 from . import PROJECT, BenchError, tools
 from .conditions import Proxy, SyncDelay
@@ -87,7 +87,7 @@ class Setup:
     # Further environment variables of the nodes.
     variables: tuple[tuple[str, str], ...] = ()
     # The release of Apache Kafka, unless the command line names one.
-    kafka: str = "4.4.0"
+    kafka: str = KAFKA_RELEASE
     # If true, Apache Kafka cannot run with this setup, and only Milena is measured.
     milena_only: bool = False
     # If true, the nodes are Milena's also on Apache Kafka's side, because the rows compare a client of each project.

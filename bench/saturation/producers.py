@@ -6,13 +6,20 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from launcher import Cluster, LaunchError, kafka_classpath, run, spawn, wait_until
+from launcher import (
+    KAFKA_RELEASE,
+    Cluster,
+    LaunchError,
+    kafka_classpath,
+    run,
+    spawn,
+    wait_until,
+)
 from launcher.programs import SMALL_JVM, milena_binary
 
 from .clients import Background
 from .nodes import LimitedCluster
 
-RELEASE = "4.4.0"
 VALUE = b"v" * 20_000
 PARTITIONS = 12
 TIMEOUT_S = 400
@@ -139,7 +146,7 @@ def commits(load: Load) -> int:
 
 def java(load: Load) -> int:
     """Three producers with requests of 1 MB. Without idempotence, a retry would be stored twice."""
-    command = ["java", *kafka_classpath(RELEASE), *SMALL_JVM, "org.apache.kafka.tools.ProducerPerformance"]
+    command = ["java", *kafka_classpath(KAFKA_RELEASE), *SMALL_JVM, "org.apache.kafka.tools.ProducerPerformance"]
     payload = load.cluster.folder / "payload"
     payload.write_bytes(VALUE)
     command += [f"--topic={load.topic}", f"--num-records={load.records // 3}", f"--payload-file={payload}"]

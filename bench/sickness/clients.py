@@ -15,9 +15,9 @@ from typing import Self
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from harness import tools
-from launcher import kafka_classpath
+from launcher import KAFKA_RELEASE, kafka_classpath
 
-from .nodes import BROKER_PORT, CLIENT_RELEASE, NODES, PARTITIONS, SERVERS, host
+from .nodes import BROKER_PORT, NODES, PARTITIONS, SERVERS, host
 
 PROBE_PAUSE_S, PROBE_TIMEOUT_S = 0.05, 1
 # A second is bad if a partition completes fewer writes in it.
@@ -93,7 +93,7 @@ class Clients:
             # Two records fill a batch, so the producer moves on to another partition many times a second.
             flags = ["--topic", "java", "--record-size", "8000", "--throughput", str(RECORDS_PER_S)]
             flags += ["--num-records", str(RECORDS_PER_S * self._java_seconds), "--bootstrap-server", SERVERS]
-            command = ["java", *kafka_classpath(CLIENT_RELEASE), "org.apache.kafka.tools.ProducerPerformance", *flags]
+            command = ["java", *kafka_classpath(KAFKA_RELEASE), "org.apache.kafka.tools.ProducerPerformance", *flags]
             self._java = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         for thread in self._threads:
             thread.start()

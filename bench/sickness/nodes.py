@@ -10,7 +10,14 @@ from typing import Self
 
 from harness import tools
 from harness.cluster import JVM_FLAGS
-from launcher import Cluster, apache_kafka, kafka_classpath, machines, milena
+from launcher import (
+    KAFKA_RELEASE,
+    Cluster,
+    apache_kafka,
+    kafka_classpath,
+    machines,
+    milena,
+)
 
 NODES = (1, 2, 3)
 TOPICS = ("probe", "librdkafka", "java")
@@ -24,8 +31,6 @@ SETTINGS: dict[str, object] = {
     "log.retention.check.interval.ms": 1000,
     "log.initial.task.delay.ms": 0,
 }
-# The release of Java's producer.
-CLIENT_RELEASE = "4.4.0"
 host = machines.Network.host
 SERVERS = ",".join(f"{host(node)}:{BROKER_PORT}" for node in NODES)
 
@@ -37,7 +42,7 @@ def shell(command: str) -> str:
 def create_network(kafka: str | None, needs_java: bool) -> None:
     """Restarts this program in namespaces of its own, and connects one for each node."""
     # Downloads are not possible later.
-    for release in filter(None, (kafka, CLIENT_RELEASE if needs_java else None)):
+    for release in filter(None, (kafka, KAFKA_RELEASE if needs_java else None)):
         kafka_classpath(release)
     machines.isolate()
     network = machines.Network()

@@ -5,19 +5,20 @@ They start a new JVM in each round, so they often limit the throughput.
 
 import re
 
+from launcher import KAFKA_RELEASE
+
 from .. import BenchError, tools
 from ..row import CPU_PER_MILLION, RECORD_RATE, Figures, Row, Session
 from .throughput import JSON_RECORD_BYTES
 
 SECTION = "Java clients"
-CLIENT_VERSION = "4.4.0"
 PRODUCED, CONSUMED = 600_000, 2_000_000
 METRICS = (CPU_PER_MILLION, RECORD_RATE)
 
 
 def run_tool(session: Session, name: str, *arguments: object) -> str:
     bootstrap = ["--bootstrap-server", session.cluster.bootstrap()]
-    return tools.run([tools.APACHE_KAFKA, CLIENT_VERSION, "tool", name, *bootstrap, *arguments])
+    return tools.run([tools.APACHE_KAFKA, KAFKA_RELEASE, "tool", name, *bootstrap, *arguments])
 
 
 def produce(session: Session) -> Figures:
