@@ -20,6 +20,7 @@ pub use command::Command;
 pub use memory::{Peak, peak_memory, retained_memory};
 pub use ports::free_ports;
 pub use process::Process;
+pub use rustix::process::Signal;
 pub use seeds::{Arbitrary, for_each_seed, sweep_size};
 pub use transcript::{check, check_each};
 

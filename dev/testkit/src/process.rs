@@ -1,18 +1,20 @@
-//! A child process under test. Its output is captured, and it is never left running.
+//! A child process under test. It is never left running. The Rust tests and `interop` start their nodes with it.
 
-use std::io::{BufRead, BufReader, Read};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-/// The output so far, and the number of streams that have closed.
+/// The output so far, and the number of captured streams that are still open.
 #[derive(Debug, Default)]
 struct Output {
     lines: Vec<String>,
-    streams_ended: u32,
+    open_streams: u32,
 }
 
 type Shared = Arc<(Mutex<Output>, Condvar)>;
@@ -31,31 +33,54 @@ pub struct Process {
 impl Process {
     /// Starts a command with its output captured and nothing on its input.
     pub fn start(command: &mut Command) -> Process {
-        command.stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command
-            .spawn()
-            .unwrap_or_else(|e| panic!("{command:?}: {e}"));
+        Process::spawn(command).unwrap_or_else(|e| panic!("{command:?}: {e}"))
+    }
+
+    /// Starts a command that appends its output to a file.
+    pub fn spawn_with_log(command: &mut Command, log: &Path) -> io::Result<Process> {
+        let file = File::options().create(true).append(true).open(log)?;
+        Process::spawn(command.stdout(file.try_clone()?).stderr(file))
+    }
+
+    /// Starts a command with nothing on its input. Only the streams that the command pipes are captured.
+    pub fn spawn(command: &mut Command) -> io::Result<Process> {
+        let mut child = command.stdin(Stdio::null()).spawn()?;
         let output = Shared::default();
-        capture(child.stdout.take().expect("it is piped"), output.clone());
-        capture(child.stderr.take().expect("it is piped"), output.clone());
-        Process { child, output }
+        if let Some(stdout) = child.stdout.take() {
+            capture(stdout, output.clone());
+        }
+        if let Some(stderr) = child.stderr.take() {
+            capture(stderr, output.clone());
+        }
+        Ok(Process { child, output })
     }
 
     /// Waits for a line of stdout or stderr that contains `text`, searching from the start of the output. Panics with
     /// the output if the process exits first or `limit` expires.
     pub fn wait_for(&self, text: &str, limit: Duration) -> String {
+        self.find_line(text, limit).unwrap_or_else(|| {
+            let captured = self.output();
+            panic!("no line with {text:?} within {limit:?}; output:\n{captured}")
+        })
+    }
+
+    /// Waits for the first line of output. Returns `None` if the process exits first or `limit` expires.
+    pub fn first_line(&self, limit: Duration) -> Option<String> {
+        self.find_line("", limit)
+    }
+
+    fn find_line(&self, text: &str, limit: Duration) -> Option<String> {
         let deadline = Instant::now() + limit;
         let (output, changed) = &*self.output;
         let mut output = lock(output);
         loop {
             if let Some(line) = output.lines.iter().find(|line| line.contains(text)) {
-                return line.clone();
+                return Some(line.clone());
             }
             let remaining = deadline.saturating_duration_since(Instant::now());
-            if output.streams_ended == 2 || remaining.is_zero() {
-                let captured = output.lines.join("\n");
-                panic!("no line with {text:?} within {limit:?}; output:\n{captured}");
+            if output.open_streams == 0 || remaining.is_zero() {
+                return None;
             }
             let waited = changed.wait_timeout(output, remaining);
             output = waited.unwrap_or_else(PoisonError::into_inner).0;
@@ -97,32 +122,48 @@ impl Process {
 
     /// Waits for the process to exit. Panics with its output if `limit` expires.
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
-        let deadline = Instant::now() + limit;
-        loop {
-            if let Some(status) = self.exit_status() {
-                return status;
-            }
-            let is_timed_out = Instant::now() > deadline;
-            assert!(
-                !is_timed_out,
-                "the process did not exit; output:\n{}",
-                self.output()
-            );
-            thread::sleep(Duration::from_millis(5));
+        let status = self.wait_timeout(limit);
+        status.unwrap_or_else(|| panic!("the process did not exit; output:\n{}", self.output()))
+    }
+
+    /// Waits for the process to exit. Returns `None` if `limit` expires.
+    pub fn wait_timeout(&mut self, limit: Duration) -> Option<ExitStatus> {
+        poll(limit, || self.exit_status())
+    }
+
+    /// Sends SIGSTOP, and waits until it has taken effect. The other threads keep running until the one that receives
+    /// the signal is scheduled. Panics if `limit` expires.
+    pub fn pause(&self, limit: Duration) {
+        self.signal(Signal::STOP);
+        let pid = Pid::from_child(&self.child);
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let stopped = || waitid(WaitId::Pid(pid), options).expect("a child can be waited for");
+        assert!(poll(limit, stopped).is_some(), "the process did not pause");
+    }
+}
+
+fn poll<T>(limit: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        let result = attempt();
+        if result.is_some() || Instant::now() > deadline {
+            return result;
         }
+        thread::sleep(Duration::from_millis(5));
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
-        if thread::panicking() {
+        if thread::panicking() && !self.output().is_empty() {
             eprintln!("--- output of process {}\n{}", self.id(), self.output());
         }
     }
 }
 
 fn capture(stream: impl Read + Send + 'static, output: Shared) {
+    lock(&output.0).open_streams += 1;
     thread::spawn(move || {
         let (output, changed) = &*output;
         for line in BufReader::new(stream).split(b'\n') {
@@ -131,7 +172,7 @@ fn capture(stream: impl Read + Send + 'static, output: Shared) {
             lock(output).lines.push(line);
             changed.notify_all();
         }
-        lock(output).streams_ended += 1;
+        lock(output).open_streams -= 1;
         changed.notify_all();
     });
 }

@@ -1,12 +1,11 @@
 //! A node under test: formatted in a temporary directory, run as a child, killed when it is dropped.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, PipeWriter};
+use std::io::PipeWriter;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,10 +13,8 @@ use milena_base::{Prng, Timestamp, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use milena_testkit::{Process, Signal};
 use tempfile::TempDir;
-
-use crate::cluster::until;
 
 /// The timeout for a node to start, stop or fail. It is generous because test machines are loaded.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -161,7 +158,6 @@ impl NodeDir {
             .arg(&file)
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .current_dir(self.dir.path())
-            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(errors);
         command
@@ -203,36 +199,21 @@ impl NodeDir {
     }
 
     fn launch(&self, mut command: Command) -> StartingNode<'_> {
-        let mut child = command.spawn().expect("the node is started");
-        let stdout = child.stdout.take().expect("it is piped");
-        let (sender, receiver) = channel();
-        thread::spawn(move || {
-            let mut line = String::new();
-            let _ = BufReader::new(stdout).read_line(&mut line);
-            let _ = sender.send(line);
-        });
         let node = Node {
             address: String::new(),
-            child,
+            process: Process::spawn(&mut command).expect("the node is started"),
             _dir: self.dir.clone(),
         };
         StartingNode {
             node_dir: self,
             node,
-            line: receiver,
         }
     }
 
     /// Starts a node that must fail to start, and returns its output.
     pub fn start_expecting_failure(&self) -> String {
         let before = self.log().len();
-        let child = self.command().spawn().expect("the node is started");
-        let mut node = Node {
-            address: String::new(),
-            child,
-            _dir: self.dir.clone(),
-        };
-        let status = node.wait();
+        let status = self.spawn().node.process.wait(TIMEOUT);
         let output = self.log()[before..].to_owned();
         assert!(!status.success(), "it ended well: {output}");
         assert_eq!(status.code(), Some(1), "it should exit with 1: {output}");
@@ -282,12 +263,11 @@ impl Drop for NodeDir {
 pub struct StartingNode<'a> {
     node_dir: &'a NodeDir,
     node: Node,
-    line: Receiver<String>,
 }
 
 impl StartingNode<'_> {
     pub fn wait_ready(mut self) -> Node {
-        let line = self.line.recv_timeout(TIMEOUT).unwrap_or_default();
+        let line = self.node.process.first_line(TIMEOUT).unwrap_or_default();
         let address = line
             .split_once("Milena serves on ")
             .and_then(|(_, rest)| rest.split(' ').next());
@@ -303,75 +283,49 @@ impl StartingNode<'_> {
 pub struct Node {
     /// `host:port` of the listener for clients.
     pub address: String,
-    child: Child,
+    process: Process,
     _dir: Arc<TempDir>,
 }
 
 impl Node {
-    /// Waits for the process to exit.
-    fn wait(&mut self) -> ExitStatus {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(status) = self.child.try_wait().expect("it is our child") {
-                return status;
-            }
-            if Instant::now() > deadline {
-                let _ = self.child.kill();
-                panic!("the node did not end in time");
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("the node exists");
-    }
-
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
 
     /// Waits for an exit that was triggered elsewhere, and returns whether it was clean.
     pub fn exited_cleanly(&mut self) -> bool {
-        self.wait().success()
+        self.process.wait(TIMEOUT).success()
     }
 
     /// Sends SIGSTOP, which pauses the process with its connections open until [`Node::resume`].
     pub fn pause(&self) {
-        self.signal(Signal::STOP);
-        // The other threads keep running until the one that receives the signal is scheduled.
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        until("the node has paused", || {
-            waitid(WaitId::Pid(Pid::from_child(&self.child)), options).unwrap()
-        });
+        self.process.pause(TIMEOUT);
     }
 
     /// Sends SIGQUIT, which logs the threads.
     pub fn dump_threads(&self) {
-        self.signal(Signal::QUIT);
+        self.process.signal(Signal::QUIT);
     }
 
     /// SIGCONT.
     pub fn resume(&self) {
-        self.signal(Signal::CONT);
+        self.process.signal(Signal::CONT);
     }
 
     /// Sends SIGTERM and waits for the process to exit.
     pub fn stop(mut self) {
-        self.signal(Signal::TERM);
-        let status = self.wait();
+        let status = self.process.stop(TIMEOUT);
         assert!(status.success(), "a clean stop ends with 0: {status}");
     }
 
     /// Sends SIGKILL, so nothing is flushed or closed.
     pub fn kill(mut self) {
-        self.child.kill().expect("it is our child");
-        self.child.wait().expect("it has ended");
+        self.process.kill();
     }
 
     /// The peak resident memory in MiB, without the binary. How much of that is mapped depends on the page cache.
     pub fn peak_mib(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()))
             .expect("the node is running");
         let kib = |name: &str| -> u64 {
             let line = status.lines().find(|line| line.starts_with(name));
@@ -379,12 +333,5 @@ impl Node {
             value.expect(name).parse().expect("KiB")
         };
         (kib("VmHWM:") - kib("RssFile:")) / 1024
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -1,10 +1,12 @@
 //! Runs the programs in `examples/` and checks that they behave as their README describes, also when servers and the
 //! broker are killed.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
+
+use milena_testkit::{Process, Signal};
 
 use super::node_dir::NodeDir;
 use super::server::{End, Server, Vendor};
@@ -71,9 +73,9 @@ pub fn run_java() -> Result<(), String> {
         start("OrderProducer.java")?.expect_output(&format!("@{last_offset}\n"))?;
         let mut consumer = start("OrderConsumer.java")?;
         consumer.expect_output(&format!("Offset {last_offset}: table-7 ordered cocoa"))?;
-        python::run(Command::new("kill").arg(consumer.child.id().to_string()))?;
+        consumer.process.signal(Signal::TERM);
         until("the consumer's exit", || {
-            matches!(consumer.child.try_wait(), Ok(Some(_)))
+            consumer.process.exit_status().is_some()
         })?;
         let printed = fs::read_to_string(&consumer.output_path).unwrap_or_default();
         if printed.matches(" ordered ").count() != 3 || printed.contains("Exception") {
@@ -270,9 +272,7 @@ impl Examples {
             fs::metadata(&log).is_ok_and(|meta| meta.len() > 1_000)
         })?;
         let server = self.server.take().ok_or("no broker runs")?;
-        let pid = server.pid().to_string();
-        let stopped = Command::new("kill").args(["-STOP", &pid]).status();
-        stopped.map_err(|e| format!("kill -STOP: {e}"))?;
+        server.signal(Signal::STOP);
         std::thread::sleep(Duration::from_millis(500));
         server.end(End::Killed)?;
         self.server = Some(self.node_dir.start(Vendor::Milena)?);
@@ -325,17 +325,16 @@ fn until(description: &str, mut condition: impl FnMut() -> bool) -> Result<(), S
 
 /// A background process that is killed on drop.
 struct Background {
-    child: Child,
+    process: Process,
     output_path: PathBuf,
 }
 
 impl Background {
     fn start(mut command: Command, output_path: &Path) -> Result<Background, String> {
-        let out = File::create(output_path).map_err(|e| e.to_string())?;
-        let err = out.try_clone().map_err(|e| e.to_string())?;
-        let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
+        fs::write(output_path, "").map_err(|e| e.to_string())?;
+        let process = Process::spawn_with_log(&mut command, output_path);
         Ok(Background {
-            child: child.map_err(|e| format!("{command:?}: {e}"))?,
+            process: process.map_err(|e| format!("{command:?}: {e}"))?,
             output_path: output_path.to_owned(),
         })
     }
@@ -344,12 +343,5 @@ impl Background {
         let printed = || fs::read_to_string(&self.output_path).unwrap_or_default();
         until(expected, || printed().contains(expected))
             .map_err(|reason| format!("{reason}:\n{}", printed()))
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -1,12 +1,13 @@
 //! Starts, probes and stops a Milena or Apache Kafka broker.
 
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
+
+use milena_testkit::{Process, Signal};
 
 use super::{crashes, java};
 use crate::parts::retriable;
@@ -46,7 +47,7 @@ fn build() -> Result<PathBuf, String> {
 
 /// A running broker; dropping it kills it.
 pub struct Server {
-    child: Child,
+    process: Process,
     /// The file that receives its output.
     log: PathBuf,
     vendor: Vendor,
@@ -77,26 +78,30 @@ impl Server {
 
     /// Starts the server without waiting for it.
     pub fn launch(vendor: Vendor, mut command: Command, log: &Path) -> Result<Server, String> {
-        let out = File::options().create(true).append(true).open(log);
-        let out = out.map_err(|e| format!("{}: {e}", log.display()))?;
-        let err = out.try_clone().map_err(|e| e.to_string())?;
-        let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
+        let process = Process::spawn_with_log(&mut command, log);
         Ok(Server {
-            child: child.map_err(|e| format!("{command:?}: {e}"))?,
+            process: process.map_err(|e| format!("{command:?}: {e}"))?,
             log: log.to_owned(),
             vendor,
         })
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.id()
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
+    }
+
+    pub fn has_exited(&mut self) -> bool {
+        self.process.exit_status().is_some()
     }
 
     pub fn wait_until_it_serves(&mut self, port: u16) -> Result<(), String> {
         let end = Instant::now() + START_TIMEOUT;
         while !serves(port) {
-            let exited = self.child.try_wait().map_err(|e| e.to_string())?;
-            if let Some(status) = exited {
+            if let Some(status) = self.process.exit_status() {
                 let log = self.log_tail();
                 let reason = format!("{:?} ended with {status}:\n{log}", self.vendor);
                 // Another part can take a free port before the server binds it.
@@ -127,52 +132,30 @@ impl Server {
         lines[lines.len().saturating_sub(60)..].join("\n")
     }
 
-    /// If the process had already exited, this returns its own status.
-    fn kill(&mut self) -> io::Result<ExitStatus> {
-        self.child.kill().and_then(|()| self.child.wait())
-    }
-
     pub fn end(mut self, end: End) -> Result<(), String> {
         if end == End::Killed {
-            return self.kill().map(drop).map_err(|e| e.to_string());
+            self.process.kill();
+            return Ok(());
         }
-        let pid = self.child.id().to_string();
-        let signalled = Command::new("kill").args(["-TERM", &pid]).status();
-        if !signalled.is_ok_and(|status| status.success()) {
-            return Err(format!(
-                "{:?} is gone already:\n{}",
-                self.vendor,
-                self.log_tail()
-            ));
+        if !self.has_exited() {
+            self.signal(Signal::TERM);
         }
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        loop {
-            match self.child.try_wait().map_err(|e| e.to_string())? {
-                // After SIGTERM, a JVM exits with status 128 + 15.
-                Some(status) if matches!(status.code(), Some(0 | 143)) => return Ok(()),
-                Some(status) => {
-                    return Err(format!(
-                        "{:?} stopped with {status}:\n{}",
-                        self.vendor,
-                        self.log_tail()
-                    ));
-                }
-                None if Instant::now() > deadline => {
-                    return Err(retriable::timeout(format!(
-                        "{:?} does not stop:\n{}",
-                        self.vendor,
-                        self.log_tail()
-                    )));
-                }
-                None => std::thread::sleep(PAUSE),
-            }
-        }
+        let vendor = self.vendor;
+        let reason = match self.process.wait_timeout(STOP_TIMEOUT) {
+            // After SIGTERM, a JVM exits with status 128 + 15.
+            Some(status) if matches!(status.code(), Some(0 | 143)) => return Ok(()),
+            Some(status) => format!("{vendor:?} stopped with {status}"),
+            None => retriable::timeout(format!("{vendor:?} does not stop")),
+        };
+        Err(format!("{reason}:\n{}", self.log_tail()))
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        let status = self.kill().ok();
+        self.process.kill();
+        // If the process had already exited, this is its own status.
+        let status = self.process.exit_status();
         if self.vendor == Vendor::Milena {
             let log = std::fs::read(&self.log).unwrap_or_default();
             crashes::examine(status, &String::from_utf8_lossy(&log));

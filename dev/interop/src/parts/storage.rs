@@ -3,8 +3,7 @@
 //! the result, with and without the log before the snapshot. `kafka-dump-log` reads every file between the steps.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -25,8 +24,8 @@ use milena_raft::{
 };
 
 use super::java;
+use super::server::{self, End, Server, Vendor};
 use super::tool_host::ToolHost;
-use crate::parts::retriable;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -132,58 +131,20 @@ fn format_dir(node_dir: &NodeDir, initial: InitialControllers) -> Result<(), Str
 
 // ---- Apache Kafka's runs
 
-/// A node that is stopped when it is dropped.
-struct Node(u32);
-
-impl Node {
-    fn kill(&self, signal: &str) -> bool {
-        let status = Command::new("kill")
-            .args([signal, &self.0.to_string()])
-            .status();
-        status.is_ok_and(|status| status.success())
-    }
-
-    fn stop(self) -> Result<(), String> {
-        let end = Instant::now() + START_TIMEOUT;
-        self.kill("-TERM");
-        while Path::new(&format!("/proc/{}", self.0)).exists() {
-            if Instant::now() > end {
-                return Err(retriable::timeout("Apache Kafka does not stop"));
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if Path::new(&format!("/proc/{}", self.0)).exists() {
-            self.kill("-KILL");
-        }
-    }
-}
-
 /// Starts Apache Kafka, waits until its broker is unfenced in this epoch, and stops it.
 fn run_kafka(node_dir: &NodeDir, epoch: i32) -> Result<(), String> {
     let log = node_dir.root.path().join(format!("node{epoch}.log"));
-    let pid = java::script(&[
-        java::KAFKA,
-        "node",
-        &node_dir.properties()?.display().to_string(),
-        &log.display().to_string(),
-    ])?;
-    let node = Node(pid.trim().parse().map_err(|_| format!("no pid: {pid}"))?);
+    let command = server::command(Vendor::Kafka, &node_dir.properties()?)?;
+    let mut node = Server::launch(Vendor::Kafka, command, &log)?;
     let end = Instant::now() + START_TIMEOUT;
     loop {
         let is_leader = batches(node_dir)?
             .iter()
             .any(|batch| batch.epoch.0 == epoch && unfences(batch));
         if is_leader {
-            return node.stop();
+            return node.end(End::Clean);
         }
-        let has_exited = !Path::new(&format!("/proc/{}", node.0)).exists();
-        if has_exited || Instant::now() > end {
+        if node.has_exited() || Instant::now() > end {
             let output = fs::read_to_string(&log).unwrap_or_default();
             return Err(format!(
                 "Apache Kafka did not come up in epoch {epoch} on what we wrote:\n{output}"
