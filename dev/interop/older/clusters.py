@@ -43,7 +43,8 @@ class Case:
 
 
 CASES = {
-    "short": Case("3.9.2"),
+    "short": Case("3.9.2", brokers=(1, 2), controllers=(1,)),
+    "long": Case("3.9.2"),
     "3.5": Case("3.5.2", level="3.3", upgrades=True),
     "3.7": Case("3.7.2", brokers=(1, 2), controllers=(3, 4, 5)),
     "3.9": Case("3.9.2", brokers=(1, 2), controllers=(3,), is_from_zookeeper=True, begins_with_active_controller=True),

@@ -5,6 +5,7 @@
 mod dump;
 mod scenario;
 
+use super::form::Form;
 use super::java;
 use super::node_dir::{NodeDir, Quorum};
 use super::server::{End, Vendor};
@@ -17,20 +18,20 @@ use Vendor::{Kafka, Milena};
 /// The implementation that runs first formats the directories.
 const SCENARIOS: &[(Quorum, &[(Vendor, End)])] = &[
     (
-        Quorum::StaticVoters,
-        &[
-            (Milena, Clean),
-            (Milena, Killed),
-            (Kafka, Clean),
-            (Milena, Clean),
-        ],
-    ),
-    (
         Quorum::Standalone,
         &[
             (Milena, Killed),
             (Milena, Clean),
             (Kafka, Killed),
+            (Milena, Clean),
+        ],
+    ),
+    (
+        Quorum::StaticVoters,
+        &[
+            (Milena, Clean),
+            (Milena, Killed),
+            (Kafka, Clean),
             (Milena, Clean),
         ],
     ),
@@ -47,9 +48,9 @@ const SCENARIOS: &[(Quorum, &[(Vendor, End)])] = &[
 /// Milena runs between two runs of an older release. The directory keeps its metadata version.
 const OLDER_RELEASE_RUNS: &[(Vendor, End)] = &[(Kafka, Clean), (Milena, Killed), (Kafka, Clean)];
 
-pub fn run() -> Result<(), String> {
+pub fn run(form: Form) -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
-    for (quorum, runs) in SCENARIOS {
+    for (quorum, runs) in form.select(SCENARIOS, 1) {
         run_scenario(&NodeDir::new(*quorum)?, runs, &mut tools)?;
     }
     println!("  {} tools ran", tools.invocations);

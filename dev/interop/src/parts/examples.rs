@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use milena_testkit::{Process, Signal};
 
+use super::form::Form;
 use super::node_dir::NodeDir;
 use super::server::{End, Server, Vendor};
 use super::{java, python};
@@ -16,7 +17,7 @@ use crate::parts::retriable;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub fn run() -> Result<(), String> {
+pub fn run(form: Form) -> Result<(), String> {
     let python = python()?;
     let node_dir = NodeDir::standalone()?;
     node_dir.format(Vendor::Milena)?;
@@ -26,8 +27,8 @@ pub fn run() -> Result<(), String> {
         python,
     };
     let checked = examples
-        .queues()
-        .and_then(|()| examples.request_and_reply())
+        .queues(form)
+        .and_then(|()| examples.request_and_reply(form))
         .and_then(|()| examples.fire_and_forget());
     let broker_log = examples.server.as_ref().map(Server::log_tail);
     checked.map_err(|reason| {
@@ -154,7 +155,7 @@ impl Examples {
     }
 
     /// Share groups, from Python and from Java.
-    fn queues(&self) -> Result<(), String> {
+    fn queues(&self, form: Form) -> Result<(), String> {
         self.expect_output("work_queue.py", &[], "20 jobs, 20 of them different")?;
         self.expect_output("retry.py", &[], "bad: done, delivery 4")?;
         self.expect_output("dead_letters.py", &[], "back to orders")?;
@@ -166,7 +167,7 @@ impl Examples {
             ("dead-letters", "? apples: done"),
             ("request-reply", "2000: refused"),
         ];
-        for (name, expected) in patterns {
+        for (name, expected) in form.select(patterns, 1) {
             let mut command = Command::new("timeout");
             command.args(["--kill-after=5", "120", "java", "-cp", &jars]);
             command
@@ -183,13 +184,17 @@ impl Examples {
         Ok(())
     }
 
-    fn request_and_reply(&self) -> Result<(), String> {
+    fn request_and_reply(&self, form: Form) -> Result<(), String> {
         let program = "request_reply.py";
         self.expect_output(
             program,
             &[],
             "100: granted\n2000: refused\noops: not a number: oops",
         )?;
+        if form == Form::Short {
+            return Ok(());
+        }
+
         let without_server = ["--timeout", "2", "ask", "100"];
         self.expect_output(program, &without_server, "100: no answer within 2 s")?;
         let mut servers = Vec::new();

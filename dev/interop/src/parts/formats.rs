@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::form::Form;
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters, tool, tool_with_input};
 use super::server::{End, Server, Vendor, command_of};
@@ -17,14 +18,15 @@ const OLD: &str = "1.0.2";
 const OLD_ZOOKEEPER: &str = "3.4.13";
 /// The latest client release that works with the old broker and still resembles current clients.
 const OLD_CLIENTS: &str = "2.5.0";
+/// The first topic has all formats, and is the only one of the short form.
 const TOPICS: [&str; 8] = [
+    "0.9.0,0.10.2,1.0/gzip/CreateTime=all-gzip",
     "0.9.0/uncompressed/CreateTime=v0-plain",
     "0.9.0/gzip/CreateTime=v0-gzip",
     "0.9.0/lz4/CreateTime=v0-lz4",
     "0.10.2/uncompressed/CreateTime=v1-plain",
     "0.10.2/snappy/LogAppendTime=v1-snappy",
     "0.10.2/lz4/CreateTime=v1-lz4",
-    "0.9.0,0.10.2,1.0/gzip/CreateTime=all-gzip",
     "1.0,0.10.2/uncompressed/CreateTime=back-plain",
 ];
 /// Timestamps with and without a matching record, and `latest`, `earliest` and `max-timestamp`.
@@ -33,11 +35,12 @@ const TIMES: [&str; 6] = ["1", "1600000123000", "1600000299999", "-1", "-2", "-3
 const SEGMENT_AGE: Duration = Duration::from_millis(1500);
 const PROPERTIES: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=500\n";
 
-pub fn run() -> Result<(), String> {
+pub fn run(form: Form) -> Result<(), String> {
+    let topics: Vec<&str> = form.select(TOPICS, 1).collect();
     let root = milena_testkit::temp_dir();
-    let old = write_old(root.path())?;
+    let old = write_old(root.path(), &topics)?;
     let mut kafka_tools = ToolHost::start(java::KAFKA)?;
-    compare_dumps(&old, &mut kafka_tools)?;
+    compare_dumps(&old, &topics, &mut kafka_tools)?;
     let nodes = [
         (1, Vendor::Milena, Roles::Both),
         (2, Vendor::Kafka, Roles::Broker),
@@ -48,7 +51,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &[1, 2])?;
-    let copied = check_replication(&mut cluster, &old, &mut kafka_tools);
+    let copied = check_replication(&mut cluster, &old, &topics, &mut kafka_tools);
     copied.map_err(|reason| cluster.report(&reason))?;
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)
@@ -59,7 +62,7 @@ fn name(topic: &str) -> &str {
 }
 
 /// Creates an old broker's log directory with all topics.
-fn write_old(root: &Path) -> Result<PathBuf, String> {
+fn write_old(root: &Path, topics: &[&str]) -> Result<PathBuf, String> {
     let [port, zookeeper] = milena_testkit::free_ports();
     let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
     command.args([OLD_ZOOKEEPER, "run", &zookeeper.to_string()]);
@@ -76,7 +79,10 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     let command = command_of(OLD, Vendor::Kafka, &properties)?;
     let broker = Server::spawn(Vendor::Kafka, command, port, &root.join("log"))?;
     let at = format!("127.0.0.1:{port}");
-    let args: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
+    let args: Vec<&str> = [&at[..]]
+        .into_iter()
+        .chain(topics.iter().copied())
+        .collect();
     let writer = java::start("OldRecords", OLD_CLIENTS, &args)?.wait();
     if writer.map_err(|e| e.to_string())?.success() {
         broker.end(End::Clean)?;
@@ -87,13 +93,14 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
 }
 
 /// Checks that both tools dump each log identically.
-fn compare_dumps(old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
-    let files = TOPICS.map(|topic| {
+fn compare_dumps(old: &Path, topics: &[&str], kafka_tools: &mut ToolHost) -> Result<(), String> {
+    let files = topics.iter().map(|topic| {
         let dir = old.join(format!("{}-0", name(topic)));
         let segment = dir.join("00000000000000000000.log");
         segment.display().to_string()
     });
-    let args = ["--print-data-log", "--files", &files.join(",")];
+    let files = Vec::from_iter(files).join(",");
+    let args = ["--print-data-log", "--files", &files];
     let expected = kafka_tools.ok("kafka-dump-log", &args, "")?.out;
     let actual = tool("kafka-dump-log", &args)?;
     if actual != expected {
@@ -111,18 +118,19 @@ fn compare_dumps(old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
 fn check_replication(
     cluster: &mut Cluster,
     old: &Path,
+    topics: &[&str],
     kafka_tools: &mut ToolHost,
 ) -> Result<(), String> {
-    for topic in TOPICS {
+    for topic in topics {
         let config = ["--config", "segment.ms=1000", "--replica-assignment", "2"];
-        topics(
+        kafka_topics(
             cluster,
             &[&["--create", "--topic", name(topic)], &config[..]].concat(),
         )?;
         cluster.wait_for_leader(1, name(topic), "2", "2")?;
     }
     cluster.end(2, End::Clean)?;
-    for topic in TOPICS {
+    for topic in topics {
         let dir = format!("{}-0", name(topic));
         replace_log(&old.join(&dir), &cluster.data(2).join(&dir))?;
     }
@@ -130,13 +138,13 @@ fn check_replication(
     let mut results = Vec::new();
     // One broker leads alone, then the other replicates the whole log.
     for (leader, replicas) in [("2", "2,1"), ("1", "1,2")] {
-        assign(cluster, leader)?;
-        for topic in TOPICS {
+        assign(cluster, topics, leader)?;
+        for topic in topics {
             cluster.wait_for_leader(1, name(topic), leader, leader)?;
         }
-        results.push(read_all(cluster, kafka_tools)?);
-        assign(cluster, replicas)?;
-        for topic in TOPICS {
+        results.push(read_all(cluster, topics, kafka_tools)?);
+        assign(cluster, topics, replicas)?;
+        for topic in topics {
             cluster.wait_for_leader(1, name(topic), leader, "1,2")?;
             let dir = format!("{}-0", name(topic));
             let bytes = log(&cluster.data(1).join(&dir))?;
@@ -153,10 +161,10 @@ fn check_replication(
         ));
     }
     println!("  {} answers alike, also by time", results[0].len());
-    compare_compaction(cluster)
+    compare_compaction(cluster, topics)
 }
 
-fn topics(cluster: &Cluster, args: &[&str]) -> Result<String, String> {
+fn kafka_topics(cluster: &Cluster, args: &[&str]) -> Result<String, String> {
     let at = cluster.broker(1);
     tool(
         "kafka-topics",
@@ -178,11 +186,11 @@ fn replace_log(from: &Path, to: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
+fn assign(cluster: &Cluster, topics: &[&str], replicas: &str) -> Result<(), String> {
     let replicas: Vec<u16> = replicas.split(',').flat_map(str::parse).collect();
     let partition =
         |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
-    let partitions: Vec<_> = TOPICS.into_iter().map(partition).collect();
+    let partitions: Vec<_> = topics.iter().copied().map(partition).collect();
     let file = cluster.properties(1).with_file_name("assignment.json");
     let text = json!({"version": 1, "partitions": partitions}).to_string();
     fs::write(&file, text).map_err(|e| e.to_string())?;
@@ -201,10 +209,14 @@ fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
 }
 
 /// Returns what both implementations' consumers read, and the offsets for several timestamps.
-fn read_all(cluster: &Cluster, kafka_tools: &mut ToolHost) -> Result<Vec<String>, String> {
+fn read_all(
+    cluster: &Cluster,
+    topics: &[&str],
+    kafka_tools: &mut ToolHost,
+) -> Result<Vec<String>, String> {
     let at = cluster.broker(1);
     let mut results = Vec::new();
-    for topic in TOPICS {
+    for topic in topics {
         let topic = name(topic);
         for time in TIMES {
             let args = ["--bootstrap-server", &at, "--topic", topic, "--time", time];
@@ -240,25 +252,25 @@ fn read_all(cluster: &Cluster, kafka_tools: &mut ToolHost) -> Result<Vec<String>
 
 /// A new record rolls the old segment if it is older than `segment.ms`. Both brokers then compact it and must keep the
 /// same records.
-fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
+fn compare_compaction(cluster: &Cluster, topics: &[&str]) -> Result<(), String> {
     let at = cluster.broker(1);
     let rules = "cleanup.policy=compact,min.cleanable.dirty.ratio=0.01";
     for key in ["first", "second"] {
-        for topic in TOPICS.map(name) {
+        for topic in topics.iter().copied().map(name) {
             let write = ["--bootstrap-server", &at, "--topic", topic];
             let args = [&write[..], &["--reader-property", "parse.key=true"]].concat();
             tool_with_input("kafka-console-producer", &args, &format!("{key}\tnew\n"))?;
         }
         std::thread::sleep(SEGMENT_AGE);
     }
-    for topic in TOPICS.map(name) {
+    for topic in topics.iter().copied().map(name) {
         let alter = ["--alter", "--add-config", rules, "--entity-type", "topics"];
         let entity = ["--bootstrap-server", &at, "--entity-name", topic];
         tool("kafka-configs", &[&entity[..], &alter].concat())?;
     }
     let compared = cluster.until("both replicas are compacted alike", || {
         let mut differ = Vec::new();
-        for topic in TOPICS {
+        for topic in topics {
             let dir = format!("{}-0", name(topic));
             let [actual, expected] = [1, 2].map(|id| records(&cluster.data(id).join(&dir)));
             let (actual, expected) = (actual?, expected?);
@@ -283,9 +295,9 @@ fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
     // Batches that Milena's compaction rewrote replicate normally. Apache Kafka's followers fail on those that its own
     // compaction rewrote.
     for (leader, replicas) in [("1", "1,2"), ("2", "2,1")] {
-        assign(cluster, leader)?;
-        assign(cluster, replicas)?;
-        for topic in TOPICS {
+        assign(cluster, topics, leader)?;
+        assign(cluster, topics, replicas)?;
+        for topic in topics {
             cluster.wait_for_leader(1, name(topic), leader, "1,2")?;
         }
     }

@@ -16,6 +16,7 @@ use cases::{Case, Comparable, SETUP};
 use masks::Masks;
 use worlds::{CaseOutput, Tools, World};
 
+use super::form::Form;
 use super::java;
 use super::server::Vendor;
 use super::tool_host::ToolHost;
@@ -58,8 +59,8 @@ const NOT_COVERED: &[&str] = &["jmx (there is none here, and the tool says what 
 /// One world's output for each command.
 type Outputs = Vec<CaseOutput>;
 
-pub fn run() -> Result<(), String> {
-    let cases = cases::read(&chosen()?)?;
+pub fn run(form: Form) -> Result<(), String> {
+    let cases = cases::read(&chosen()?, form)?;
     let [
         kafka,
         milena,

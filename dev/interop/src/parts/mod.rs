@@ -23,6 +23,7 @@ mod embedded;
 mod examples;
 mod first_run;
 mod flood;
+mod form;
 mod formats;
 mod go;
 mod goldens;
@@ -86,6 +87,8 @@ mod walk;
 mod zookeeper;
 mod zookeeper_login;
 
+use form::Form;
+
 /// The function that runs a part. The tables pair it with a name and a description.
 type Part = fn() -> Result<(), String>;
 
@@ -123,17 +126,17 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "storage",
         "a formatted directory and its metadata log, exchanged between Milena and Apache Kafka",
-        storage::run,
+        || storage::run(Form::Short),
     ),
     (
         "formats",
         "Apache Kafka 1.0 logs in message formats 0 and 1: dumps, replication, timestamp lookups and compaction",
-        formats::run,
+        || formats::run(Form::Short),
     ),
     (
         "dirs",
         "a node's directories, exchanged between Milena and Apache Kafka after clean shutdowns and kills",
-        dirs::run,
+        || dirs::run(Form::Short),
     ),
     (
         "power-cuts",
@@ -227,7 +230,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "way-back",
-        "migration of three 2.5.0 brokers, and the rollback to them, keeping newer writes",
+        "migration of a 2.5.0 broker, and the rollback to it, keeping newer writes",
         rollback::run,
     ),
     (
@@ -248,7 +251,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "groups",
         "consumer groups: assignors against Kafka's, behavior with Java clients, and a broker change under load",
-        groups::run,
+        || groups::run(Form::Short),
     ),
     (
         "telemetry",
@@ -258,7 +261,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "shares",
         "share groups with Java share consumers on Apache Kafka and on Milena, also after a kill",
-        shares::run,
+        || shares::run(Form::Short),
     ),
     (
         "streams",
@@ -269,11 +272,6 @@ const PARTS: &[(&str, &str, Part)] = &[
         "quotas",
         "clients that exceed their quotas on Apache Kafka and on Milena: throttle times and throughput",
         quotas::run,
-    ),
-    (
-        "rights",
-        "the ACLs that each Apache Kafka API checks, recorded as a reference for Milena's tests",
-        acls::run,
     ),
     (
         "sasl",
@@ -352,8 +350,8 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "examples",
-        "the programs in examples/, and their data loss when servers and the broker are killed",
-        examples::run,
+        "the programs in examples/, and their data loss when the broker is killed",
+        || examples::run(Form::Short),
     ),
     (
         "spring",
@@ -367,8 +365,8 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "txn",
-        "transactions that survive a change of implementation; exactly-once copies by three clients under kills",
-        txn::run,
+        "transactions that survive a change of implementation; an exactly-once copy by librdkafka under kills",
+        || txn::run(Form::Short),
     ),
     (
         "answers",
@@ -382,8 +380,8 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "goldens",
-        "identical commands run with Kafka's and Milena's tools, on both servers",
-        goldens::run,
+        "the first commands for each tool, run with Kafka's and Milena's tools on both servers",
+        || goldens::run(Form::Short),
     ),
 ];
 
@@ -436,13 +434,59 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
     ),
     (
         "way-back --long",
-        "migration and rollback of 1.0.2 and 3.9.2",
+        "migration and rollback of three 2.5.0 brokers, and of 1.0.2 and 3.9.2",
         rollback::run_long,
     ),
     (
         "takeover --long",
         "migration of three nodes from 3.9.2 with ZooKeeper",
         takeover::run_long,
+    ),
+    ("storage --long", "also with a dynamic quorum", || {
+        storage::run(Form::Long)
+    }),
+    (
+        "formats --long",
+        "eight logs with different formats, codecs and timestamp types",
+        || formats::run(Form::Long),
+    ),
+    (
+        "dirs --long",
+        "static and dynamic quorums, each formatted by either implementation",
+        || dirs::run(Form::Long),
+    ),
+    (
+        "older --long",
+        "three combined nodes, instead of two brokers with one controller",
+        || older::run("long"),
+    ),
+    (
+        "groups --long",
+        "600 histories for the assignors instead of 60; then `share-groups`",
+        || groups::run(Form::Long),
+    ),
+    ("shares --long", "also with the clients of 4.3.1", || {
+        shares::run(Form::Long)
+    }),
+    (
+        "streams --long",
+        "word counts and joins with the clients of two releases, against a run on Apache Kafka alone",
+        streams::run_long,
+    ),
+    (
+        "kerberos --long",
+        "valid and invalid logins of both tools, against Apache Kafka's results",
+        kerberos::run_long,
+    ),
+    (
+        "examples --long",
+        "also all patterns of Queues.java, and requests whose server is absent or killed",
+        || examples::run(Form::Long),
+    ),
+    (
+        "goldens --long",
+        "all commands. GOLDENS selects their files",
+        || goldens::run(Form::Long),
     ),
     (
         "chains --long",
@@ -471,8 +515,8 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
     ),
     (
         "txn --long",
-        "the exactly-once copies with 100,000 records and 4 kills of the node and the copier per client",
-        txn::copy::run_long,
+        "changes in both directions; copies of 100,000 records by three clients, with 4 kills of the node and the copier",
+        || txn::run(Form::Long),
     ),
     (
         "differential --long",
@@ -487,6 +531,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "silent",
         "10,000 unauthenticated connections use under 512 MiB, block no client, and are closed after 30 s",
         silent::run,
+    ),
+    (
+        "rights",
+        "the ACLs that each Apache Kafka API checks, recorded as a reference for Milena's tests",
+        acls::run,
     ),
     (
         "aging",

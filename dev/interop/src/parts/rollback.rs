@@ -7,10 +7,11 @@ use super::tool_host::ToolHost;
 use super::zookeeper::{OLD, ZooKeeper, tool};
 
 pub fn run() -> Result<(), String> {
-    migrate_and_roll_back("2.5.0", 3)
+    migrate_and_roll_back("2.5.0", 1)
 }
 
 pub fn run_long() -> Result<(), String> {
+    migrate_and_roll_back("2.5.0", 3)?;
     migrate_and_roll_back("3.9.2", 1)?;
     migrate_and_roll_back("1.0.2", 1)
 }

@@ -16,7 +16,14 @@ use super::{prerequisites, retriable, server};
 pub const JOBS_DEFAULT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
 /// The parts that take longest start first, so that none of them runs alone at the end.
 const LONGEST: &[&str] = &[
-    "goldens", "way-back", "takeover", "older", "txn", "cluster", "quorum",
+    "goldens",
+    "spring",
+    "embedded",
+    "older",
+    "txn",
+    "differential",
+    "cluster",
+    "quorum",
 ];
 /// These parts measure rates, so they run alone, after the others.
 const ALONE: &[&str] = &["quotas"];

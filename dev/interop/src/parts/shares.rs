@@ -3,6 +3,7 @@
 
 use std::thread;
 
+use super::form::Form;
 use super::java;
 use super::node_dir::NodeDir;
 use super::server::{End, Server, Vendor, milena};
@@ -10,17 +11,21 @@ use super::server::{End, Server, Vendor, milena};
 const RECORDS: &str = "200";
 const OLDER_CLIENTS: &str = "4.3.1";
 
-pub fn run() -> Result<(), String> {
+pub fn run(form: Form) -> Result<(), String> {
     let nodes = [
         (Vendor::Kafka, java::KAFKA),
         (Vendor::Milena, java::KAFKA),
         (Vendor::Milena, OLDER_CLIENTS),
     ];
     milena()?;
-    let all = nodes.map(|(vendor, release)| thread::spawn(move || observe(vendor, release)));
-    let mut output = all.map(|handle| handle.join().unwrap_or_else(|_| Err("a panic".to_owned())));
-    let kafka = std::mem::replace(&mut output[0], Ok(String::new()))?;
-    for ((_, release), milena) in nodes.iter().zip(output).skip(1) {
+    let start = |(vendor, release)| thread::spawn(move || observe(vendor, release));
+    let threads: Vec<_> = form.select(nodes, 2).map(start).collect();
+    let mut output: Vec<_> = threads
+        .into_iter()
+        .map(|handle| handle.join().unwrap_or_else(|_| Err("a panic".to_owned())))
+        .collect();
+    let kafka = output.remove(0)?;
+    for ((_, release), milena) in nodes[1..].iter().zip(output) {
         let milena = milena?;
         if milena != kafka {
             return Err(format!(

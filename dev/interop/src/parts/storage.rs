@@ -23,17 +23,19 @@ use milena_raft::{
     SnapshotId, Voter, VoterSet, walk,
 };
 
+use super::form::Form;
 use super::java;
 use super::server::{self, End, Server, Vendor};
 use super::tool_host::ToolHost;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn run() -> Result<(), String> {
-    for (name, initial) in [
+pub fn run(form: Form) -> Result<(), String> {
+    let quorums = [
         ("static voters", InitialControllers::Unspecified),
         ("a dynamic quorum of one", InitialControllers::Standalone),
-    ] {
+    ];
+    for (name, initial) in form.select(quorums, 1) {
         println!("  {name}");
         alternate(initial)?;
     }

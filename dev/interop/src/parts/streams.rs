@@ -56,6 +56,10 @@ const RUNS: &[[Vendor; 3]] = &[
 ];
 
 pub fn run() -> Result<(), String> {
+    run_application(&WORDS, &[Vendor::Milena; 3]).map(drop)
+}
+
+pub fn run_long() -> Result<(), String> {
     let mut groups = Vec::new();
     for vendors in RUNS {
         let group =

@@ -3,19 +3,20 @@
 //! clients are in `dev/interop/java/Transactions.java`.
 
 mod copier;
-pub mod copy;
+mod copy;
 mod dirs;
 mod mixed;
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout};
 
+use super::form::Form;
 use super::java;
 
-pub fn run() -> Result<(), String> {
+pub fn run(form: Form) -> Result<(), String> {
     mixed::run()?;
-    dirs::run()?;
-    copy::run_short()
+    dirs::run(form)?;
+    copy::run_each(form)
 }
 
 /// A JVM that runs commands with Apache Kafka's clients. Dropping it stops the JVM.

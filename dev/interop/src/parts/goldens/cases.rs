@@ -29,10 +29,13 @@ use std::fmt::Write;
 
 use super::masks::Masks;
 use super::worlds::{CaseOutput, Tools};
+use crate::parts::form::Form;
 use crate::parts::java;
 use crate::parts::server::Vendor;
 
 pub const SETUP: &str = "setup";
+/// The short form takes the first cases of each file, because a case can depend on those before it.
+const SHORT_CASES_PER_FILE: usize = 3;
 
 #[derive(Debug, Default)]
 pub struct Case {
@@ -67,15 +70,19 @@ pub struct Comparable {
     error: String,
 }
 
-/// All cases in order.
-pub fn read(prefixes: &[&str]) -> Result<Vec<Case>, String> {
+/// The cases in order.
+pub fn read(prefixes: &[&str], form: Form) -> Result<Vec<Case>, String> {
     let mut all = Vec::new();
     for prefix in prefixes {
         let path = java::root().join(format!("dev/interop/goldens/{prefix}.txt"));
         let text =
             std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
         let cases = parse(prefix, &text).map_err(|line| format!("{}: {line:?}", path.display()))?;
-        all.extend(cases);
+        if *prefix == SETUP {
+            all.extend(cases);
+        } else {
+            all.extend(form.select(cases, SHORT_CASES_PER_FILE));
+        }
     }
     Ok(all)
 }

@@ -10,25 +10,32 @@ use milena_group::assignor::Assignor;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, Str};
 
 use super::driver::{Driver, GROUP};
+use crate::parts::form::Form;
 use crate::parts::java;
 
 /// The number of histories. `MILENA_INTEROP_INSTANCES` multiplies it.
 const HISTORIES: u64 = 200;
+const SHORT_HISTORIES: usize = 30;
 const STEPS: u64 = 14;
 /// The member epochs for leaving temporarily and permanently.
 const LEAVE_STATIC: i32 = -2;
 const LEAVE: i32 = -1;
 
-pub fn run() -> Result<(), String> {
-    java::compare("Groups", &[], send, "Kafka assigns otherwise")
+pub fn run(form: Form) -> Result<(), String> {
+    java::compare(
+        "Groups",
+        &[],
+        |out| send(out, form),
+        "Kafka assigns otherwise",
+    )
 }
 
-fn send(mut out: impl Write) -> std::io::Result<()> {
+fn send(mut out: impl Write, form: Form) -> std::io::Result<()> {
     let factor = std::env::var("MILENA_INTEROP_INSTANCES")
         .ok()
         .and_then(|n| n.parse().ok())
         .unwrap_or(1);
-    for seed in 0..HISTORIES * factor {
+    for seed in form.select(0..HISTORIES * factor, SHORT_HISTORIES) {
         let mut history = History::new(seed);
         history.begin(&mut out)?;
         for _ in 0..STEPS {

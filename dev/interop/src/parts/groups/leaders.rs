@@ -10,18 +10,25 @@ use milena_base::{Prng, Uuid};
 use milena_client::consumer::{Assignor, Member, TopicPartition, subscription};
 use milena_protocol::Str;
 
+use crate::parts::form::Form;
 use crate::parts::java;
 
 const HISTORIES: u64 = 400;
+const SHORT_HISTORIES: usize = 30;
 const STEPS: u64 = 12;
 const ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-pub fn run() -> Result<(), String> {
-    java::compare("Assignors", &[], send, "Kafka's leader assigns otherwise")
+pub fn run(form: Form) -> Result<(), String> {
+    java::compare(
+        "Assignors",
+        &[],
+        |out| send(out, form),
+        "Kafka's leader assigns otherwise",
+    )
 }
 
-fn send(mut out: impl Write) -> std::io::Result<()> {
-    for seed in 0..HISTORIES {
+fn send(mut out: impl Write, form: Form) -> std::io::Result<()> {
+    for seed in form.select(0..HISTORIES, SHORT_HISTORIES) {
         for name in ASSIGNORS {
             let assignor = Assignor::from_name(name).expect("Kafka's names are known");
             let mut history = History::new(seed, assignor);

@@ -9,10 +9,15 @@ mod node;
 pub(super) mod shares;
 mod takeover;
 
-pub fn run() -> Result<(), String> {
-    assignors::run()?;
-    leaders::run()?;
+use crate::parts::form::Form;
+
+pub fn run(form: Form) -> Result<(), String> {
+    assignors::run(form)?;
+    leaders::run(form)?;
     behavior::run()?;
     takeover::run()?;
-    shares::run()
+    if form == Form::Long {
+        shares::run()?;
+    }
+    Ok(())
 }

@@ -14,6 +14,7 @@ use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Server, Vendor, command, milena, with_options};
 use super::tls::run_program;
+use crate::parts::form::Form;
 use realm::{Realm, by_keytab};
 
 const NODE: &str = "kafka/localhost";
@@ -27,8 +28,14 @@ const GSSAPI: &str =
 // Sees: sasl.kerberos.service.name
 pub fn run() -> Result<(), String> {
     let realm = Realm::start(&[NODE, ALICE])?;
-    let expected = results_on(Vendor::Kafka, &realm)?;
-    let actual = results_on(Vendor::Milena, &realm)?;
+    results_on(Vendor::Milena, &realm, Form::Short)?;
+    mixed_cluster(&realm)
+}
+
+pub fn run_long() -> Result<(), String> {
+    let realm = Realm::start(&[NODE, ALICE])?;
+    let expected = results_on(Vendor::Kafka, &realm, Form::Long)?;
+    let actual = results_on(Vendor::Milena, &realm, Form::Long)?;
     logins::compare("clients", &actual, &expected)?;
     mixed_cluster(&realm)
 }
@@ -39,7 +46,7 @@ fn options(realm: &Realm) -> String {
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
+fn results_on(vendor: Vendor, realm: &Realm, form: Form) -> Result<String, String> {
     let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     node_dir.add_properties(&format!(
@@ -55,14 +62,19 @@ fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
     node_dir.format(vendor)?;
     let node = with_options(command(vendor, &node_dir.properties())?, &options(realm));
     let server = Server::spawn(vendor, node, node_dir.port, &node_dir.log())?;
-    let result = login_results(&node_dir, port, realm);
+    let result = login_results(&node_dir, port, realm, form);
     let result =
         result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(result)
 }
 
-fn login_results(node_dir: &NodeDir, port: u16, realm: &Realm) -> Result<String, String> {
+fn login_results(
+    node_dir: &NodeDir,
+    port: u16,
+    realm: &Realm,
+    form: Form,
+) -> Result<String, String> {
     let plain = node_dir.bootstrap();
     let tool = |name: &str, args: &[&str]| {
         let args = [&["--bootstrap-server", &plain], args].concat();
@@ -105,6 +117,10 @@ fn login_results(node_dir: &NodeDir, port: u16, realm: &Realm) -> Result<String,
         )
         .map_err(|error| error.to_string())?;
         for vendor in [Vendor::Kafka, Vendor::Milena] {
+            // Without a valid ticket, Kafka's tool can retry for a minute.
+            if form == Form::Short && vendor == Vendor::Kafka && !is_valid {
+                continue;
+            }
             let attempt = format!("{vendor:?}'s tool, {description}");
             let listed = list(vendor, port, &file, realm)?;
             logins::expect(&attempt, listed == "hers", is_valid)?;

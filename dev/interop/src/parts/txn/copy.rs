@@ -7,6 +7,7 @@ use milena_base::Prng;
 
 use super::copier::{Copier, CopierKind, Progress};
 use super::dirs::configured_dir;
+use crate::parts::form::Form;
 use crate::parts::java;
 use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Server, Vendor};
@@ -28,23 +29,18 @@ struct Size {
     rounds: u64,
 }
 
-/// The short version that CI runs.
-pub fn run_short() -> Result<(), String> {
-    run_each(Size {
-        records: 8_000,
-        rounds: 1,
-    })
-}
-
-pub fn run_long() -> Result<(), String> {
-    run_each(Size {
-        records: 100_000,
-        rounds: 4,
-    })
-}
-
-fn run_each(size: Size) -> Result<(), String> {
-    ALL.into_iter()
+pub fn run_each(form: Form) -> Result<(), String> {
+    let size = match form {
+        Form::Short => Size {
+            records: 8_000,
+            rounds: 1,
+        },
+        Form::Long => Size {
+            records: 100_000,
+            rounds: 4,
+        },
+    };
+    form.select(ALL, 1)
         .try_for_each(|kind| run(kind, size).map_err(|reason| format!("{kind:?}: {reason}")))
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::Clients;
+use crate::parts::form::Form;
 use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Server, Vendor};
 
@@ -22,11 +23,12 @@ pub fn configured_dir() -> Result<NodeDir, String> {
     NodeDir::standalone_with(PROPERTIES)
 }
 
-pub fn run() -> Result<(), String> {
-    for (first, second, end) in [
+pub fn run(form: Form) -> Result<(), String> {
+    let changes = [
         (Vendor::Milena, Vendor::Kafka, End::Killed),
         (Vendor::Kafka, Vendor::Milena, End::Clean),
-    ] {
+    ];
+    for (first, second, end) in form.select(changes, 1) {
         let node_dir = configured_dir()?;
         node_dir.format(first)?;
         let mut scenario = Scenario {
