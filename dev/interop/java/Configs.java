@@ -1,7 +1,6 @@
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
-import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -27,9 +26,6 @@ import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.requests.ApiError;
 import org.apache.kafka.common.protocol.Errors;
-import org.apache.kafka.coordinator.group.GroupConfig;
-import org.apache.kafka.server.config.DynamicBrokerConfig;
-import org.apache.kafka.server.metrics.ClientMetricsConfigs;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
 import kafka.server.ControllerConfigurationValidator;
@@ -44,23 +40,14 @@ public final class Configs {
     private static final int REPORTED_MAX = 60;
 
     private final Admin admin;
-    private final Map<String, ConfigDef> tables = new HashMap<>();
+    private final Map<String, ConfigDef> tables;
     private final Map<String, Set<String>> named = new HashMap<>();
     private final Map<String, Integer> counts = new TreeMap<>();
     private int differences = 0;
 
     private Configs(Admin admin) throws ReflectiveOperationException {
         this.admin = admin;
-        ConfigDef broker = new ConfigDef(KafkaConfig.configDef());
-        org.apache.kafka.server.config.DynamicConfig.Broker.configKeys().forEach((name, key) -> {
-            if (!broker.names().contains(name)) broker.define(key);
-        });
-        tables.put("broker", broker);
-        tables.put("topic", LogConfig.configDefCopy());
-        Field group = GroupConfig.class.getDeclaredField("CONFIG_DEF");
-        group.setAccessible(true);
-        tables.put("group", (ConfigDef) group.get(null));
-        tables.put("client-metrics", ClientMetricsConfigs.configDef());
+        this.tables = ConfigKeys.tables();
     }
 
     public static void main(String[] args) throws Exception {
@@ -135,33 +122,7 @@ public final class Configs {
         named.computeIfAbsent(scope, ignored -> new HashSet<>()).add(name);
         ConfigDef.ConfigKey key = tables.get(scope).configKeys().get(name);
         if (key == null) return "has it not";
-        String mode = "read-only";
-        if (scope.equals("broker")) {
-            mode = DynamicBrokerConfig.dynamicConfigUpdateModes().getOrDefault(name, mode);
-            if (!KafkaConfig.configDef().names().contains(name)) mode += "-only";
-        } else {
-            mode = "resource";
-        }
-        String defaultValue = !key.hasDefault() ? "(required)"
-            : key.defaultValue == null ? "(null)" : ConfigDef.convertToString(key.defaultValue, key.type);
-        return String.join("\n", key.type.name(), defaultValue, key.importance.name().toLowerCase(),
-            String.valueOf(key.internalConfig), mode, synonyms(scope, name));
-    }
-
-    private static String synonyms(String scope, String name) {
-        if (scope.equals("broker")) {
-            List<String> names = DynamicBrokerConfig.brokerConfigSynonyms(name, true);
-            return names.equals(List.of(name)) ? "" : String.join(",", names);
-        } else if (scope.equals("topic")) {
-            StringBuilder out = new StringBuilder();
-            var all = org.apache.kafka.server.config.ServerTopicConfigSynonyms.ALL_TOPIC_CONFIG_SYNONYMS;
-            for (var synonym : all.getOrDefault(name, List.of())) {
-                String factor = synonym.converter().apply("1");
-                out.append(out.isEmpty() ? "" : ",").append(synonym.name()).append(factor.equals("1") ? "" : "*" + factor);
-            }
-            return out.toString();
-        }
-        return scope.equals("group") ? GroupConfig.brokerSynonym(name).orElse("") : "";
+        return ConfigKeys.row(scope, key);
     }
 
     private String value(String scope, String name, String text) {

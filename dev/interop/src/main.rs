@@ -1,5 +1,5 @@
 //! `milena-interop`: compares Milena with Apache Kafka itself, and writes KAFKA.md from the code. `cargo xtask interop`,
-//! `cargo xtask replace` and `cargo xtask compat` start it.
+//! `cargo xtask replace`, `cargo xtask compat` and `cargo xtask kafka-diff` start it.
 #![forbid(unsafe_code)]
 
 mod compat;
@@ -14,7 +14,8 @@ fn main() -> ExitCode {
         Some((task, [name])) if task == "part" => parts::run_part(name),
         Some((task, rest)) if task == "replace" => parts::replace::command(rest),
         Some((task, rest)) if task == "compat" => compat::run(rest),
-        _ => Err("it takes interop, replace or compat, as cargo xtask does".into()),
+        Some((task, rest)) if task == "kafka-diff" => parts::kafka_diff::run(rest),
+        _ => Err("it takes interop, replace, compat or kafka-diff, as cargo xtask does".into()),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

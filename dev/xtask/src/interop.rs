@@ -13,6 +13,10 @@ pub fn compat(arguments: &[String]) -> Result<(), String> {
     start("compat", arguments)
 }
 
+pub fn kafka_diff(arguments: &[String]) -> Result<(), String> {
+    start("kafka-diff", arguments)
+}
+
 pub fn replace(arguments: &[String]) -> Result<(), String> {
     start("replace", arguments)
 }

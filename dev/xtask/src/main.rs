@@ -66,6 +66,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         interop::compat,
     ),
     (
+        "kafka-diff",
+        "[RELEASE]  prints how the messages, keys, error codes and feature levels of a Kafka release differ from Milena's",
+        interop::kafka_diff,
+    ),
+    (
         "book",
         "builds the manual in target/book/html with mdbook, and checks its links",
         book::run,

@@ -19,6 +19,7 @@ const TASKS: &[(&str, &[Program])] = &[
     ("fuzz", &[("cargo-fuzz", ""), ("c++", "g++")]),
     ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
     ("interop", &[JAVAC, MAVEN, PYTHON]),
+    ("kafka-diff", &[GIT, JAVAC, MAVEN]),
     (
         "lint",
         &[JAVAC, MAVEN, PYTHON, ("npm", "npm"), ("go", "golang")],

@@ -16,7 +16,7 @@ use milena_config::{
 
 use super::java;
 
-const SCOPES: [(Scope, &str); 4] = [
+pub const SCOPES: [(Scope, &str); 4] = [
     (Scope::Broker, "broker"),
     (Scope::Topic, "topic"),
     (Scope::Group, "group"),
@@ -178,7 +178,7 @@ fn table(comparer: &mut Comparer) -> Result<(), String> {
     Ok(())
 }
 
-fn row(key: &Key) -> String {
+pub fn row(key: &Key) -> String {
     let default = match key.default_text() {
         Some(text) => text,
         None if key.required => "(required)".into(),

@@ -14,7 +14,7 @@ use crate::parts::retriable;
 /// The Kafka release that Milena is compatible with.
 pub const KAFKA: &str = include_str!("../../../kafka-release").trim_ascii_end();
 /// The classes whose compiler warnings are errors. Add each new one.
-const LINTED: &[&str] = &["MetadataBarrier"];
+const LINTED: &[&str] = &["MetadataBarrier", "ReleaseFacts"];
 
 /// The project's root directory.
 pub fn root() -> PathBuf {

@@ -33,6 +33,7 @@ mod histories;
 mod image;
 pub mod java;
 mod jmx_rules;
+pub mod kafka_diff;
 mod kafka_python;
 mod kcat;
 mod kerberos;
@@ -102,6 +103,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "configs",
         "configuration keys, values, validation and descriptions against Kafka's classes and a running broker",
         configs::run,
+    ),
+    (
+        "kafka-diff",
+        "`cargo xtask kafka-diff` prints nothing for the reference release, and finds what 4.3.1 lacks",
+        kafka_diff::run_part,
     ),
     (
         "avro",

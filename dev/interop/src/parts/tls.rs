@@ -241,7 +241,7 @@ impl Nodes {
 }
 
 /// Runs a program with this input and returns its output.
-pub(super) fn run_program(mut program: Command, input: &str) -> Result<String, String> {
+pub fn run_program(mut program: Command, input: &str) -> Result<String, String> {
     program
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
