@@ -76,7 +76,7 @@ jobs:
       - name: Install the prerequisites
         run: |
           sudo apt-get update
-          sudo apt-get install --yes btrfs-progs debian-archive-keyring xfsprogs
+          sudo apt-get install --yes btrfs-progs debian-archive-keyring rapidjson-dev xfsprogs
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
       # Checkouts must not share a target directory, so this one is outside the workspace.
       - name: Build the previous release

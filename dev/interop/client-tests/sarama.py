@@ -95,16 +95,18 @@ def _compose(cluster: Cluster) -> Iterator[int]:
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
-            command = re.fullmatch(r"compose (start|stop) kafka-(\d)\n", self.rfile.readline().decode())
+            command = re.fullmatch(r"compose (start|stop|logs) .*kafka-(\d)\n", self.rfile.readline().decode())
             if not command:
                 return
             node = cluster.nodes[int(command[2])]
             node.require_alive()
             if command[1] == "stop":
                 node.stop(signal.SIGTERM, STOP_TIMEOUT_S)
-            elif not node.is_running:
+            elif command[1] == "start" and not node.is_running:
                 node.launch()
-            self.wfile.write(b"ok")
+            self.wfile.write(b"ok\n")
+            if command[1] == "logs":
+                self.wfile.write(node.log.read_bytes())
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()

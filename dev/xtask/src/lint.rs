@@ -22,7 +22,7 @@ const JAVASCRIPT_DIRS: [&str; 3] = ["packages", "dev/interop/embedded", "dev/int
 /// The harness of the histories. It is a program with tests of its own, so it needs type annotations.
 const HISTORIES: &str = "dev/interop/histories";
 /// The harnesses in `dev/interop` that mypy checks.
-const TYPED_HARNESSES: [&str; 2] = [HISTORIES, "dev/interop/damage"];
+const TYPED_HARNESSES: [&str; 3] = [HISTORIES, "dev/interop/client-tests", "dev/interop/damage"];
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
 /// Before Python 3.12, `python3 -m unittest` succeeds if it finds no test.
