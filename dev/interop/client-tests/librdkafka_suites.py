@@ -49,6 +49,8 @@ class Librdkafka(Suite):
     group_protocol: str = "classic"
     has_sasl: bool = False
     jobs: int = 8
+    # The first needs thousands of round trips within its time limit. The second briefly makes all topics compacted.
+    exclusive_tests = ("0174_share_consumer_concurrency", "0081_admin")
 
     @property
     def runner(self) -> Path:
@@ -128,10 +130,10 @@ class Librdkafka(Suite):
 
 
 def _status(test: str, output: str) -> Status:
-    if f"Running test {test} " not in output:
-        return Status.NOT_RUN
     if f"= Test {test} SKIPPED =" in output or re.search(rf"^\| {test} +\| +SKIPPED ", output, re.MULTILINE):
         return Status.SKIPPED
+    if f"Running test {test} " not in output:
+        return Status.NOT_RUN
     return Status.PASSED if f"= Test {test} PASSED =" in output else Status.FAILED
 
 

@@ -6,6 +6,7 @@ import shutil
 import sys
 import tempfile
 from collections import Counter
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
@@ -24,7 +25,7 @@ from launcher import (
 )
 from launcher.programs import SMALL_JVM
 from sarama import Sarama
-from suite import Suite
+from suite import Result, Suite, Variables
 
 SUITES = {suite.name: suite for suite in (*librdkafka_suites.SUITES, FranzGo(), Sarama(), KafkaGo())}
 # With this exit status, `cargo xtask interop` runs the part again.
@@ -58,13 +59,26 @@ def select(selector: str) -> tuple[Suite, list[str]]:
     return suite, [test for test in tests if re.search("|".join(patterns), test)]
 
 
+def results(suite: Suite, tests: list[str], variables: Variables, logs: Path, jobs: int) -> Iterator[Result]:
+    batches = suite.batches([test for test in tests if test not in suite.exclusive_tests])
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        for done in as_completed([pool.submit(suite.run, batch, variables, logs) for batch in batches]):
+            yield from done.result()
+    finally:
+        # After an interruption, no further test starts.
+        pool.shutdown(wait=False, cancel_futures=True)
+    for test in suite.exclusive_tests:
+        if test in tests:
+            yield from suite.run([test], variables, logs)
+
+
 def run_tests(suite: Suite, tests: list[str], cluster: Cluster, jobs: int) -> Counter[str]:
     """Prints the outcome of each test, and returns how often each occurred."""
     expected = verdicts.load(suite.name, cluster.server.is_milena)
     counts: Counter[str] = Counter()
-    with suite.serve(cluster) as variables, ThreadPoolExecutor(jobs) as pool:
-        runs = [pool.submit(suite.run, batch, variables, cluster.folder) for batch in suite.batches(tests)]
-        for result in (result for done in as_completed(runs) for result in done.result()):
+    with suite.serve(cluster) as variables:
+        for result in results(suite, tests, variables, cluster.folder, jobs):
             verdict = expected.get(result.test)
             if problem := verdicts.problem(result, verdict):
                 counts[UNEXPECTED] += 1

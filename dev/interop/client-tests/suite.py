@@ -16,7 +16,7 @@ from launcher.programs import PROJECT
 
 CACHE = PROJECT / os.environ.get("CARGO_TARGET_DIR", "target") / "client-tests"
 BUILD_TIMEOUT_S = 1800
-TEST_TIMEOUT_S = 1800
+TEST_TIMEOUT_S = 3600
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -50,6 +50,8 @@ class Suite(ABC):
     name: str
     # The number of test processes that run at the same time.
     jobs = 1
+    # These tests run alone, after the others and in this order.
+    exclusive_tests: tuple[str, ...] = ()
 
     @abstractmethod
     def fetch(self) -> None:

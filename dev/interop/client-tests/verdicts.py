@@ -24,7 +24,7 @@ class Verdict:
 
 def load(suite: str, is_milena: bool) -> dict[str, Verdict]:
     """The verdicts by test. A difference explains no failure on Apache Kafka."""
-    verdicts = {}
+    verdicts: dict[str, Verdict] = {}
     for entry in tomllib.loads(Path(__file__).with_suffix(".toml").read_text())["verdict"]:
         verdict = Verdict(**entry)
         if verdict.kind not in KINDS:
