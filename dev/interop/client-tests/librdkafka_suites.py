@@ -1,4 +1,4 @@
-"""librdkafka's tests that use a broker, on three nodes. They call Milena's tools."""
+"""librdkafka's tests that use a broker. They call Milena's tools."""
 
 import itertools
 import re
@@ -22,10 +22,11 @@ from suite import (
 )
 
 SASL_TESTS = ("0135_sasl_credentials", "0142_reauthentication")
+# It sends about 300,000 batches of one record, more than a debug build replicates within the time limits.
+ONE_NODE_TESTS = ("0174_share_consumer_concurrency",)
 LOGINS = f'{PLAIN_LOGIN} username="admin" password="admin" user_admin="admin" user_myuser="mypassword";'
 # The nodes log in as a super user, because the tests' ACLs would otherwise apply to replication.
 SETTINGS: dict[str, object] = {
-    **replication_settings(3),
     **AUTHORIZER,
     **FOLLOWER_FETCHING,
     "listener.security.protocol.map": "CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT",
@@ -37,7 +38,6 @@ SETTINGS: dict[str, object] = {
     "listener.name.controller.plain.sasl.jaas.config": LOGINS,
     "super.users": "User:admin",
     "num.partitions": 4,
-    "default.replication.factor": 3,
     "group.share.min.record.lock.duration.ms": 1000,
 }
 
@@ -48,9 +48,10 @@ class Librdkafka(Suite):
     scenario: str = "default"
     group_protocol: str = "classic"
     has_sasl: bool = False
+    nodes: int = 3
     jobs: int = 8
-    # The first needs thousands of round trips within its time limit. The second briefly makes all topics compacted.
-    exclusive_tests = ("0174_share_consumer_concurrency", "0081_admin")
+    # This test briefly makes all topics compacted.
+    exclusive_tests = ("0081_admin",)
 
     @property
     def runner(self) -> Path:
@@ -65,6 +66,8 @@ class Librdkafka(Suite):
     def _includes(self, test: str, flags: str) -> bool:
         if "TEST_F_LOCAL" in flags or "TEST_F_MANUAL" in flags or test.endswith("_mock"):
             return False
+        if (test in ONE_NODE_TESTS) != (self.nodes == 1):
+            return False
         if self.group_protocol == "consumer":
             joins_group = "subscribe" in librdkafka_build.source(test).read_text()
             if not joins_group or "share_consumer" in test:
@@ -77,14 +80,15 @@ class Librdkafka(Suite):
 
     @contextmanager
     def serve(self, cluster: Cluster) -> Iterator[Variables]:
-        cluster.settings |= SETTINGS
+        cluster.settings |= SETTINGS | replication_settings(self.nodes)
+        cluster.settings["default.replication.factor"] = self.nodes
         cluster.settings["auto.create.topics.enable"] = "true" if self.scenario == "default" else "false"
         if self.has_sasl:
             cluster.settings["connections.max.reauth.ms"] = 10_000
-        for node_id in (1, 2, 3):
+        for node_id in range(1, self.nodes + 1):
             cluster.add(node_id, listeners={"SASL": free_port()}, settings={"broker.rack": f"RACK{node_id}"})
         metrics_port = free_port()
-        cluster.nodes[2].settings["metrics.listener"] = f"127.0.0.1:{metrics_port}"
+        cluster.nodes[1].settings["metrics.listener"] = f"127.0.0.1:{metrics_port}"
         cluster.format_all()
         cluster.start()
 
@@ -100,7 +104,7 @@ class Librdkafka(Suite):
         }
         # Test 0016 reads a metric with Milena's JmxTool, which cannot read those of Apache Kafka.
         if cluster.server.is_milena:
-            variables |= {"BROKER_ADDRESS_2": cluster.nodes[2].address, "BROKER_JMX_PORT_2": str(metrics_port)}
+            variables |= {"BROKER_ADDRESS_2": cluster.nodes[1].address, "BROKER_JMX_PORT_2": str(metrics_port)}
         yield variables
 
     def _write_client_settings(self, cluster: Cluster) -> Path:
@@ -141,5 +145,6 @@ SUITES = (
     Librdkafka("librdkafka"),
     Librdkafka("librdkafka-noautocreate", scenario="noautocreate"),
     Librdkafka("librdkafka-sasl", has_sasl=True),
+    Librdkafka("librdkafka-one-node", nodes=1),
     Librdkafka("librdkafka-consumer", group_protocol="consumer"),
 )
