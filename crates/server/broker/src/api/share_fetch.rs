@@ -143,8 +143,7 @@ struct Fetch {
     parameters: ShareFetchParameters,
     /// The member's quota, if it has one.
     quota: Option<ClientQuota>,
-    /// Whether this request closes the session.
-    closes_session: bool,
+    session_epoch: i32,
 }
 
 impl Fetch {
@@ -186,7 +185,7 @@ impl Fetch {
             errors,
             parameters,
             quota,
-            closes_session: request.share_session_epoch == FINAL_EPOCH,
+            session_epoch: request.share_session_epoch,
         }
     }
 
@@ -200,9 +199,9 @@ impl Fetch {
             errors,
             parameters,
             quota,
-            closes_session,
+            session_epoch,
         } = self;
-        if closes_session {
+        if session_epoch == FINAL_EPOCH {
             broker.shares.remove_member(&member, now, out);
         }
         let shares = broker.shares.clone();
@@ -230,6 +229,10 @@ impl Fetch {
             ack_results,
             errors,
             quota,
+            always_listed: match session_epoch {
+                INITIAL_EPOCH => partitions.clone(),
+                _ => Vec::new(),
+            },
             lock_ms: shares.rules(&group).lock_ms(),
         };
         if skips_fetch || to.throttle_time_ms > 0 {
@@ -252,6 +255,8 @@ struct Responder {
     ack_results: PartitionErrors,
     errors: PartitionErrors,
     quota: Option<ClientQuota>,
+    /// As in Kafka, the response that opens a session also lists the partitions without records or errors.
+    always_listed: Vec<TopicIdPartition>,
     lock_ms: i32,
 }
 
@@ -317,6 +322,9 @@ impl Responder {
             response_index
                 .partition_entry(&mut response, *id)
                 .acknowledge_error_code = code.code();
+        }
+        for id in self.always_listed {
+            response_index.partition_entry(&mut response, id);
         }
         let reply = share_cached_bytes(to.respond(&response, slices), remote.iter());
         out.replies.push((to, reply));

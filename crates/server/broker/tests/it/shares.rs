@@ -644,3 +644,17 @@ fn without_a_persister_a_group_needs_no_stored_state() {
     let image = node.parts.broker.view.image();
     assert!(image.topics.named("__share_group_state").is_none());
 }
+
+#[test]
+fn only_the_first_response_of_a_session_lists_an_empty_partition() {
+    let mut node = start();
+    let topic = create_topic(&mut node, "t", &[]);
+    init_group(&mut node, topic, &[]);
+    let mut member = Member::connect(&mut node, "a", topic);
+    for expected in [1, 0] {
+        let request = member.request(&[], 5);
+        let response = node.request(member.connection, 1, &request);
+        assert_eq!(Member::partition_data(&response).error_code, 0);
+        assert_eq!(response.responses.len(), expected);
+    }
+}
