@@ -100,12 +100,18 @@ fn describe_dir(
         None => broker.damage.describe_dir(index, hosted, now),
         Some(_) => DescribeLogDirsResult::default(),
     };
+    // At an older version, the controller ignores the cordon and still assigns replicas to the broker.
+    let supports_cordons = broker
+        .view
+        .image()
+        .metadata_version()
+        .supports_cordoned_log_dirs();
     DescribeLogDirsResult {
         log_dir: path,
         topics: topics_in_dir(broker, hosted, index),
         total_bytes: total,
         usable_bytes: free,
-        is_cordoned: dir.is_cordoned(),
+        is_cordoned: supports_cordons && dir.is_cordoned(),
         stray_directories: match filter {
             None if is_responsive => count_stray_directories(broker, index),
             _ => 0,

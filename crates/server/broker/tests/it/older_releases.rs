@@ -20,9 +20,9 @@ use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{
     AddRaftVoterRequest, AlterPartitionRequest, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
-    BrokerHeartbeatRequest, DescribeQuorumRequest, EnvelopeRequest, EnvelopeResponse, FetchRequest,
-    Message, ProduceRequest, Request, ResponseHeader, UpdateFeaturesRequest, Writer,
-    alter_partition_request,
+    BrokerHeartbeatRequest, DescribeLogDirsRequest, DescribeQuorumRequest, EnvelopeRequest,
+    EnvelopeResponse, FetchRequest, Message, ProduceRequest, Request, ResponseHeader,
+    UpdateFeaturesRequest, Writer, alter_partition_request,
 };
 use milena_raft::RaftRequest;
 
@@ -64,7 +64,13 @@ fn received<R: Request>(request: &dyn PeerRequest, version: i16) -> R {
 
 /// A node with two log directories, beside another broker.
 fn start_at(version: MetadataVersion, disk: &SimDisk) -> TestNode {
-    let extra = format!("{LONG_SESSION_CONFIG}log.dirs=/one,/two\nmetadata.log.dir={DATA_DIR}\n");
+    start_with(version, disk, "")
+}
+
+fn start_with(version: MetadataVersion, disk: &SimDisk, properties: &str) -> TestNode {
+    let extra = format!(
+        "{LONG_SESSION_CONFIG}log.dirs=/one,/two\nmetadata.log.dir={DATA_DIR}\n{properties}\n"
+    );
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut request = FormatRequest::new(&node_config(Path::new(DATA_DIR), &extra), CLUSTER);
     request.release_version = Some(version.name().to_owned());
@@ -323,4 +329,22 @@ fn a_standby_controller_rejects_the_envelope_of_a_quorum_request() {
     };
     let (response, _) = timed_request(&mut node, 0, &envelope);
     assert_eq!(response.error_code, ErrorCode::NotController.code());
+}
+
+#[test]
+fn a_cordon_is_reported_only_once_the_controller_respects_it() {
+    let mut node = start_with(
+        MetadataVersion::MINIMUM,
+        &SimDisk::new(1),
+        "cordoned.log.dirs=/one",
+    );
+    let cordoned_count = |node: &mut TestNode| {
+        let dirs = timed_request(node, 5, &DescribeLogDirsRequest::default())
+            .0
+            .results;
+        dirs.iter().filter(|dir| dir.is_cordoned).count()
+    };
+    assert_eq!(cordoned_count(&mut node), 0);
+    upgrade(&mut node);
+    assert_eq!(cordoned_count(&mut node), 1);
 }
