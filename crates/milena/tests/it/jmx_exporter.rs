@@ -231,8 +231,9 @@ fn shape(bean: &str, attribute: &str, open_keys: &BTreeSet<String>) -> String {
 /// `milena jmx-rules` needs no node, so it has a list.
 #[test]
 fn the_commands_list_of_mbeans_is_current() {
-    /// What needs tiered storage, a follower, a failure, an election or another kind of quota.
-    const ABSENT: [&str; 8] = [
+    /// What needs tiered storage, a follower, a failure, an election, a dead letter or another kind of quota.
+    const ABSENT: [&str; 9] = [
+        "DeadLetterQueue",
         "Remote",
         "FetcherLag",
         "Failed",

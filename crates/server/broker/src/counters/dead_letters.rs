@@ -1,4 +1,4 @@
-//! Dead letters of share groups that could not be written.
+//! The writes of dead letters, by share group.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -9,10 +9,18 @@ use milena_protocol::Str;
 const GROUPS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(crate) struct DeadLetterCounts(Mutex<BTreeMap<Str, u64>>);
+pub(crate) struct DeadLetterCounts {
+    pub written_records: CountByGroup,
+    pub lost_records: CountByGroup,
+    pub writes: CountByGroup,
+    pub failed_writes: CountByGroup,
+}
 
-impl DeadLetterCounts {
-    pub fn record_lost(&self, group: &Str, records: u64) {
+#[derive(Debug, Default)]
+pub(crate) struct CountByGroup(Mutex<BTreeMap<Str, u64>>);
+
+impl CountByGroup {
+    pub fn add(&self, group: &Str, count: u64) {
         let mut by_group = self.0.lock().expect("no panic while held");
         let has_capacity = by_group.len() < GROUPS_MAX || by_group.contains_key(group);
         let name = if has_capacity {
@@ -20,7 +28,7 @@ impl DeadLetterCounts {
         } else {
             Str::EMPTY
         };
-        *by_group.entry(name).or_default() += records;
+        *by_group.entry(name).or_default() += count;
     }
 
     pub fn all(&self) -> BTreeMap<Str, u64> {

@@ -101,7 +101,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             }
         }
     }
-    let lost = counts.dead_letters.all();
+    let lost = counts.dead_letters.lost_records.all();
     if !lost.is_empty() && sink.family(&DEAD_LETTERS_LOST) {
         for (group, records) in lost {
             sink.series(&[("consumergroup", Label::Text(&group))], records as f64);

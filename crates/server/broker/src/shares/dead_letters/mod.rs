@@ -239,8 +239,21 @@ impl DeadLetterWrite {
     }
 
     fn resume_with(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
+        self.count_write(outcome);
         self.outcome = Some(outcome);
         out.actions.push(Action::Deferred(self));
+    }
+
+    fn count_write(&self, outcome: ErrorCode) {
+        let counts = &self.leader.waiting.partitions.view.counts.dead_letters;
+        let group = &self.leader.share_partition.group;
+        counts.writes.add(group, 1);
+        if outcome == ErrorCode::None {
+            let records = self.last_sent_offset + 1 - self.next_offset;
+            counts.written_records.add(group, records as u64);
+        } else {
+            counts.failed_writes.add(group, 1);
+        }
     }
 
     /// Retries with a single record, and then without the record's contents.
@@ -278,7 +291,8 @@ impl DeadLetterWrite {
         let records = (last + 1 - first).max(0) as u64;
         counts
             .dead_letters
-            .record_lost(&share_partition.group, records);
+            .lost_records
+            .add(&share_partition.group, records);
         error!(group = %share_partition.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
         self.leader.dead_letter_written(self.letter.clone(), out);
     }

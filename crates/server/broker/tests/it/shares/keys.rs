@@ -288,3 +288,36 @@ fn state_is_loaded_with_the_configured_buffer_size() {
         "{small_buffer_reads} reads, {large_buffer_reads}"
     );
 }
+
+#[test]
+fn written_dead_letters_and_failed_writes_are_counted() {
+    // A compacted topic rejects dead letters.
+    for (policy, expected) in [
+        ("delete", [Some(3.0), Some(1.0), None]),
+        ("compact", [None, Some(1.0), Some(1.0)]),
+    ] {
+        let mut node = start();
+        let enable = ("errors.deadletterqueue.group.enable", "true");
+        create_topic(&mut node, "dlq.t", &[enable, ("cleanup.policy", policy)]);
+        let mut member =
+            connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        produce(&mut node, "t", 3);
+        assert_eq!(member.fetch(&mut node, &[], 5), [(0, 2, 1)]);
+        assert_eq!(member.acknowledge(&mut node, 0, 2, REJECT), 0);
+        node.advance_ms(5000);
+
+        let series = crate::metrics::collect_metrics(&node).series;
+        let value = |name| {
+            let family = format!("kafka_server_sharegroupmetrics_deadletterqueue{name}");
+            series
+                .get(&format!(r#"{family} [("group", Text("g"))]"#))
+                .copied()
+        };
+        let names = [
+            "recordcount_count",
+            "totalproducerequests_total",
+            "failedproducerequests_total",
+        ];
+        assert_eq!(names.map(value), expected, "{policy}");
+    }
+}
