@@ -26,6 +26,7 @@ operators see during a failure.
 | An ACL for `Group:NAME` | matches no user | matches the users whose token lists the group, if `sasl.oauthbearer.groups.claim.name` is set. A new DENY is then rejected |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
+| The inter-broker listener uses OAUTHBEARER, and the broker has no way to get a token | starts, but cannot log in to any broker | refuses to start, and names the missing setting |
 
 #### Scripts
 
@@ -40,6 +41,7 @@ operators see during a failure.
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
+| The names of the broker loggers | are Java's classes and packages | are `root`, Milena's crates, and [a few of Kafka's](docs/configuration.md) |
 | `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
 | `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
 | `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
@@ -71,6 +73,7 @@ operators see during a failure.
 | Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
 | A producer's rejected or duplicate batch would begin a new segment | rolls the segment, at whose end a fetch stops | leaves the log unchanged |
 | A remote segment has a timestamp in the future | keeps it until that time has expired | deletes it `retention.ms` after its upload |
+| A broker without remote storage has a replica of a tiered topic | refuses to start | logs a warning, and neither uploads nor reads remote segments |
 
 ### Replication and the controller quorum
 
@@ -97,6 +100,7 @@ operators see during a failure.
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
 | DescribeTopicPartitions names an invalid topic | returns UNKNOWN_SERVER_ERROR for all topics | returns INVALID_TOPIC_EXCEPTION for that topic, and describes the others |
 | A Metadata request has topics with and without an id | ignores those without an id | returns a result for each |
+| Metadata version 0 describes a partition with an offline replica | omits the replica, and returns REPLICA_NOT_AVAILABLE | lists it without an error, as both do in later versions |
 
 ### Producers
 
@@ -109,6 +113,7 @@ operators see during a failure.
 | A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
+| The first producer ids of a new cluster | begin at 0, because a broker reserves ids for its first producer | depend on the broker, because each transaction coordinator reserves ids in advance |
 
 ### Transactions
 
@@ -139,6 +144,7 @@ operators see during a failure.
 | Compaction after DeleteRecords has removed an aborted transaction's records | can stop listing the transaction in fetch responses | can list it for longer, which hides no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
+| ListOffsets for the latest tiered offset after all remote segments were deleted | returns the last offset that was uploaded | returns -1 |
 
 ### Classic and consumer groups
 
@@ -204,6 +210,8 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
+| `kafka-configs` changes a key store or a trust store | applies it with the metadata update | applies it up to 1 s later |
+| ApiVersions between SaslHandshake and SaslAuthenticate | returns ILLEGAL_SASL_STATE, and closes the connection | only closes the connection |
 | A SCRAM client repeats its own nonce before the combined one, as librdkafka before 2.6.1 does | refuses the login | accepts exactly this form |
 | An IPv6 address as an ACL's host | must be written in full | may use any notation |
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
