@@ -35,6 +35,7 @@ pub mod java;
 mod jmx_rules;
 pub mod kafka_diff;
 mod kafka_python;
+mod kafka_tests;
 mod kcat;
 mod kerberos;
 mod kubelet;
@@ -355,6 +356,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         kafka_python::run,
     ),
     (
+        "kafka-tests",
+        "a sample of Apache Kafka's own JUnit integration tests, with Milena's processes as their nodes",
+        kafka_tests::run,
+    ),
+    (
         "examples",
         "the programs in examples/, and their data loss when the broker is killed",
         || examples::run(Form::Short),
@@ -397,6 +403,11 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
         "registry --long",
         "the schema registry with clients for Python, JavaScript and Go",
         registry::run_long,
+    ),
+    (
+        "kafka-tests --long",
+        "Apache Kafka's JUnit integration tests of the servers, tools, clients and Streams",
+        kafka_tests::run_long,
     ),
     (
         "power-cuts --long",
