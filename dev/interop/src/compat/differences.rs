@@ -59,7 +59,6 @@ operators see during a failure.
 | All in-sync replicas of a partition are lost | elects the last known leader | elects the replica with the most complete log; an unclean election picks the most complete live one |
 | An expired tombstone or transaction marker is missing from a replica | removes it, so the deleted record can return | keeps it until all replicas have it, unless `log.cleaner.wait.for.replicas=false` |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
-| A dashboard counts connections by `clientSoftwareName` and `clientSoftwareVersion` (KIP-511) | has this metric | lacks it |
 
 ### Disks and logs
 
