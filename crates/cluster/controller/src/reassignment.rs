@@ -81,6 +81,7 @@ impl Controller {
         let allow_change = request.allow_replication_factor_change;
         let mut records = RecordList::default();
         let mut responses = Vec::new();
+        let mut changed = BTreeSet::new();
         let check = self.policy_check();
         for topic in &request.topics {
             let mut partitions = Vec::new();
@@ -89,10 +90,16 @@ impl Controller {
                     .reassignment(&topic.name, target)
                     .map_err(ApiError::from)
                     .and_then(|()| self.alter_reassignment(&topic.name, target, allow_change));
-                let result = result.map(|change| {
+                let result = result.and_then(|change| {
                     if let Some((change, version)) = change {
+                        // Both records would be computed from the old state, and could leave a leader that is no replica.
+                        if !changed.insert((change.topic_id, change.partition_id)) {
+                            let text = "The request has already changed this partition.";
+                            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+                        }
                         records.push(change, version);
                     }
+                    Ok(())
                 });
                 let (error_code, error_message) = error_fields(&result);
                 partitions.push(ReassignablePartitionResponse {

@@ -74,21 +74,23 @@ impl Script {
     pub(super) fn reassign(&mut self, args: &Args) -> String {
         use alter_partition_reassignments_request::*;
         let (topic, partition_index) = topic_partition(args.positional[0]);
-        let partition = ReassignablePartition {
+        let target = |key| ReassignablePartition {
             partition_index,
-            replicas: args.keyed.get("to").map(|list| ids(list, ',')),
+            replicas: args.keyed.get(key).map(|list| ids(list, ',')),
         };
+        let mut partitions = vec![target("to")];
+        partitions.extend(args.keyed.contains_key("and").then(|| target("and")));
         let request = AlterPartitionReassignmentsRequest {
             allow_replication_factor_change: !args.has("same-factor"),
             topics: vec![ReassignableTopic {
                 name: Str::copy(topic),
-                partitions: vec![partition],
+                partitions,
             }],
             ..AlterPartitionReassignmentsRequest::default()
         };
         let decision = self.harness.send(request, 1);
         let response: AlterPartitionReassignmentsResponse = response_of(decision.clone());
-        let p = &response.responses[0].partitions[0];
+        let p = response.responses[0].partitions.last().unwrap();
         self.decision_text(&[error(p.error_code, p.error_message.as_ref())], &decision)
     }
 
