@@ -139,6 +139,7 @@ fn a_forged_origin_or_a_mistake_writes_nothing() {
         check(&node, &format!("--origin {origin} --execute"), 1, reason);
     }
     check(&node, EXECUTE, 1, "no dead letters from orders");
+    check(&node, "--origin typo", 1, "no dead letters from typo");
     assert!(
         !tool(&node, "kafka-topics", &["--list"])
             .1

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::clients::{CLOSED_NOT_SHOWN, ClientList, Filter, Identity, Usage};
-use milena_client::Client;
+use milena_client::{Client, Error};
 use milena_web::path;
 
 use crate::page::{Page, PageContext, PageResponse};
@@ -33,16 +33,23 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         client_id: given(ctx.field("client")),
         includes_internal: !ctx.field("internal").is_empty(),
     };
-    let list = ClientList::fetch(&mut ctx.client, &filter, BROKER_TIMEOUT).await?;
-    let clients = list.busiest_first();
-    let start: usize = ctx.field("from").parse().unwrap_or(0);
-
     let fields = html! {
         (field("Topic", "topic", ctx.field("topic"), "exact name"))
         (field("Principal", "principal", ctx.field("principal"), "User:alice"))
         (field("Client id", "client", ctx.field("client"), "exact id"))
         (checkbox("The cluster's own connections", "internal", filter.includes_internal))
     };
+    let form = search_form(PAGE.path, "Search", fields);
+    let list = match ClientList::fetch(&mut ctx.client, &filter, BROKER_TIMEOUT).await {
+        Err(Error::Config(reason)) => {
+            let body = html! { div.toolbar { (form) } p.caution { (reason) "." } };
+            return Ok(PageResponse::Rejected(404, "Clients".into(), body));
+        }
+        result => result?,
+    };
+    let clients = list.busiest_first();
+    let start: usize = ctx.field("from").parse().unwrap_or(0);
+
     let line = following_line(
         &ctx.commands.milena_command("clients"),
         "[ --topic {topic}][ --principal {principal}][ --client-id {client}][?internal --internal]",
@@ -51,7 +58,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(
         "Clients",
         html! {
-            div.toolbar { (search_form(PAGE.path, "Search", fields)) span.soft { (pluralize(clients.len(), "client")) } }
+            div.toolbar { (form) span.soft { (pluralize(clients.len(), "client")) } }
             (warnings(&list))
             (clients_table(clients.iter().skip(start).take(ROWS_PER_PAGE)))
             (pagination(&ctx.query, PAGE.path, start, clients.len()))

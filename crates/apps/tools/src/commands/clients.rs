@@ -16,6 +16,8 @@ use crate::shared::table::Table;
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;
+/// A longer text shifts only its own row.
+const COLUMN_WIDTH_MAX: usize = 60;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SPEC: Spec = Spec {
@@ -100,7 +102,7 @@ fn prepare(args: &[String]) -> Result<(Command, Client), Stop> {
 fn table(list: &ClientList) -> String {
     let clients = list.busiest_first().into_iter();
     let rows = Vec::from_iter(clients.map(|(identity, usage)| (identity.cells(), usage)));
-    if rows.is_empty() {
+    if rows.is_empty() && list.is_complete() {
         return "No matching connection was found.\n".into();
     }
     let mut table = Table::by_chars(&rows);
@@ -108,7 +110,11 @@ fn table(list: &ClientList) -> String {
         .iter()
         .enumerate()
     {
-        table.fitted(header, header.len(), |(cells, _)| &cells[index]);
+        let lengths = rows.iter().map(|(cells, _)| cells[index].chars().count());
+        let width = lengths
+            .filter(|it| *it <= COLUMN_WIDTH_MAX)
+            .fold(header.len(), usize::max);
+        table.fixed(header, width, |(cells, _)| &cells[index]);
     }
     let mut column = |header: &str, cell: fn(&Usage) -> String| {
         table.fitted(header, header.len(), |(_, usage)| cell(usage));

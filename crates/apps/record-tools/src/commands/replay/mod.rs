@@ -80,10 +80,7 @@ async fn execute(
 
     let pending = survey.origins.get(origin).map_or(0, |it| it.pending);
     if !survey.origins.contains_key(origin) && position.is_new() {
-        return Err(refusal(format!(
-            "{} has no dead letters from {origin}",
-            command.topic
-        )));
+        return Err(unknown_origin(command, origin));
     }
     Sender::new(command, source, target, position)?
         .run(client, pending)
@@ -103,6 +100,13 @@ async fn partition_count(client: &mut Client, topic: &Str) -> Result<i32, Error>
     let found = found.ok_or_else(|| refusal(format!("The topic {topic} does not exist")))?;
     Error::check_topic(topic, found.error_code)?;
     Ok(found.partitions.len() as i32)
+}
+
+fn unknown_origin(command: &Command, origin: &Str) -> Error {
+    refusal(format!(
+        "{} has no dead letters from {origin}",
+        command.topic
+    ))
 }
 
 fn refusal(reason: impl Into<String>) -> Error {

@@ -4,11 +4,11 @@ use milena_cli::output::out;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use super::dead_letters;
 use super::flags::Command;
 use super::reader::Source;
 use super::survey::Survey;
 use super::target::Target;
+use super::{dead_letters, unknown_origin};
 
 pub async fn print(
     client: &mut Client,
@@ -30,7 +30,10 @@ pub async fn print(
             .filter(|(_, counts)| counts.pending > 0),
     );
     if pending.is_empty() {
-        out("There are no dead letters to send.\n");
+        match only.filter(|_| survey.origins.is_empty()) {
+            Some(origin) => return Err(unknown_origin(command, origin)),
+            None => out("There are no dead letters to send.\n"),
+        }
         return Ok(());
     }
     for (origin, counts) in pending {

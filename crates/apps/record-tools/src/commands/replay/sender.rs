@@ -143,9 +143,11 @@ impl Sender {
             if self.producer.is_idle() {
                 return Ok(());
             }
-            self.producer
+            let stepped = self
+                .producer
                 .step(true, Instant::now() + STEP_TIMEOUT)
-                .await?;
+                .await;
+            stepped.map_err(|error| self.write_error(&error))?;
         }
     }
 
@@ -173,6 +175,9 @@ impl Sender {
             }
             Some(ErrorCode::InvalidRecord) if self.unacknowledged.len() > 1 => {
                 "Repeat the command with --rate 10, which stops exactly at that record"
+            }
+            Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed) => {
+                "A replay requires WRITE on the target"
             }
             _ => "Repeat the command when that is fixed",
         };
