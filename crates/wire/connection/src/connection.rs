@@ -235,6 +235,15 @@ impl Connection {
             && self.blocking_requests == 0
             && self.response_slots.len() < self.limits.requests_in_flight_max
             && self.output_bytes < self.limits.output_bytes_max
+            && (!self.would_list_stale_offsets() || self.has_reservation)
+    }
+
+    /// Whether the next request is a ListOffsets behind a waiting Fetch. Its response follows that of the Fetch, so it
+    /// must not have an older end offset. Java's consumer would compute a negative lag, which can stall Kafka Streams.
+    fn would_list_stale_offsets(&self) -> bool {
+        let is_waiting = |slot| matches!(slot, &ResponseSlot::Pipelined);
+        self.input.starts_with_request(ApiKey::ListOffsets)
+            && self.response_slots.iter().any(is_waiting)
     }
 
     /// Reports whether the next request holds memory that other connections share. Such a request is read and executed

@@ -209,6 +209,11 @@ impl InputBuffer {
         (declared <= self.frame_bytes_max).then_some(declared)
     }
 
+    /// Whether the next frame begins like a request of this API.
+    pub(crate) fn starts_with_request(&self, api: ApiKey) -> bool {
+        self.buffer.get(4..6) == Some(&api.code().to_be_bytes())
+    }
+
     /// The number of buffered bytes that have not been returned as a frame.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()

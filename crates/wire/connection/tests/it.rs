@@ -10,8 +10,8 @@ use milena_connection::{
 };
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{
-    ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, Records, Request,
+    ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse,
+    ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, Records, Request,
 };
 
 /// A request begins with four bytes of length, two of the API key, and two of the version.
@@ -93,6 +93,27 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         "nothing is sent for the last"
     );
     assert_eq!(connection.requests_in_flight(), 0);
+}
+
+#[test]
+fn offsets_are_listed_only_after_an_earlier_fetch_is_complete() {
+    let mut connection = Connection::new(Limits::default());
+    send(&mut connection, &FetchRequest::default(), 12, 1);
+    send(&mut connection, &ListOffsetsRequest::default(), 7, 2);
+    let fetch = next_request(&mut connection).unwrap();
+    connection.set_reply(fetch.sequence, Reply::Parked);
+    assert!(next_request(&mut connection).is_none());
+    assert!(matches!(connection.next_step(), NextConnectionStep::Wait));
+
+    connection.complete(fetch.sequence, None);
+    assert!(matches!(
+        connection.next_step(),
+        NextConnectionStep::Execute
+    ));
+    assert_eq!(
+        next_request(&mut connection).unwrap().api,
+        ApiKey::ListOffsets
+    );
 }
 
 #[test]
