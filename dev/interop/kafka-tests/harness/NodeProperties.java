@@ -27,10 +27,9 @@ final class NodeProperties {
     private static final String PRINCIPAL_BUILDER = "principal.builder.class";
     private static final String PROTOCOLS = "listener.security.protocol.map";
     private static final String VOTERS = "controller.quorum.voters";
-    /** These jobs check every key of a broker, so the harness must not add {@code metrics.listener}. */
-    private static final Set<String> WITHOUT_METRICS = Set.of(
-        "core/PlaintextAdminIntegrationTest#testDescribeAndAlterConfigs",
-        "clients/StaticBrokerConfigTest#testInternalConfigsDoNotReturnForDescribeConfigs");
+    /** This job checks every key of a broker, so the harness must not add {@code metrics.listener}. */
+    private static final String JOB_WITHOUT_METRICS =
+        "core/PlaintextAdminIntegrationTest#testDescribeAndAlterConfigs";
 
     private final Node node;
     private final Properties properties = new Properties();
@@ -49,7 +48,7 @@ final class NodeProperties {
         if (!node.isBroker()) {
             properties.putIfAbsent("log.dirs", node.config.metadataLogDir());
         }
-        if (!WITHOUT_METRICS.contains(node.lane.job)) {
+        if (!JOB_WITHOUT_METRICS.equals(node.lane.job)) {
             properties.put("metrics.listener", "127.0.0.1:" + node.port(Node.METRICS_PORT));
         }
         replaceRemoteStorage();

@@ -88,7 +88,7 @@ public final class Server extends StandIn {
     }
 
     public StandIn loader() {
-        return new Quorum(node);
+        return node.isStopped() ? null : new Quorum(node);
     }
 
     public StandIn socketServer() {

@@ -20,8 +20,8 @@ pub fn run() -> Result<(), String> {
 }
 
 pub fn run_long() -> Result<(), String> {
-    let servers = run_release(java::KAFKA, &["repeats=2"]);
-    let clients = run_release(CLIENTS_RELEASE, &["repeats=2"]);
+    let servers = run_release(java::KAFKA, &["repeats=2", "passes=1590"]);
+    let clients = run_release(CLIENTS_RELEASE, &["repeats=2", "passes=1150"]);
     servers.and(clients)
 }
 
