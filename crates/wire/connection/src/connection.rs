@@ -7,6 +7,7 @@
 //!
 //! Most requests block the later ones until they complete, as all do in Apache Kafka. Produce, Fetch and some requests
 //! between brokers are *pipelined* instead: later requests are executed meanwhile, so that their waits overlap.
+//! Only ListOffsets still waits for an earlier Fetch.
 //! [`Connection::accepts_requests`] bounds what a connection can accumulate in this way.
 
 use std::collections::VecDeque;
