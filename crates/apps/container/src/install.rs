@@ -143,7 +143,7 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
         (format!("{name}.sh"), text)
     });
     let scripts = SCRIPTS.iter().map(|(name, text)| {
-        let text = text.replace(SOURCE_TREE_BINARY, &program.display().to_string());
+        let text = text.replace(SOURCE_TREE_BINARY, &quoted_program);
         ((*name).to_owned(), text)
     });
     let scripts: Vec<(String, String)> = scripts.chain(tools).collect();

@@ -121,7 +121,11 @@ impl SystemProperties {
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> SystemProperties {
         let mut applied = Vec::new();
         for name in JAVA_OPTION_VARIABLES {
-            let options = variable(name).unwrap_or_default();
+            let mut options = variable(name).unwrap_or_default();
+            // The JVM reads these two itself, and removes quotes. A shell expands the others, and keeps them.
+            if matches!(name, "JAVA_TOOL_OPTIONS" | "JDK_JAVA_OPTIONS") {
+                options.retain(|character| !matches!(character, '"' | '\''));
+            }
             let options = options
                 .split_whitespace()
                 .filter(|option| SystemProperties::reads(name, option));
@@ -373,6 +377,15 @@ mod tests {
                 "jdk.tls.client.protocols"
             ]
         );
+    }
+
+    #[test]
+    fn quotes_are_removed_as_by_the_jvm() {
+        let option = r#"-Djava.security.auth.login.config="/jaas""#;
+        let system = SystemProperties::from_environment(|name| {
+            (name == "JAVA_TOOL_OPTIONS").then(|| option.into())
+        });
+        assert_eq!(system.login_config, Some("/jaas".into()));
     }
 
     #[test]
