@@ -99,8 +99,11 @@ impl Listing<'_> {
             && (request.include_internal_connections || !self.is_internal(connection, topics))
     }
 
-    /// Any client can choose a node's client id, so one that accesses users' topics is never hidden.
+    /// Any client can choose a node's client id, so one that accesses users' topics is not hidden for that alone.
     fn is_internal(&self, connection: &ConnectionStats, topics: &AccessedTopics) -> bool {
+        if names_milena_broker(connection) && self.is_from_node(connection) {
+            return true;
+        }
         let mut accessed = topics
             .accesses
             .iter()
@@ -193,6 +196,15 @@ impl Listing<'_> {
             .or_insert_with(look_up)
             .clone()
     }
+}
+
+/// Whether it has Milena's software name and a client id `broker-ID-…`. Such connections do access users' topics, to
+/// sample the lag of groups and to write dead letters.
+fn names_milena_broker(connection: &ConnectionStats) -> bool {
+    let session = &connection.session;
+    let rest = session.activity.client_id().strip_prefix("broker-");
+    let parts = rest.and_then(|rest| rest.split_once('-'));
+    session.software().0 == "milena" && parts.is_some_and(|(id, _)| id.parse::<u32>().is_ok())
 }
 
 /// Empty before a login. It is truncated, because a token can name a principal that no string on the wire can hold.
