@@ -2,6 +2,7 @@
 
 import itertools
 import re
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -22,8 +23,12 @@ from suite import (
 )
 
 SASL_TESTS = ("0135_sasl_credentials", "0142_reauthentication")
-# It sends about 300,000 batches of one record, more than a debug build replicates within the time limits.
-ONE_NODE_TESTS = ("0174_share_consumer_concurrency",)
+ONE_NODE_TESTS = (
+    # It looks for its connection on the bootstrap broker, but the client replaces that with one to any broker.
+    "0016_client_swname",
+    # It sends about 300,000 batches of one record, more than a debug build replicates within the time limits.
+    "0174_share_consumer_concurrency",
+)
 LOGINS = f'{PLAIN_LOGIN} username="admin" password="admin" user_admin="admin" user_myuser="mypassword";'
 # The nodes log in as a super user, because the tests' ACLs would otherwise apply to replication.
 SETTINGS: dict[str, object] = {
@@ -96,7 +101,7 @@ class Librdkafka(Suite):
             "BROKERS": cluster.bootstrap,
             "CI": "true",
             "KAFKA_PATH": str(PROJECT),
-            "MILENA_BIN": milena_binary(),
+            "MILENA_BIN": str(_write_tool_wrapper(cluster.folder)),
             "RDKAFKA_TEST_CONF": str(self._write_client_settings(cluster)),
             "TEST_CONSUMER_GROUP_PROTOCOL": self.group_protocol,
             "TEST_KAFKA_VERSION": KAFKA_RELEASE,
@@ -131,6 +136,14 @@ class Librdkafka(Suite):
         run_test([self.runner, "-L"], librdkafka_build.TESTS, {**variables, "TESTS": number}, log)
         output = re.sub(r"\x1b\[[0-9;]*m", "", log.read_text(errors="replace"))
         return [Result(test, _status(test, output), log) for test in batch]
+
+
+def _write_tool_wrapper(folder: Path) -> Path:
+    """Delays JmxTool as the start of a JVM does. Test 0016 runs it while the client is replacing its connection."""
+    path = folder / "milena-tools"
+    path.write_text(f'#!/bin/sh\ncase "$*" in *JmxTool*) sleep 2;; esac\nexec {shlex.quote(milena_binary())} "$@"\n')
+    path.chmod(0o755)
+    return path
 
 
 def _status(test: str, output: str) -> Status:

@@ -8,7 +8,7 @@ use super::{examples, java, prerequisites, retriable};
 /// The arguments of `run.py` in the long form.
 const SELECTION_VARIABLE: &str = "MILENA_CLIENT_TESTS";
 /// These tests are short and written in C. Those in C++ and Go take minutes to compile.
-const SHORT: &str = "librdkafka:0003,0008,0012,0013,0016,0017,0031,0073,0092,0099,0129,0175";
+const SHORT: &str = "librdkafka:0003,0008,0012,0013,0017,0031,0073,0092,0099,0129,0175";
 
 pub fn run() -> Result<(), String> {
     run_selection(SHORT)
