@@ -9,7 +9,7 @@ use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::offsets::delete_records;
 use milena_client::{Client, Error, Target};
 use milena_config::MirrorMark;
-use milena_config::topic_policy::TopicPolicy;
+use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
@@ -63,7 +63,7 @@ async fn check_may_empty(
         Err(PageError::new(409, message))
     };
     // Without any rules, exactly the topics of the brokers and of the schema registry are exempt.
-    if topic.is_internal || TopicPolicy::default().is_exempt(name) {
+    if topic.is_internal || is_internal_topic(name) {
         return refuse("it is internal: the cluster keeps its own state in it.");
     }
     if !ctx.is_deletion_enabled {

@@ -12,7 +12,7 @@ use milena_base::BrokerId;
 use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use milena_cli::output::{Stop, err, help_to_stdout, out};
+use milena_cli::output::{Stop, err, help_to_stdout, out, report_failure};
 use milena_cli::{connect, progress};
 use milena_client::Client;
 
@@ -132,11 +132,7 @@ fn main(spec: &Spec, args: &[String]) -> i32 {
         if command.is_json {
             out(json::failure(&failure));
         }
-        err(format_args!(
-            "Error: {}.\n",
-            failure.to_string().trim_end_matches('.')
-        ));
-        FAILED
+        report_failure(failure)
     })
 }
 

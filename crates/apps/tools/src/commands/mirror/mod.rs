@@ -5,7 +5,7 @@ mod metrics;
 mod running;
 mod tables;
 
-use milena_cli::output::{err, out};
+use milena_cli::output::{err, out, report_failure};
 use milena_cli::progress::Progress;
 use milena_mirror::{Config, Error, ForcedPromotion, Promoted, Report};
 
@@ -30,11 +30,7 @@ pub fn main(args: &[String]) -> i32 {
                     serde_json::json!({"error": error.to_string()})
                 ));
             }
-            err(format_args!(
-                "Error: {}.\n",
-                error.to_string().trim_end_matches('.')
-            ));
-            FAILED
+            report_failure(error)
         }
     }
 }

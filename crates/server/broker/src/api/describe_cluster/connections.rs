@@ -101,14 +101,15 @@ impl Listing<'_> {
 
     /// Any client can choose a node's client id, so one that accesses users' topics is not hidden for that alone.
     fn is_internal(&self, connection: &ConnectionStats, topics: &AccessedTopics) -> bool {
-        if names_milena_broker(connection) && self.is_from_node(connection) {
+        let is_from_node = self.is_from_node(connection);
+        if is_from_node && names_milena_broker(connection) {
             return true;
         }
         let mut accessed = topics
             .accesses
             .iter()
             .filter_map(|(id, _)| self.image.topics.get(*id));
-        (self.is_from_node(connection) || self.is_from_caller(connection))
+        (is_from_node || self.is_from_caller(connection))
             && !topics.is_incomplete
             && accessed.all(|topic| is_internal_topic(&topic.name))
     }
