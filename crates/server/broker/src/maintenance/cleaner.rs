@@ -336,15 +336,14 @@ impl Cleaner {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let jobs = jobs_max as u64;
-        let mut secret = [0; 16];
-        self.prng.fill(&mut secret);
+        let cleaner_key = &self.broker.view.settings.cleaner_key;
         CleanerOptions {
             dedupe_buffer_bytes: self.broker.view.memory_budget().dedupe_bytes(config) / jobs,
             dedupe_buffer_load_factor: config.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
             io_buffer_bytes: config.get(keys::LOG_CLEANER_IO_BUFFER_SIZE).max(0) as usize
                 / jobs_max
                 / 2,
-            secret,
+            secret: cleaner_key.secret(self.prng.next_u64()),
         }
     }
 

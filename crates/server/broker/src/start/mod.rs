@@ -48,6 +48,7 @@ use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::quorum::{Quorum, QuorumParts};
 use crate::view::View;
+use crate::view::cleaner_key::CleanerKey;
 use crate::view::loggers::Loggers;
 use crate::view::memory::MemoryBudget;
 use crate::view::peer_logins::{PeerLogins, derive_key};
@@ -99,7 +100,7 @@ pub struct HostInfo {
     pub memory_budget: MemoryBudget,
     /// Set if clients can read and change the log levels of this process.
     pub loggers: Option<Loggers>,
-    /// Secret random bytes from the operating system, which make authentication unpredictable.
+    /// Secret random bytes from the operating system, for authentication and the hashes of compaction.
     pub random_seed: [u8; 32],
     /// The system's Kerberos library, for GSSAPI.
     pub kerberos: Arc<dyn Kerberos>,
@@ -302,6 +303,7 @@ fn settings(
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
         forwarding_key: Arc::new(ForwardingKey::new(forwarding_key)),
+        cleaner_key: CleanerKey::new(&host.random_seed),
         remote_storage: host.remote_storage.clone(),
         request_timeout: config.millis(keys::REQUEST_TIMEOUT_MS),
         broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),

@@ -5,6 +5,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod auto_create;
+pub(crate) mod cleaner_key;
 pub(crate) mod configs;
 mod controller;
 mod creations;

@@ -10,6 +10,7 @@ use milena_protocol::ApiKey;
 use milena_quota::Windows;
 use milena_tiered::RemoteStorage;
 
+use super::cleaner_key::CleanerKey;
 use super::loggers::Loggers;
 use super::memory::MemoryBudget;
 use super::peer_logins::PeerLogins;
@@ -57,6 +58,7 @@ pub struct Settings {
     pub peer_logins: Arc<PeerLogins>,
     /// Signs the browser addresses that this node's console forwards.
     pub forwarding_key: Arc<ForwardingKey>,
+    pub cleaner_key: CleanerKey,
     /// The object store, if tiered storage is enabled.
     pub remote_storage: Option<Arc<RemoteStorage>>,
     /// `broker.session.timeout.ms`.

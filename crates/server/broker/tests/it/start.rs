@@ -1,4 +1,4 @@
-//! Tests startups that never complete.
+//! Tests the first steps of a startup, and startups that never complete.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -138,4 +138,30 @@ fn controllers_cannot_be_described_before_they_register() {
             "{release}"
         );
     }
+}
+
+#[test]
+fn the_cleaners_key_does_not_depend_on_the_seed_of_public_ids() {
+    let secret = |random_seed, prng_seed| {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let config = node_config(Path::new("/data"), "");
+        let request = FormatRequest::new(&config, CLUSTER);
+        format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
+        let host = HostInfo {
+            random_seed,
+            ..host_info()
+        };
+        let parts = start(
+            config,
+            &host,
+            disk,
+            prng_seed,
+            at(0),
+            &mut Outbox::default(),
+        )
+        .unwrap();
+        parts.broker.view.settings.cleaner_key.secret(0)
+    };
+    assert_eq!(secret([1; 32], 1), secret([1; 32], 2));
+    assert_ne!(secret([1; 32], 1), secret([2; 32], 1));
 }

@@ -62,7 +62,7 @@ pub struct CleanerOptions {
     pub dedupe_buffer_load_factor: f64,
     /// Number of bytes to read or write at a time. A larger batch is read as a whole.
     pub io_buffer_bytes: usize,
-    /// Random bytes, so that no client can choose two keys with the same hash.
+    /// The key of the hash function. A client that can predict it can choose two record keys with the same hash.
     pub secret: [u8; 16],
 }
 
