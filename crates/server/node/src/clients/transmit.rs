@@ -29,7 +29,7 @@ use crate::os::platform;
 use crate::tls::{ENCRYPT_BYTES_MAX, TlsSession};
 
 /// One write gathers frames and small file slices up to this total size.
-const WRITEV_BYTES_MAX: usize = 64 * 1024;
+pub const WRITEV_BYTES_MAX: usize = 64 * 1024;
 /// No further frame is added to a queue with this many parts.
 const QUEUED_PARTS_MAX: usize = 16;
 /// One `sendfile` call moves at most this much, so that one connection does not hold a worker for long.

@@ -11,7 +11,9 @@ use milena_connection::{Frame, NextConnectionStep};
 
 use super::{ALL_REQUESTS, ConnectionTask};
 use crate::clients::inbox::Inbox;
-use crate::clients::transmit::{SMALL_FRAME_BYTES_MAX, WriteOutcome, load_small_frame};
+use crate::clients::transmit::{
+    SMALL_FRAME_BYTES_MAX, WRITEV_BYTES_MAX, WriteOutcome, load_small_frame,
+};
 use crate::connections::Traffic;
 use crate::context::cold_reads::{read_into_cache, wait_for_read_slot};
 use crate::threads::network_threads;
@@ -119,7 +121,8 @@ impl ConnectionTask {
     fn write_responses(&mut self, traffic: &Traffic) -> io::Result<SendBlocker> {
         while !self.send_queue.is_empty() || self.fill_send_queue(traffic) {
             let unsent_bytes = self.send_queue.unsent_bytes();
-            if unsent_bytes > SMALL_FRAME_BYTES_MAX {
+            // A single write often ends before another thread has woken up, which then finds no connection to serve.
+            if unsent_bytes > WRITEV_BYTES_MAX {
                 network_threads::share_work();
             }
             let limits = &self.peer.node.broker.partitions.read_limits;
