@@ -17,14 +17,11 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.streams.KafkaStreams;
 
-/** Four producers, and two consumer groups with one member each. If the topics differ, Kafka Streams connects them. */
+/** The producers and consumer groups of a load. If the topics differ, Kafka Streams connects them. */
 final class Clients {
-    private static final int PRODUCERS = 4;
-    private static final int GROUPS = 2;
-    private static final int KEYS = 10_000;
-    private static final int VALUE_BYTES = 200;
     static final int TIMEOUT_S = 120;
 
+    private final Load load;
     private final String input;
     private final List<KafkaProducer<String, byte[]>> producers = new ArrayList<>();
     private final List<Thread> consumers = new ArrayList<>();
@@ -35,15 +32,16 @@ final class Clients {
     private volatile boolean isClosed;
 
     /** Returns when each group has a position in every partition. */
-    Clients(Properties common, String input, String output) throws InterruptedException {
+    Clients(Load load, Properties common, String input, String output) throws InterruptedException {
+        this.load = load;
         this.input = input;
         streams = input.equals(output) ? null : Counting.start(common, input, output);
-        for (int index = 0; index < PRODUCERS; index++) {
+        for (int index = 0; index < load.producers; index++) {
             producers.add(new KafkaProducer<>(common, new StringSerializer(), new ByteArraySerializer()));
             producers.get(index).partitionsFor(input);
         }
-        var positioned = new CountDownLatch(GROUPS);
-        for (int index = 0; index < GROUPS; index++) {
+        var positioned = new CountDownLatch(load.groups);
+        for (int index = 0; index < load.groups; index++) {
             int group = index;
             var properties = new Properties();
             properties.putAll(common);
@@ -76,19 +74,21 @@ final class Clients {
     }
 
     /** The producers take turns at even intervals. Each value begins with the record's sequence number. */
-    String run(int rate, int seconds) throws InterruptedException {
-        var current = new Round(sent, rate, seconds, GROUPS);
+    String run(int rate, int records) throws InterruptedException {
+        // A producer copies the value before `send` returns.
+        var value = new byte[load.valueBytes];
+        random.nextBytes(value);
+        var current = new Round(sent, rate, records, load.groups);
         round = current;
         for (int index = 0; index < current.records; index++) {
             long sequence = sent++;
-            var value = new byte[VALUE_BYTES];
-            random.nextBytes(value);
             ByteBuffer.wrap(value).putLong(sequence);
-            var record = new ProducerRecord<>(input, "customer-" + random.nextInt(KEYS), value);
+            String key = load.keys == 0 ? null : "customer-" + random.nextInt(load.keys);
+            var record = new ProducerRecord<>(input, key, value);
             while (System.nanoTime() - current.dueNanos(sequence) < 0) {
                 LockSupport.parkNanos(current.dueNanos(sequence) - System.nanoTime());
             }
-            producers.get(index % PRODUCERS).send(record, (metadata, error) -> {
+            producers.get(index % load.producers).send(record, (metadata, error) -> {
                 if (error != null) {
                     Applications.fail(error);
                 }
@@ -99,8 +99,9 @@ final class Clients {
         double[] endToEnd = Round.awaitMillis(current.consumed);
         return String.format(
             Locale.ROOT,
-            "{\"records\": %d, \"ack_p50\": %f, \"ack_p99\": %f, \"e2e_p50\": %f, \"e2e_p99\": %f}",
+            "{\"records\": %d, \"secs\": %f, \"ack_p50\": %f, \"ack_p99\": %f, \"e2e_p50\": %f, \"e2e_p99\": %f}",
             current.records,
+            current.seconds(),
             percentile(producer, 50),
             percentile(producer, 99),
             percentile(endToEnd, 50),

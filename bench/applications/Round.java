@@ -14,10 +14,10 @@ final class Round {
     private final int rate;
     private final long begunNanos;
 
-    Round(long firstSequence, int rate, int seconds, int groups) {
+    Round(long firstSequence, int rate, int records, int groups) {
         this.firstSequence = firstSequence;
         this.rate = rate;
-        records = rate * seconds;
+        this.records = records;
         acknowledged = new Arrivals("acknowledged");
         consumed = Stream.generate(() -> new Arrivals("consumed")).limit(groups).toList();
         begunNanos = System.nanoTime();
@@ -25,6 +25,11 @@ final class Round {
 
     long dueNanos(long sequence) {
         return begunNanos + (sequence - firstSequence) * 1_000_000_000L / rate;
+    }
+
+    /** The time from the round's start until the last group had its last record. */
+    double seconds() {
+        return consumed.stream().mapToLong(arrivals -> arrivals.lastNanos - begunNanos).max().orElseThrow() / 1e9;
     }
 
     /** Returns the sorted latencies, and fails if a record is lost. */
@@ -42,6 +47,7 @@ final class Round {
         private final String event;
         private final double[] millis = new double[records];
         private final CountDownLatch missing = new CountDownLatch(records);
+        private long lastNanos;
 
         private Arrivals(String event) {
             this.event = event;
@@ -52,7 +58,8 @@ final class Round {
             if (index < 0 || index >= records || millis[(int) index] != 0) {
                 Applications.fail(new IllegalStateException("record " + sequence + " was " + event + " twice"));
             }
-            millis[(int) index] = Math.max(1, System.nanoTime() - dueNanos(sequence)) / 1e6;
+            lastNanos = System.nanoTime();
+            millis[(int) index] = Math.max(1, lastNanos - dueNanos(sequence)) / 1e6;
             missing.countDown();
         }
     }

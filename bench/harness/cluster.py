@@ -332,6 +332,10 @@ class Cluster(ProcessGroup):
         address = self.address(node) if node else self.bootstrap()
         return tools.run([PROJECT / "bin" / f"{name}.sh", "--bootstrap-server", address, *arguments], 120)
 
+    def metric(self, node: int, name: str) -> dict[str, float]:
+        """The values of one of Milena's metrics by their labels. The setup must have `metrics.listener`."""
+        return self._cluster.nodes[node].metric(name)
+
     def active_controller(self) -> int:
         status = self.tool("kafka-metadata-quorum", "describe", "--status")
         return int(re.findall(r"LeaderId:\s+(\d+)", status)[0])

@@ -22,8 +22,12 @@ class Entry:
 
 
 CPU_PER_RECORD, CPU_PER_GB = "cpu_per_million", "cpu_per_gb"
+VOLUME = ("MBps", CPU_PER_GB)
 # The rows are measured in this order. Those with the same setup are adjacent, so that they share warm brokers.
 ENTRIES = (
+    Entry("replicated-java", "Three nodes, Java's default producer at full speed", VOLUME, VOLUME),
+    Entry("replicated-java-256k", "Three nodes, Java's producer with 256 KiB batches", VOLUME),
+    Entry("replicated-java-fixed", "Three nodes, Java's default producer at 5 MB/s", (CPU_PER_GB, "e2e_p99")),
     Entry(
         "small-100",
         "Three nodes, Java clients, 100 records per second",
@@ -43,6 +47,8 @@ ENTRIES = (
         ("core_percent",),
     ),
     Entry("cold-start", "A new node", ("ready_s", "rss_mb"), ("ready_s", "rss_mb")),
+    Entry("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", VOLUME),
+    Entry("replicated-java-256k-2ms", "2 ms between brokers, Java's producer with 256 KiB batches", VOLUME),
     Entry("remote-transactions-2ms", "2 ms between brokers, 1 producer", ("rate",)),
     Entry("remote-transactions-50ms", "50 ms between brokers, 24 producers", ("rate",)),
     Entry("remote-acks-2ms", "2 ms between brokers, 1 queue consumer", ("rate",)),

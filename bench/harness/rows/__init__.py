@@ -23,7 +23,7 @@ class Suite:
 
 # Rows with the same setup are adjacent, so that they share running brokers.
 SUITES = {
-    PUBLISHED_SUITE: Suite(minutes=None, rows=tuple(published.BY_ROW), warm_up_s=600),
+    PUBLISHED_SUITE: Suite(minutes=None, rows=tuple(published.BY_ROW), warm_up_s=1200),
     "small": Suite(
         minutes=22,
         rows=("small-1000", "small-200", "small-counts", "small-streams", "small-secure"),
@@ -78,6 +78,7 @@ SUITES = {
 }
 # The order of the tables. Other sections follow.
 SECTIONS = (
+    "Replicated volume",
     "Many small requests",
     "Small JSON records",
     "Records of 1 KiB",
