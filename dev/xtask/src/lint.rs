@@ -42,7 +42,7 @@ pub fn run(_: &[String]) -> Result<(), String> {
     lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
     lint_javascript()?;
     // The harness compiles them with all warnings as errors.
-    let compile = "from harness import applications; applications.command()";
+    let compile = "from harness import applications; applications.java_arguments()";
     let mut python = Command::new("python3");
     run_checked(python.args(["-c", compile]).env("PYTHONPATH", "bench"))?;
     let compile = "import clients; clients.java_classpath()";
@@ -92,7 +92,8 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
             "--ignore-missing-imports",
             "--follow-imports=silent",
         ]);
-        mypy.env("MYPYPATH", "dev");
+        // mypy does not search the directory of a script without the suffix `.py`, and would ignore its imports.
+        mypy.env("MYPYPATH", "dev:bench");
         run_checked(
             mypy.arg("--cache-dir")
                 .arg(target_dir().join("mypy"))
