@@ -34,6 +34,10 @@ SHORT_TIMEOUTS: Config = {
     "request.timeout.ms": 5000,
     "topic.metadata.refresh.interval.ms": 5000,
 }
+# Each request has one record.
+SMALL_IDEMPOTENT: Config = {"enable.idempotence": True, "batch.size": 16384}
+# It fills a default batch of Java's producer. The request is just below the size from which Milena overlaps none.
+JAVA_BATCH = b"v" * 16_000
 CONTROL_BATCH = 1 << 5
 
 
@@ -46,10 +50,21 @@ class Scene:
     assignment: tuple[str, ...] = tuple(BALANCED)
     # The MB/s that each node can send, and that it can receive from producers.
     links: tuple[int, int] = (4, 4)
+    value: bytes = VALUE
 
     @property
     def sick_brokers(self) -> set[int]:
         return set(self.disks) if len(self.disks) == 1 else set()
+
+
+def hundred_idempotent(config: Config) -> Scene:
+    return Scene(librdkafka(SMALL_IDEMPOTENT | config, count=100, steady_mb=1), burst_mb=200, value=JAVA_BATCH)
+
+
+def hundred_on_one_partition(value: bytes) -> Scene:
+    """It lasts longer than the 45 s after which a leader removes a follower that has not caught up."""
+    produce = librdkafka(SMALL_IDEMPOTENT, count=100, steady_mb=0)
+    return Scene(produce, burst_mb=100, assignment=ONE_PARTITION, value=value)
 
 
 LINK_SCENES = {
@@ -60,6 +75,10 @@ LINK_SCENES = {
     "flood-java": Scene(java),
     "flood-mirror": Scene(mirror),
     "flood-100": Scene(librdkafka({}, count=100, steady_mb=1), burst_mb=400),
+    "flood-100-idempotent": hundred_idempotent({}),
+    "flood-100-short-timeouts": hundred_idempotent(SHORT_TIMEOUTS),
+    "flood-100-one-partition": hundred_on_one_partition(JAVA_BATCH),
+    "flood-100-one-partition-20k": hundred_on_one_partition(VALUE),
     "flood-one-partition": Scene(librdkafka({}, count=1, steady_mb=0), 240, assignment=ONE_PARTITION, links=(8, 8)),
     "flood-second-topic": Scene(beside_second_topic, 80, assignment=ONE_PARTITION, links=(8, 100)),
     "flood-short-timeouts": Scene(librdkafka({**SHORT_TIMEOUTS, "enable.idempotence": True}), burst_mb=200),
@@ -95,7 +114,7 @@ def prepare_disks(cluster: LimitedCluster) -> None:
 def warm_up(cluster: LimitedCluster) -> None:
     cluster.create_topic("warm-up", BALANCED)
     producers = Producers(cluster, "warm-up", 6, {"batch.num.messages": 1, "max.in.flight": 5})
-    producers.send_up_to(10_000)
+    producers.send_up_to(10_000, VALUE)
     producers.flush()
     cluster.tool("kafka-topics", "--delete", "--topic", "warm-up")
 
@@ -150,9 +169,9 @@ def measure(cluster: LimitedCluster, topic: str) -> Figures:
     scene = (LINK_SCENES | DISK_SCENES)[topic]
     cluster.create_topic(topic, list(scene.assignment))
     with Observer(cluster, topic, scene) as observer:
-        burst = scene.burst_mb * 10**6 // len(VALUE)
-        records = scene.produce(Load(cluster, topic, len(scene.assignment), burst, observer.begin))
-        rate = records * len(VALUE) / 1e6 / (time.monotonic() - observer.began)
+        burst = scene.burst_mb * 10**6 // len(scene.value)
+        records = scene.produce(Load(cluster, topic, len(scene.assignment), burst, scene.value, observer.begin))
+        rate = records * len(scene.value) / 1e6 / (time.monotonic() - observer.began)
         wait_until(f"{topic} is replicated", observer.is_replicated, TIMEOUT_S, 0.2)
         recovery = time.monotonic() - observer.began
     cluster.remove_caps()

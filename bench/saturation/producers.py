@@ -34,6 +34,7 @@ class Load:
     topic: str
     partitions: int
     records: int
+    value: bytes
     # Caps the cluster.
     begin: Callable[[], None]
 
@@ -58,10 +59,10 @@ class Producers:
         require_delivery(error, message)
         self.acknowledged += 1
 
-    def send_up_to(self, total: float) -> None:
+    def send_up_to(self, total: float, value: bytes) -> None:
         while self.sent < total:
             turn, index = divmod(self.sent, len(self.all))
-            self.all[index].produce(self.topic, VALUE, partition=(turn + index) % self.partitions)
+            self.all[index].produce(self.topic, value, partition=(turn + index) % self.partitions)
             self.sent += 1
         for producer in self.all:
             producer.poll(0)
@@ -74,16 +75,17 @@ class Producers:
 
 def librdkafka(config: Config, count: int = 6, steady_mb: float = 2) -> Callable[[Load], int]:
     """A burst, and then a steady rate until less than three seconds of it are waiting."""
-    steady_rate = steady_mb * 1e6 / len(VALUE)
 
     def produce(load: Load) -> int:
+        steady_rate = steady_mb * 1e6 / len(load.value)
         producers = Producers(load.cluster, load.topic, count, config, load.partitions)
         load.begin()
         began = time.monotonic()
 
         def is_drained() -> bool:
             elapsed = time.monotonic() - began
-            producers.send_up_to(load.records * min(1, elapsed / BURST_S) + steady_rate * max(0, elapsed - BURST_S))
+            due = load.records * min(1, elapsed / BURST_S) + steady_rate * max(0, elapsed - BURST_S)
+            producers.send_up_to(due, load.value)
             return elapsed > BURST_S and producers.sent - producers.acknowledged <= 3 * steady_rate
 
         wait_until(f"the backlog of {load.topic} is gone", is_drained, TIMEOUT_S)
@@ -100,7 +102,7 @@ def beside_second_topic(load: Load) -> int:
     load.begin()
 
     def is_drained() -> bool:
-        producers.send_up_to(min(load.records, producers.sent + 100))
+        producers.send_up_to(min(load.records, producers.sent + 100), load.value)
         producers.all[0].produce(second_topic, b"x", on_delivery=require_delivery)
         return producers.acknowledged == load.records
 
@@ -114,7 +116,7 @@ def transactions(load: Load) -> int:
     def commit_twice(producers: Producers) -> None:
         for _ in range(2):
             producers.all[0].begin_transaction()
-            producers.send_up_to(producers.sent + load.records // 12)
+            producers.send_up_to(producers.sent + load.records // 12, load.value)
             producers.all[0].commit_transaction(TIMEOUT_S)
 
     each = [Producers(load.cluster, load.topic, 1, {"transactional.id": f"flood-{it}"}) for it in range(6)]
@@ -148,7 +150,7 @@ def java(load: Load) -> int:
     """Three producers with requests of 1 MB. Without idempotence, a retry would be stored twice."""
     command = ["java", *kafka_classpath(KAFKA_RELEASE), *SMALL_JVM, "org.apache.kafka.tools.ProducerPerformance"]
     payload = load.cluster.folder / "payload"
-    payload.write_bytes(VALUE)
+    payload.write_bytes(load.value)
     command += [f"--topic={load.topic}", f"--num-records={load.records // 3}", f"--payload-file={payload}"]
     command += ["--throughput=-1", f"--bootstrap-server={load.cluster.bootstrap}"]
     command += ["--command-property", "batch.size=250000", "enable.idempotence=false"]
@@ -171,7 +173,7 @@ def mirror(load: Load) -> int:
         source.start()
         source.tool("kafka-topics", "--create", "--topic", load.topic, "--partitions", PARTITIONS)
         producers = Producers(source, load.topic, 1, {})
-        producers.send_up_to(load.records)
+        producers.send_up_to(load.records, load.value)
         producers.flush()
         expected = sorted(source.tool("kafka-get-offsets", "--topic", load.topic).split())
         load.begin()
