@@ -34,6 +34,7 @@ class Metric:
 class Fairness(enum.Enum):
     """When a row's load permits a ratio to Apache Kafka."""
 
+    # One node, a load that round trips limit, or a maximum rate that is published as such.
     ALWAYS = enum.auto()
     # The rate is fixed, but it may be too high for this machine.
     WITH_SPARE_CPU = enum.auto()

@@ -14,7 +14,7 @@ from functools import partial
 
 from .. import tools
 from ..applications import VolumeApplications
-from ..row import CPU_PER_GB, P99, THROUGHPUT, Figures, Row, Session
+from ..row import CPU_PER_GB, P99, THROUGHPUT, Fairness, Figures, Row, Session
 from . import distant
 from .replication import ALL_IN_SYNC, THREE
 
@@ -83,7 +83,10 @@ ROWS = [
     dataclasses.replace(
         volume_row("replicated-java-fixed", "Three nodes, Java's default producer at 5 MB/s", FIXED_RATE),
         metrics=(CPU_PER_GB, P99, dataclasses.replace(THROUGHPUT, is_compared=False)),
+        fairness=Fairness.WITH_SPARE_CPU,
     ),
     volume_row("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", DEFAULTS, 2),
-    volume_row("replicated-java-256k-2ms", "2 ms between brokers, Java's producer with 256 KiB batches", LARGE_BATCHES, 2),
+    volume_row(
+        "replicated-java-256k-2ms", "2 ms between brokers, Java's producer with 256 KiB batches", LARGE_BATCHES, 2
+    ),
 ]
