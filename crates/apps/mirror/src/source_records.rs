@@ -5,7 +5,7 @@
 //! `read_committed` consumer, up to the first matching record.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};
 
 use milena_base::list_offsets::EARLIEST;
@@ -56,7 +56,8 @@ pub(crate) async fn first_current(
     since: Option<i64>,
     end: i64,
 ) -> Result<Option<i64>, Error> {
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    // With a known hash function, a producer could choose a key that hides the loss of another key's record.
+    let hasher = RandomState::new();
     let mut current = BTreeMap::new();
     let mut bytes_read = 0;
     let is_last = |record: &Record| {
