@@ -34,7 +34,7 @@ class Metric:
 class Fairness(enum.Enum):
     """When a row's load permits a ratio to Apache Kafka."""
 
-    # One node, a load that round trips limit, or a maximum rate that is published as such.
+    # The load has one node, is limited by round trips, or is published as a maximum rate on saturated cores.
     ALWAYS = enum.auto()
     # The rate is fixed, but it may be too high for this machine.
     WITH_SPARE_CPU = enum.auto()
@@ -200,7 +200,7 @@ class Row:
     fixture: str = ""
     # If true, rounds are repeated without counting until the broker is warm.
     warm_up: bool = True
-    # A shorter round of the same load for the warm-up, if the counted round is long.
+    # A round of the same load for the warm-up, if it needs another length than the counted round.
     warm_up_round: Callable[[Session], Figures] | None = None
     # The same requests at a higher rate. It runs after `prepare`, and during a warm-up while the JVMs compile a lot.
     intense_round: Callable[[Session], object] | None = None

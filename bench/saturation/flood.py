@@ -36,7 +36,7 @@ SHORT_TIMEOUTS: Config = {
 }
 # Each request has one record.
 SMALL_IDEMPOTENT: Config = {"enable.idempotence": True, "batch.size": 16384}
-# It fills a default batch of Java's producer. The request is just below the size from which Milena overlaps none.
+# This value fills a default batch of Java's producer. Its request is just below 16 KiB, so Milena overlaps two.
 JAVA_BATCH = b"v" * 16_000
 CONTROL_BATCH = 1 << 5
 
@@ -62,7 +62,7 @@ def hundred_idempotent(config: Config) -> Scene:
 
 
 def hundred_on_one_partition(value: bytes) -> Scene:
-    """It lasts longer than the 45 s after which a leader removes a follower that has not caught up."""
+    """The flood lasts longer than the 45 s after which a leader removes a follower that has not caught up."""
     produce = librdkafka(SMALL_IDEMPOTENT, count=100, steady_mb=0)
     return Scene(produce, burst_mb=100, assignment=ONE_PARTITION, value=value)
 

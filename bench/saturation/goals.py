@@ -24,7 +24,7 @@ EXPECTED_RATIOS = {
 }
 # The known shortfalls that have no ratio, because Apache Kafka's figure can be zero. They are reported, and never fail.
 EXPECTED_WITHOUT_LIMIT = {
-    # The unreplicated records exceed one replica fetch, so followers do not catch up until the flood ends.
+    # The unreplicated records exceed two replica fetches, so followers do not catch up until the flood ends.
     ("flood-100", "removed"),
     ("flood-100-one-partition", "removed"),
 }

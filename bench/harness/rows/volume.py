@@ -34,6 +34,8 @@ DEFAULTS = Load(150_000)
 LARGE_BATCHES = Load(300_000, batch_bytes=256 << 10)
 WARM_UP = Load(500_000)
 FIXED_RATE = Load(25_000, records_per_s=5000)
+# At this rate, Apache Kafka improves so slowly that short rounds would make it seem warm too early.
+FIXED_RATE_WARM_UP = dataclasses.replace(FIXED_RATE, records=100_000)
 
 
 @contextlib.contextmanager
@@ -83,6 +85,7 @@ ROWS = [
     dataclasses.replace(
         volume_row("replicated-java-fixed", "Three nodes, Java's default producer at 5 MB/s", FIXED_RATE),
         metrics=(CPU_PER_GB, P99, dataclasses.replace(THROUGHPUT, is_compared=False)),
+        warm_up_round=partial(transfer, load=FIXED_RATE_WARM_UP),
         fairness=Fairness.WITH_SPARE_CPU,
     ),
     volume_row("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", DEFAULTS, 2),

@@ -27,7 +27,7 @@ use crate::{Frame, InputBuffer, ProtocolError};
 /// or a sync, which matters because librdkafka sends a request for each record of a quiet topic.
 ///
 /// An idempotent producer's retries are not appended again, but it has the same limit. With a higher one, the parked
-/// requests of many producers exceed one replica fetch, so that healthy followers never catch up and leave the ISR.
+/// requests of many producers exceed two replica fetches, so healthy followers never catch up and leave the ISR.
 ///
 /// A request counts until its response is sent. A client that has timed out leaves requests in the socket, which it sends
 /// again on a new connection. Only a failed write shows that it is gone, so that write must precede the next append.

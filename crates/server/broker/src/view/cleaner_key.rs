@@ -7,7 +7,7 @@ use std::fmt;
 
 use super::peer_logins::derive_key;
 
-/// It is in lower case, so it differs from the names of listeners, which are purposes too.
+/// The argument of `derive_key`. Listener names are purposes too, but are in upper case.
 const PURPOSE: &str = "log cleaner";
 
 #[derive(Clone)]

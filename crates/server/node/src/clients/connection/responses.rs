@@ -121,7 +121,7 @@ impl ConnectionTask {
     fn write_responses(&mut self, traffic: &Traffic) -> io::Result<SendBlocker> {
         while !self.send_queue.is_empty() || self.fill_send_queue(traffic) {
             let unsent_bytes = self.send_queue.unsent_bytes();
-            // A single write often ends before another thread has woken up, which then finds no connection to serve.
+            // Fewer bytes are often sent before another thread has woken up, which then finds no connection to serve.
             if unsent_bytes > WRITEV_BYTES_MAX {
                 network_threads::share_work();
             }
