@@ -282,6 +282,11 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
     }
 }
 
+fn fetch_sessions_max(config: &NodeConfig) -> usize {
+    let slots = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
+    slots.max(0) as usize
+}
+
 /// The purpose for which the key's seed is derived. Listener names are purposes too, but are in upper case.
 const FORWARDING_KEY_PURPOSE: &str = "forwarding key";
 
@@ -292,7 +297,6 @@ fn settings(
     peer_logins: PeerLogins,
 ) -> Settings {
     let forwarding_key = derive_key(&host.random_seed, FORWARDING_KEY_PURPOSE);
-    let fetch_sessions = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     Settings {
         node: config.node_id(),
         cluster_id: cluster_id.to_owned(),
@@ -321,7 +325,7 @@ fn settings(
         concurrent_dir_moves: concurrent_moves(config),
         is_rack_aware_fetch: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
         fetch_bytes_max: config.get(keys::FETCH_MAX_BYTES).max(0) as usize,
-        fetch_sessions_max: fetch_sessions.max(0) as usize,
+        fetch_sessions_max: fetch_sessions_max(config),
         partitions_per_page_max: config.get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT).max(1),
         unstable_apis: config.get(keys::UNSTABLE_API_VERSIONS_ENABLE),
         auto_create_topics: config.get(keys::AUTO_CREATE_TOPICS_ENABLE),
