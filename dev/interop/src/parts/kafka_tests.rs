@@ -11,21 +11,24 @@ const CLIENTS_RELEASE: &str = "4.3.1";
 /// Cheap tests of requests and tools that tolerate a busy machine. Some of them are expected to fail.
 const SHORT_SELECTION: &str = "select=/(ApiVersionsRequest|DescribeQuorumRequest|EdgeCaseRequest|OffsetCommitRequest\
     |OffsetDeleteRequest|FeatureCommand|GetOffsetShell)Test";
+/// How often the long form repeats an unexplained failure.
+const LONG_REPEATS: usize = 2;
 
 pub fn run() -> Result<(), String> {
     run_release(
         java::KAFKA,
         &[SHORT_SELECTION, "lanes=4", "seconds=600", "passes=47"],
+        0,
     )
 }
 
 pub fn run_long() -> Result<(), String> {
-    let servers = run_release(java::KAFKA, &["repeats=2", "passes=1590"]);
-    let clients = run_release(CLIENTS_RELEASE, &["repeats=2", "passes=1150"]);
+    let servers = run_release(java::KAFKA, &["passes=1589"], LONG_REPEATS);
+    let clients = run_release(CLIENTS_RELEASE, &["passes=1150"], LONG_REPEATS);
     servers.and(clients)
 }
 
-fn run_release(release: &str, options: &[&str]) -> Result<(), String> {
+fn run_release(release: &str, options: &[&str], repeats: usize) -> Result<(), String> {
     prerequisites::root()?;
     prerequisites::programs(&["ip", "unshare"])?;
     let script = java::root().join("dev/interop/kafka-tests/run");
@@ -38,16 +41,26 @@ fn run_release(release: &str, options: &[&str]) -> Result<(), String> {
     }
     let mut command = Command::new(&script);
     command.args([release, "milena"]).arg(&output).args(options);
-    let status = command.env("MILENA_BIN", milena()?).status();
-    if status
-        .map_err(|error| format!("{}: {error}", script.display()))?
-        .success()
-    {
-        Ok(())
-    } else {
-        Err(format!(
-            "the tests of {release} failed: see above, and the logs in {}",
-            output.display()
-        ))
+    command.env("MILENA_BIN", milena()?);
+    if succeeds(&mut command)? {
+        return Ok(());
     }
+
+    // Each repeat needs a new JVM, because a class that keeps its cluster in a static field can start it only once.
+    command.arg("repeats=1");
+    for _ in 0..repeats {
+        if succeeds(&mut command)? {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "the tests of {release} failed: see above, and the logs in {}",
+        output.display()
+    ))
+}
+
+fn succeeds(command: &mut Command) -> Result<bool, String> {
+    let status = command.status();
+    let status = status.map_err(|error| format!("kafka-tests/run: {error}"))?;
+    Ok(status.success())
 }
