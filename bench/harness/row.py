@@ -34,8 +34,9 @@ class Metric:
 class Fairness(enum.Enum):
     """When a row's load permits a ratio to Apache Kafka."""
 
-    # The load has one node, is limited by round trips, or is published as a maximum rate on saturated cores.
     ALWAYS = enum.auto()
+    # The row measures a cluster's maximum rate, and the manual says that this saturates the cores.
+    AT_FULL_SPEED = enum.auto()
     # The rate is fixed, but it may be too high for this machine.
     WITH_SPARE_CPU = enum.auto()
     # Several JVMs receive as much load as they can take, so the figures mostly show how they compete for the cores.

@@ -75,6 +75,7 @@ def volume_row(name: str, title: str, load: Load, round_trip_ms: int = 0) -> Row
         distant.SETUP if round_trip_ms else THREE,
         prepare=warm_clients,
         fixture=f"volume-{round_trip_ms}ms",
+        fairness=Fairness.AT_FULL_SPEED,
         seconds=300,
     )
 
