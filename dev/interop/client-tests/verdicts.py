@@ -20,6 +20,7 @@ class Verdict:
     reason: str
     output: str
     subtests: list[str] = field(default_factory=list)
+    is_intermittent: bool = False
 
 
 def load(suite: str, is_milena: bool) -> dict[str, Verdict]:
@@ -39,7 +40,7 @@ def problem(result: Result, verdict: Verdict | None) -> str | None:
     if result.status is Status.NOT_RUN:
         return "did not run"
     if result.status is Status.PASSED:
-        return f"passed, but has the verdict '{verdict.kind}'" if verdict else None
+        return f"passed, but has the verdict '{verdict.kind}'" if verdict and not verdict.is_intermittent else None
     if verdict is None:
         return f"{result.status.value} without a verdict"
     if verdict.output not in result.log.read_text(errors="replace"):
