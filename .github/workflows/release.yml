@@ -77,6 +77,8 @@ jobs:
           sudo apt-get install --yes binutils-aarch64-linux-gnu debian-archive-keyring jq mmdebstrap python3-venv \
             libgcc-s1-arm64-cross maven qemu-user systemd-container
           rustup toolchain install
+      - name: Write the release notes
+        run: cargo xtask release-notes "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" > "$RUNNER_TEMP/notes.md"
       - name: Build and check the files
         run: |
           chmod +x binaries/*/milena
@@ -88,4 +90,4 @@ jobs:
       - name: Create a draft release
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file CHANGELOG.md files/*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file "$RUNNER_TEMP/notes.md" files/*

@@ -15,6 +15,7 @@ mod lint;
 mod mutants;
 mod prerequisites;
 mod program;
+mod release_notes;
 mod sim;
 mod soak;
 mod tidy;
@@ -131,6 +132,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         "[--platform PLATFORM,…] [--binary PLATFORM=FILE]… [--only KIND,…] [--any-glibc] [--no-pgo] [DIR]  builds the \
          files of a release, and runs the README's commands with them; --check DIR  only runs that check",
         dist::run,
+    ),
+    (
+        "release-notes",
+        "URL  prints this version's section of CHANGELOG.md, with links to the source tree at URL",
+        release_notes::run,
     ),
     (
         "wheel",
