@@ -56,6 +56,14 @@ class Scene:
     def sick_brokers(self) -> set[int]:
         return set(self.disks) if len(self.disks) == 1 else set()
 
+    def check_replication_rate(self, megabytes_per_s: float) -> None:
+        """Each leader sends its records to two followers, so a higher rate shows a fault of the measurement."""
+        leaders = {replicas.split(":")[0] for replicas in self.assignment}
+        sent_mb, _ = self.links
+        ceiling = len(leaders) * sent_mb / 2
+        if not self.disks and TIE * megabytes_per_s > ceiling:
+            raise LaunchError(f"{megabytes_per_s:.3g} MB/s were measured, but the links permit only {ceiling:.3g}")
+
 
 def hundred_idempotent(config: Config) -> Scene:
     return Scene(librdkafka(SMALL_IDEMPOTENT | config, count=100, steady_mb=1), burst_mb=200, value=JAVA_BATCH)
@@ -138,10 +146,14 @@ class Observer(Background):
             self.cluster.volumes[node_id].cap(megabytes, 300)
         self.spawn(self._watch)
 
+    def _has_begun(self) -> bool:
+        # The time is taken first, because listing a directory can block while the flood is already running.
+        self.began = time.monotonic()
+        return self.cluster.stored_bytes(self.topic, 1) > 0
+
     def _watch(self) -> None:
         # The time that a producer needs to start does not count.
-        wait_until("the flood begins", lambda: self.cluster.stored_bytes(self.topic, 1))
-        self.began = time.monotonic()
+        wait_until("the flood begins", self._has_begun)
         sick = self.scene.sick_brokers
         while not self.is_stopping.wait(0.5):
             for partition in self.cluster.partitions(self.topic):
@@ -171,10 +183,12 @@ def measure(cluster: LimitedCluster, topic: str) -> Figures:
     with Observer(cluster, topic, scene) as observer:
         burst = scene.burst_mb * 10**6 // len(scene.value)
         records = scene.produce(Load(cluster, topic, len(scene.assignment), burst, scene.value, observer.begin))
-        rate = records * len(scene.value) / 1e6 / (time.monotonic() - observer.began)
+        megabytes = records * len(scene.value) / 1e6
+        rate = megabytes / (time.monotonic() - observer.began)
         wait_until(f"{topic} is replicated", observer.is_replicated, TIMEOUT_S, 0.2)
         recovery = time.monotonic() - observer.began
     cluster.remove_caps()
+    scene.check_replication_rate(megabytes / recovery)
     if not observer.removed_counts:
         raise LaunchError(f"the ISRs of {topic} could not be observed")
     duplicates = count_records(cluster, topic) - records
