@@ -7,6 +7,9 @@ from . import fairness, rounds
 from .results import Comparison, Summary
 from .row import Metric, Row
 
+# The profile of `cargo run --release`, which every reader can build.
+PROFILE = "release"
+
 
 @dataclass(frozen=True)
 class Entry:
@@ -49,6 +52,7 @@ ENTRIES = (
     Entry("cold-start", "A new node", ("ready_s", "rss_mb"), ("ready_s", "rss_mb")),
     Entry("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", VOLUME),
     Entry("replicated-java-256k-2ms", "2 ms between brokers, Java's producer with 256 KiB batches", VOLUME),
+    Entry("pipelining-50ms", "50 ms between brokers, 1 producer with five requests in flight", ("small", "large")),
     Entry("remote-transactions-2ms", "2 ms between brokers, 1 producer", ("rate",)),
     Entry("remote-transactions-50ms", "50 ms between brokers, 24 producers", ("rate",)),
     Entry("remote-acks-2ms", "2 ms between brokers, 1 queue consumer", ("rate",)),

@@ -1,7 +1,10 @@
 """The results file: every round of every row, with the circumstances of its measurement."""
 
 import argparse
+import datetime
+import hashlib
 import json
+import os
 import re
 import statistics
 from dataclasses import dataclass
@@ -9,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from . import BENCH, PROJECT, BenchError, tools
-from .row import Metric
+from .row import Figures, Metric
 
 VERSION = 1
 PUBLISHED = BENCH / "results.json"
@@ -33,6 +36,29 @@ def parse_build(text: str) -> Build:
             raise argparse.ArgumentTypeError(f"{commit} is not a commit of this repository") from None
         commit = "unknown"  # The sources are not a git checkout.
     return {"commit": commit, "profile": profile}
+
+
+def parse_other_file(text: str) -> Path:
+    """Parses the results file of another command than `bench/compare`."""
+    if Path(text).resolve() == PUBLISHED:
+        raise argparse.ArgumentTypeError("bench/results.json is only for bench/compare")
+    return Path(text)
+
+
+def current_context(build: Build | None, kafka: str | None = None) -> dict[str, Any]:
+    """Describes the machine and the programs. `kafka` is the release of Apache Kafka, if it was measured."""
+    models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    context = {
+        "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
+        "cpu": models[0] if models else os.uname().machine,
+        "cores": len(os.sched_getaffinity(0)),
+        **(build or {"commit": "unknown"}),
+        # The build is only what the caller claims.
+        "binary": hashlib.sha256(Path(tools.milena()).read_bytes()).hexdigest()[:16],
+    }
+    if kafka:
+        context |= {"kafka": kafka, "java": tools.run(["java", "--version"]).split()[1]}
+    return context
 
 
 class Results:
@@ -60,6 +86,17 @@ class Results:
         if not result or any(result["context"].get(key) != value for key, value in build.items()):
             return False
         return not any("error" in measured for measured in result["brokers"].values())
+
+    def store(
+        self, name: str, context: dict[str, Any], rounds_by_broker: dict[str, list[Figures]], **fields: object
+    ) -> None:
+        """Stores a row whose brokers have nothing but rounds."""
+        brokers = {
+            broker: {"rounds": [{key: rounded(value) for key, value in figures.items()} for figures in rounds]}
+            for broker, rounds in rounds_by_broker.items()
+        }
+        self.rows[name] = {"context": context, "brokers": brokers, **fields}
+        self.save()
 
     def save(self) -> None:
         if self.path:
@@ -104,6 +141,11 @@ class Comparison:
 
     def __str__(self) -> str:
         return f"{number(self.ratio, 2)}×" + ("" if self.verdict == "better" else f" ({self.verdict})")
+
+
+def rounded(figure: float) -> float:
+    """Further digits would only be noise in a results file."""
+    return float(f"{figure:.4g}")
 
 
 def number(value: float, digits: int = 3) -> str:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from . import BenchError, rounds
+from .results import rounded
 from .row import Figures, Row, Session
 
 # With a time limit, Milena's part of a row's time, if it is compared with Apache Kafka.
@@ -113,7 +114,7 @@ class RowRun:
         if is_counted and name == "milena" and self.row.floor and session.scale >= 1:
             # In the unit of the row's first metric.
             unit = figures[self.row.metrics[0].key] / figures["cpu"]
-            steps = {step: _rounded(seconds * unit) for step, seconds in self.row.floor(session).items()}
+            steps = {step: rounded(seconds * unit) for step, seconds in self.row.floor(session).items()}
             self.measured[name].setdefault("floors", []).append(steps)
         session.delete_topics(keep=prepared)
         return figures
@@ -128,7 +129,7 @@ class RowRun:
             measured["error"] = describe(error)
             return
         keys = [metric.key for metric in self.row.metrics] + [key for key in CIRCUMSTANCES if key in figures]
-        measured["rounds"].append({key: _rounded(figures[key]) for key in keys})
+        measured["rounds"].append({key: rounded(figures[key]) for key in keys})
 
     def has_failed(self) -> bool:
         return any("error" in measured for measured in self.measured.values())
@@ -144,10 +145,6 @@ class RowRun:
                 session.delete_topics()
             except FAILURES as error:
                 self.measured.setdefault(name, {"rounds": []})["error"] = describe(error)
-
-
-def _rounded(figure: float) -> float:
-    return float(f"{figure:.4g}")
 
 
 def describe(error: Exception) -> str:

@@ -2,11 +2,8 @@
 
 import contextlib
 import dataclasses
-import datetime
 import itertools
 import math
-import os
-import re
 import shutil
 import tempfile
 import time
@@ -19,7 +16,7 @@ import secure
 
 from . import published, report, tools
 from .cluster import Broker, Cluster, Setup, free_base_port
-from .results import PUBLISHED, UNPUBLISHED, Build, Results
+from .results import PUBLISHED, UNPUBLISHED, Build, Results, current_context
 from .row import Row, Session
 from .row_run import FAILURES, RowRun, describe
 
@@ -58,7 +55,6 @@ class Runner:
         self.setup: Setup | None = None
         # The sessions that the previous row has left for this one.
         self.sessions: dict[str, Session] = {}
-        self.context = _context(options)
         self.deadline = None if options.seconds_max is None else time.monotonic() + options.seconds_max
 
     def run(self, rows: Sequence[Row]) -> list[str]:
@@ -97,14 +93,20 @@ class Runner:
         if self.deadline is not None:
             seconds = (self.deadline - time.monotonic()) * row.seconds / expected_seconds(remaining)
         brokers = self._measure(row, remaining[1:], seconds)
-        today = datetime.datetime.now(datetime.UTC).date().isoformat()
-        context = {**self.context, "date": today, **({"kafka": row.setup.kafka} if "kafka" in brokers else {})}
-        is_stored = self._store(row, {"context": context, "brokers": brokers})
+        is_stored = self._store(row, {"context": self._context(row, brokers), "brokers": brokers})
         print(report.terminal(row, brokers, time.monotonic() - begun), flush=True)
         has_failed = any("error" in measured for measured in brokers.values())
         if has_failed:
             self._stop_clusters()  # Their state is unknown.
         return is_stored and not has_failed
+
+    def _context(self, row: Row, brokers: dict[str, Any]) -> dict[str, Any]:
+        builds = self.options.builds
+        context = current_context(builds.get("milena"), row.setup.kafka if "kafka" in brokers else None)
+        context["scale"] = self.options.scale
+        if "before" in brokers:
+            context["before"] = builds.get("before", {"commit": "unknown"})
+        return context
 
     def _store(self, row: Row, result: dict[str, Any]) -> bool:
         """Returns false if the result may not be published. It is then stored among the unpublished ones."""
@@ -160,19 +162,3 @@ class Runner:
                 shutil.rmtree(directory, ignore_errors=True)
         self.services.close()
         self.clusters, self.setup, self.sessions = [], None, {}
-
-
-def _context(options: Options) -> dict[str, Any]:
-    """Describes the machine and the programs."""
-    models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    context: dict[str, Any] = {
-        "cpu": models[0] if models else os.uname().machine,
-        "cores": len(os.sched_getaffinity(0)),
-        **options.builds.get("milena", {"commit": "unknown"}),
-        "scale": options.scale,
-    }
-    if any(broker.name == "before" for broker in options.brokers):
-        context["before"] = options.builds.get("before", {"commit": "unknown"})
-    if any(broker.is_kafka for broker in options.brokers):
-        context["java"] = tools.run(["java", "--version"]).split()[1]
-    return context

@@ -68,8 +68,12 @@ class Cost(Goal):
             return Outcome(cells, f"it costs {number(1 / comparison.ratio)} times Apache Kafka's CPU time")
         return Outcome(cells)
 
+    def ratios(self, loads: Sequence[Load], results: Results) -> list[tuple[float, str]]:
+        """The ratio and the name of each load that has one."""
+        return [(found.ratio, load.name) for load in loads if (found := self._comparison(load, results))]
+
     def summary(self, loads: Sequence[Load], results: Results) -> str:
-        ratios = [(found.ratio, load.name) for load in loads if (found := self._comparison(load, results))]
+        ratios = self.ratios(loads, results)
         if not ratios:
             return "No load has a ratio."
         worst, name = min(ratios)
@@ -101,10 +105,11 @@ class Growth(Goal):
             return Outcome((NO_FIGURE,), "its growth was not measured" if load.size else None)
 
         small, large = load.growth_sizes
-        cells = (f"{number(factor, 2)}× from {small:,} to {large:,}",)
+        cell = f"{number(factor, 2)}× from {small:,} to {large:,}"
         if factor > GROWTH_MAX:
-            return Outcome(cells, f"{GROWTH_FACTOR} times the size costs {number(factor)} times as much")
-        return Outcome(cells)
+            miss = f"{GROWTH_FACTOR} times the size costs {number(factor)} times as much"
+            return Outcome((f"{cell} (misses the goal)",), miss)
+        return Outcome((cell,))
 
     def summary(self, loads: Sequence[Load], results: Results) -> str:
         factors = [(factor, load.name) for load in loads if (factor := self._factor(load, results))]
@@ -129,5 +134,4 @@ def markdown(goals: Sequence[Goal], loads: Sequence[Load], results: Results) -> 
         table.append(f"| {load.title_at(load.compared_size)} (`{load.name}`) | {' | '.join(cells)} |")
 
     summaries = [goal.summary(loads, results) for goal in goals]
-    measured = [row for goal in goals for row in goal.rows(loads) if row.name in results.rows]
-    return "\n".join([*report.with_notes(table), "", *summaries, "", *report.circumstances(measured, results)])
+    return "\n".join([*report.with_notes(table), "", *summaries])

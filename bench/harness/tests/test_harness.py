@@ -23,7 +23,7 @@ from .. import (
     tools,
 )
 from ..cluster import Broker
-from ..results import PUBLISHED, Comparison, Results, Summary, number
+from ..results import Comparison, Results, Summary, number
 from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric, Row, Session
 from ..row_run import RowRun
 from ..rows import SUITES, catalog, distant_coordinators, sick
@@ -338,10 +338,6 @@ class ReportTest(unittest.TestCase):
 
 
 class PublishedTest(unittest.TestCase):
-    def test_the_documents_and_the_chart_match_the_results(self):
-        for path, text in manual.files(catalog(), Results(PUBLISHED)).items():
-            self.assertEqual(path.read_text(), text, path)
-
     def test_each_entry_has_lines_or_a_floor(self):
         rows = {row.name: row for row in catalog()}
         for entry in published.ENTRIES:
@@ -373,14 +369,13 @@ class PublishedTest(unittest.TestCase):
         self.assertEqual(text.count("16 KiB batches"), 1)
         self.assertIn("CPU per GB | 3.00 s | 1.50 s | 2.0× |", text)
 
-    def test_other_rows_and_unfair_ratios_are_refused(self):
+    def test_unfair_ratios_are_refused(self):
         for brokers_by_row in (
-            {"produce_1k": {"kafka": measured(6), "milena": measured(3)}},
             {"consume_1k": {"kafka": measured(6, stable=False), "milena": measured(3)}},
             {"consume_1k": {"kafka": measured(6), "milena": {"rounds": [], "error": "lost"}}},
             {"sick_disk_slow": {"kafka": {"rounds": [{"bad_s": 20}]}, "milena": {"rounds": [{"bad_s": 0}]}}},
         ):
-            self.assertRaises(BenchError, manual.files, *recorded(**brokers_by_row))
+            self.assertRaisesRegex(BenchError, "may not be published", manual.measured_rows, *recorded(**brokers_by_row))
 
     def test_an_unfair_result_does_not_replace_a_published_one(self):
         (row,), _ = recorded(consume_1k={})

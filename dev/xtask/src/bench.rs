@@ -21,7 +21,7 @@ const NEEDED_WITHOUT_KAFKA: usize = 2;
 /// The binary that is measured.
 #[derive(Clone, Copy)]
 enum Build<'a> {
-    Dist,
+    Release,
     DistPgo,
     Existing(&'a Path),
 }
@@ -36,7 +36,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
             None => Err("--binary needs the path of a Milena binary".into()),
         },
         Some((first, rest)) if first == "--pgo" => compare(Build::DistPgo, rest),
-        _ => compare(Build::Dist, arguments),
+        _ => compare(Build::Release, arguments),
     }
 }
 
@@ -73,7 +73,7 @@ fn compare(measured: Build, arguments: &[String]) -> Result<(), String> {
         return Err(format!("bench needs {program} on the path"));
     }
     let (binary, name) = match measured {
-        Build::Dist => (build()?, "dist"),
+        Build::Release => (build()?, "release"),
         Build::DistPgo => (pgo::binary()?, "dist-pgo"),
         Build::Existing(path) => {
             let binary = path
@@ -86,16 +86,16 @@ fn compare(measured: Build, arguments: &[String]) -> Result<(), String> {
     run_script("bench/compare", &binary, &arguments)
 }
 
-/// Builds Milena with the Cargo profile `dist`, and returns the binary.
+/// Builds Milena as `cargo run --release` does, and returns the binary.
 fn build() -> Result<PathBuf, String> {
     let root = files::root();
     let built = cargo()
-        .args(["build", "--profile", "dist", "--package", "milena"])
+        .args(["build", "--release"])
         .current_dir(&root)
         .status();
-    succeeded("cargo build --profile dist", built)?;
+    succeeded("cargo build --release", built)?;
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| root.join("target").into());
-    Ok(root.join(target).join("dist/milena"))
+    Ok(root.join(target).join("release/milena"))
 }
 
 fn run_script(script: &str, binary: &Path, arguments: &[String]) -> Result<(), String> {
