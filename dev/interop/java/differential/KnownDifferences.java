@@ -301,6 +301,10 @@ final class KnownDifferences {
                     "Produce /nodeEndpoints: Milena has more",
                     finding -> finding.milena().findValuesAsText("errorMessage")
                             .contains("an earlier batch may have gone to the previous leader")),
+            diverging(
+                    "A producer alternates between topic names and ids after it has skipped sequence numbers at a new leader",
+                    "Produce /responses/partitionResponses/errorCode: NONE, Milena NOT_LEADER_OR_FOLLOWER",
+                    ProducerConditions::followsGapWithOtherNaming),
             harmless(
                     "A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785)",
                     "EndTxn /errorCode: INVALID_TXN_STATE, Milena PRODUCER_FENCED",

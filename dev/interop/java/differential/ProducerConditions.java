@@ -50,6 +50,16 @@ final class ProducerConditions {
                         .anyMatch(Values::ok);
     }
 
+    /** A batch that named the topic like this one was out of order, and all batches since then named it the other way. */
+    static boolean followsGapWithOtherNaming(Finding finding) {
+        List<Exchange> earlier = lowerBatches(finding).toList();
+        int last = earlier.stream().map(ProducerConditions::hasTopicId).toList().lastIndexOf(hasTopicId(finding.exchange()));
+        return followsLeaderChange(finding)
+                && last >= 0
+                && last < earlier.size() - 1
+                && earlier.get(last).errors().contains("OUT_OF_ORDER_SEQUENCE_NUMBER");
+    }
+
     /** The rejected batch has a lower sequence number, and a higher epoch, a wrong sequence, or one that the log has. */
     static boolean followsUnrelatedBatch(Finding finding) {
         JsonNode batch = batch(finding.exchange());
@@ -112,6 +122,10 @@ final class ProducerConditions {
                 .filter(earlier -> earlier.api == PRODUCE
                         && PartitionEntry.of(earlier.shownRequest, finding.partition()).findAny().isPresent()
                         && batch(earlier).path("producerId").equals(batch(finding.exchange()).get("producerId")));
+    }
+
+    private static boolean hasTopicId(Exchange produce) {
+        return produce.version >= 13;
     }
 
     private static boolean isTransactional(Exchange produce) {
