@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from . import report
-from .results import TIE, Comparison, Results, number
+from .results import Comparison, Results, number
 from .row import Figures, Metric
 
 # From the most to the least harmful, if Milena is worse.
@@ -71,9 +71,7 @@ class Line:
 
     @property
     def verdict(self) -> str:
-        if 1 / TIE < self.ratio < TIE:
-            return "tie"
-        return "better" if self.ratio > 1 else "worse"
+        return Comparison.of_ratio(self.ratio).verdict
 
     @property
     def is_loss(self) -> bool:
@@ -81,7 +79,7 @@ class Line:
         return self.verdict == "worse" or self.misses_goal
 
     def ratio_cell(self) -> str:
-        text = str(Comparison(self.ratio, self.verdict)) if self.kafka and self.milena else self.verdict
+        text = str(Comparison.of_ratio(self.ratio)) if self.kafka and self.milena else self.verdict
         return f"{text}, misses its goal" if self.misses_goal and self.verdict != "worse" else text
 
     def cell(self, value: float) -> str:

@@ -135,7 +135,11 @@ class Comparison:
             return None
         ratio = milena.median / other.median if metric.higher_is_better else other.median / milena.median
         ranges_overlap = other.low <= milena.high and milena.low <= other.high
-        if ranges_overlap or 1 / TIE < ratio < TIE:
+        return Comparison(ratio, "tie") if ranges_overlap else Comparison.of_ratio(ratio)
+
+    @staticmethod
+    def of_ratio(ratio: float) -> "Comparison":
+        if 1 / TIE < ratio < TIE:
             return Comparison(ratio, "tie")
         return Comparison(ratio, "better" if ratio > 1 else "worse")
 
