@@ -280,7 +280,7 @@ impl Controller {
         // A shutdown is ignored for a short time if a demoted broker must first replace this one in an ISR
         // (`demotions.rs`).
         let heartbeat = Heartbeat {
-            fence: request.want_fence,
+            fence: request.want_fence || self.delays_unfencing(broker, &request.offline_log_dirs),
             shut_down: request.want_shut_down && !self.delays_shutdown(broker, now),
             metadata_offset: request.current_metadata_offset,
             registered_at,

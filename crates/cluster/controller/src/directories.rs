@@ -24,6 +24,14 @@ impl Controller {
         self.state.image.metadata_version()
     }
 
+    /// Whether a fenced broker must wait for its next heartbeat, because this one reports a newly failed directory. The
+    /// elections that follow the unfencing would still take that directory for online.
+    pub(crate) fn delays_unfencing(&self, broker: BrokerId, offline: &[Uuid]) -> bool {
+        let fenced = self.state.broker(broker).filter(|it| it.fenced);
+        self.version().supports_directory_assignment()
+            && fenced.is_some_and(|it| it.directories.iter().any(|d| offline.contains(d)))
+    }
+
     /// Handles failed log directories. Their replicas are removed from the ISR.
     pub(crate) fn directories_offline(
         &self,
