@@ -136,7 +136,7 @@ impl Controller {
         if level < 0 {
             return Err(invalid("A feature version cannot be less than 0."));
         }
-        if let Some(reason) = self.unsupported(name, level) {
+        if let Some(reason) = self.unsupported(name, level, &voters.ids) {
             return Err(invalid(&reason));
         }
         if level < current && upgrade_type == UPGRADE {
@@ -163,10 +163,10 @@ impl Controller {
         Ok(())
     }
 
-    /// Returns a reason if this node or a registered node does not support the level.
+    /// Returns a reason if this node or a registered node does not support the level, or if a voter has not registered.
     ///
     /// A node that does not list the feature supports only level 0, which means disabled.
-    fn unsupported(&self, name: &str, level: i16) -> Option<String> {
+    fn unsupported(&self, name: &str, level: i16, voters: &[BrokerId]) -> Option<String> {
         let local = supported_features().get(name).copied().unwrap_or_default();
         let reason = range_error(level, &format!("Local controller {}", self.node_id), local);
         if reason.is_some() {
@@ -197,7 +197,7 @@ impl Controller {
         }
 
         let known = |id: &BrokerId| *id == self.node_id || cluster.controller(*id).is_some();
-        let missing = self.voters.iter().find(|id| !known(id))?;
+        let missing = voters.iter().find(|id| !known(id))?;
         Some(format!(
             "controller {missing} has not registered, and may not support this feature"
         ))

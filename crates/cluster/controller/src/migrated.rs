@@ -60,9 +60,12 @@ impl Controller {
             ..UpdateFeaturesRequest::default()
         };
 
+        // No request supplies the voters here, so only the configured ones must have registered.
+        let voters = crate::Voters {
+            ids: self.voters.clone(),
+            ..crate::Voters::default()
+        };
         // The feature stays disabled if a node does not support it yet.
-        // The request does not name `kraft.version`, so the voters do not matter.
-        self.feature_records(&request, &crate::Voters::default())
-            .unwrap_or_default()
+        self.feature_records(&request, &voters).unwrap_or_default()
     }
 }

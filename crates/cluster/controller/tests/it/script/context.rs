@@ -21,6 +21,9 @@ impl Script {
                 harness.voters.kraft_version = args.number("version").unwrap() as i16;
                 harness.voters.upgrade_blocker = args.keyed.get("blocker").map(|it| it.to_string());
             }
+            "voters" => {
+                harness.voters.ids = rest.split(',').map(|id| id.parse().unwrap()).collect();
+            }
             "mutation-quota" => {
                 let windows = Windows {
                     count: 1,
