@@ -137,11 +137,7 @@ impl Controller {
 
         self.alter_each(
             requested.collect(),
-            |kind, current, ops| {
-                let ops = ops?;
-                check_marker(current, &ops)?;
-                Ok(alter::incremental(kind, current, &ops)?)
-            },
+            |kind, current, ops| Ok(alter::incremental(kind, current, &ops?)?),
             ctx,
         )
     }
@@ -232,6 +228,7 @@ impl Controller {
                 let resource = ConfigResource::new(key.0, key.1.clone());
                 let current = self.current(&resource);
                 let changes = changes(kind, &current, input)?;
+                check_marker(&current, &changes)?;
                 // The topic that lists the remote segments must not get a shorter retention.
                 remote_metadata::check_configs(&self.state.image, &resource, &current, &changes)?;
                 // If several brokers request a new generation of backups, only the first one may succeed.
@@ -446,17 +443,13 @@ impl Controller {
 /// The first broker that adopts a remote store wins. One with older metadata must not replace the id with that of
 /// another store.
 ///
-/// Only IncrementalAlterConfigs has this check, which is the API with which brokers set the id. A deletion is allowed,
-/// because `milena adopt-store` deletes the old id before it sets another.
-fn check_marker(
-    current: &alter::ConfigValues,
-    ops: &[(String, AlterOp, Option<String>)],
-) -> Result<(), ApiError> {
-    let mut set = ops
+/// A deletion is allowed, because `milena adopt-store` deletes the old id before it sets another.
+fn check_marker(current: &alter::ConfigValues, changes: &ConfigChanges) -> Result<(), ApiError> {
+    let mut set = changes
         .iter()
-        .filter(|(name, op, _)| name == MARKER_ID && *op != AlterOp::Delete);
+        .filter(|(name, value)| name == MARKER_ID && value.is_some());
     match current.get(MARKER_ID) {
-        Some(id) if set.any(|(_, _, value)| value.as_ref() != Some(id)) => Err(ApiError::new(
+        Some(id) if set.any(|(_, value)| value.as_ref() != Some(id)) => Err(ApiError::new(
             ErrorCode::InvalidConfig,
             format!("{MARKER_ID} is already set. Use milena adopt-store to change the store."),
         )),
