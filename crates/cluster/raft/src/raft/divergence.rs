@@ -18,10 +18,6 @@ use crate::message::Effect;
 use crate::peers::FetchPosition;
 use crate::role::Role;
 
-/// No quorum ever reaches this epoch. A later one in a request is rejected, because it would leave too few epochs for
-/// elections.
-const EPOCH_MAX: Epoch = Epoch(i32::MAX / 2);
-
 impl Raft {
     /// The position of the next fetch. It starts at this log's last batch, until the leader's copy of it was compared.
     pub(super) fn fetch_position(&self) -> FetchPosition {
@@ -220,7 +216,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
         let is_leader = matches!(self.role, Role::Leader(_));
-        if is_leader && epoch > self.epoch && epoch <= EPOCH_MAX {
+        if is_leader && epoch > self.epoch && !self.exhausts_epochs(epoch) {
             reached("a follower knows a later epoch than its leader");
             self.become_unattached(epoch, now, out)?;
         }

@@ -17,12 +17,22 @@ use milena_protocol::end_quorum_epoch_request::{self, EndQuorumEpochRequest};
 use milena_protocol::end_quorum_epoch_response::{self, EndQuorumEpochResponse};
 
 use super::Raft;
+use super::superseded::spans_recovery;
 use crate::log::Fault;
 use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest};
 use crate::role::Role;
 use crate::voters::ReplicaKey;
 
+/// No quorum reaches this epoch by elections.
+const EPOCH_MAX: Epoch = Epoch(i32::MAX / 2);
+
 impl Raft {
+    /// Whether a request's epoch must be rejected, because it would leave too few epochs for elections and recoveries.
+    /// Small steps beyond the limit are allowed, or a request with exactly that epoch would prevent the next election.
+    pub(super) fn exhausts_epochs(&self, epoch: Epoch) -> bool {
+        epoch > EPOCH_MAX && spans_recovery(self.epoch, epoch)
+    }
+
     /// Updates the leader and epoch from a message. Returns `false` and ignores a message that contradicts the known
     /// leader of this epoch.
     pub(super) fn update_leader_and_epoch(
@@ -331,7 +341,7 @@ impl Raft {
     fn leader_request_error(&self, leader: BrokerId, epoch: Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch {
             Some(ErrorCode::FencedLeaderEpoch)
-        } else if leader.0 < 0 {
+        } else if leader.0 < 0 || self.exhausts_epochs(epoch) {
             Some(ErrorCode::InvalidRequest)
         } else {
             None
