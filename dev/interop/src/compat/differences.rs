@@ -112,6 +112,7 @@ operators see during a failure.
 | A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
 | A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
+| Several Produce requests are in flight on one connection | executes one at a time | executes the next one while less than 16 KiB wait, which [is faster, but can shrink the ISR in a flood](bench/README.md#the-cost-of-flow-control) |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | The first producer ids of a new cluster | begin at 0, because a broker reserves ids for its first producer | depend on the broker, because each transaction coordinator reserves ids in advance |
 
@@ -173,6 +174,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | The first assignment in a new share group | arrives with the next heartbeat, after 5 s | arrives after half a second |
+| A share group subscribes to a new topic | needs two group epochs to assign it | sometimes needs one |
 | The start offset of a new share group | moves with each new leader until a record is acknowledged | is stored first |
 | A released record of a share group | is redelivered immediately | can be delayed by Milena's own keys |
 | A transaction marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
