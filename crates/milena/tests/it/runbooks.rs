@@ -149,8 +149,8 @@ fn a_map_may_end_with_a_comma() {
 }
 
 #[test]
-fn a_relative_log_directory_is_reported_as_absolute_and_has_both_spellings() {
-    let node_dir = NodeDir::new().with("log.dirs", "data");
+fn a_relative_log_directory_is_reported_as_absolute_and_has_all_spellings() {
+    let node_dir = NodeDir::new().with("log.dirs", "data/");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
@@ -166,7 +166,7 @@ fn a_relative_log_directory_is_reported_as_absolute_and_has_both_spellings() {
             .contains(&absolute)
     );
 
-    for path in [absolute, "data".into()] {
+    for path in [absolute, "data".into(), "data/".into()] {
         let topics = vec![AlterReplicaLogDirTopic {
             name: "t".into(),
             partitions: vec![0],

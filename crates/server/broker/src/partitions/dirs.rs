@@ -223,11 +223,13 @@ impl Dirs {
         supported.then(|| cordoned.map(|dir| dir.id).collect())
     }
 
-    /// The index of the directory with this path, as it is in `log.dirs` or as it is reported.
+    /// The index of the directory with this path, as it is in `log.dirs` or as it is reported. A trailing slash
+    /// makes no difference, because Kafka removes it from `log.dirs`.
     pub(crate) fn index_of_path(&self, path: &str) -> Option<DirIndex> {
+        let path = std::path::Path::new(path);
         self.indexes().find(|index| {
             let configured = self.dirs[*index].log_dir.path();
-            configured.as_os_str() == path || absolute(configured).as_os_str() == path
+            configured == path || absolute(configured) == path
         })
     }
 
