@@ -48,6 +48,8 @@ fn only_the_same_command_continues_on_a_half_restored_directory() {
     let (is_formatted, printed) = milena(&["kafka-storage", "format", "-s", "-t", id, "-c", &file]);
     let advice = "run `milena restore` again";
     assert!(!is_formatted && printed.contains(advice), "{printed}");
+    let (is_healthy, printed) = milena(&["doctor", &file]);
+    assert!(!is_healthy && printed.contains(advice), "{printed}");
     let marker = node_dir.data().join("restore-unfinished");
     let options = fs::read(&marker).unwrap();
     restore_ok(&node_dir, &[]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_admin::health::{DiskUsage, Report};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
-use milena_node_dirs::format::{Ensemble, FormatRequest, verify};
+use milena_node_dirs::format::{Ensemble, FormatRequest, check_finished, verify};
 use rustix::process::{FlockType, Pid, Resource, fcntl_getlk, getrlimit};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
@@ -128,6 +128,11 @@ fn check_disk_space(config: &NodeConfig, report: &mut Report) {
 
 fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
     let request = FormatRequest::new(config, "");
+    // Such directories can look unformatted, or complete, so the other checks would mislead.
+    if let Err(reason) = check_finished(&OsDisk, &request.directories()) {
+        let message = "The server cannot start until an interrupted command has finished.";
+        return report.problem("disks", message, format!("{reason}."));
+    }
     let ensemble = match Ensemble::load(&OsDisk, &request.directories()) {
         Ok(ensemble) => ensemble,
         Err(fault) => return report.not_checked("disks", fault),
