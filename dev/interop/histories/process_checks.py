@@ -20,6 +20,8 @@ LIBRDKAFKA_ERRORS = (
 UNEXPECTED_ERRORS = re.compile(f"{JAVA_ERRORS}|{LIBRDKAFKA_ERRORS}")
 TRUNCATION_ERRORS = ("OutOfOrderSequence", "OUT_OF_ORDER_SEQUENCE_NUMBER", "LogTruncation", "OffsetOutOfRange")
 PARTITION = re.compile(r"\b[a-z]+-\d+\b")
+# The time within which a producer reports the results of all records of one batch.
+BATCH_CALLBACKS_S = 0.01
 
 
 def liveness(history: History) -> Anomalies:
@@ -63,6 +65,15 @@ def _has_timed_out(history: History, event: Event) -> bool:
     return bool(event["time"] - event.get("began", event["time"]) > 0.9 * timeout_ms / 1000)
 
 
+def _oldest_of_batch(event: Event, sends: list[Event]) -> Event:
+    """A batch expires with its oldest record, and fails its later records too."""
+    if event["op"] != "send":
+        return event
+    simultaneous = (send for send in sends if abs(send["time"] - event["time"]) < BATCH_CALLBACKS_S)
+    batch = (send for send in simultaneous if all(send.get(key) == event[key] for key in ("who", "partition", "error")))
+    return min(batch, key=lambda send: send["began"])
+
+
 def client_errors(history: History) -> Anomalies:
     # A transaction reports the errors of its sends. Acknowledgements report a lost connection as UNKNOWN_SERVER_ERROR.
     sends = [send for send in history.sends.values() if not send["txn"]]
@@ -72,7 +83,7 @@ def client_errors(history: History) -> Anomalies:
             continue
         if "Unexpected error code 15 " in event["error"] and history.options.kafka:
             yield f"share-coordinator-error-of-kafka{ALLOWED}", str(event)
-        elif _has_timed_out(history, event):
+        elif _has_timed_out(history, _oldest_of_batch(event, sends)):
             yield f"client-error {match[0]} after a timeout{ALLOWED}", str(event)
         elif match[0] in TRUNCATION_ERRORS:
             partitions = PARTITION.findall(event.get("partition", event["error"]))

@@ -307,3 +307,18 @@ class ChecksTest(unittest.TestCase):
         self.add("share-0", "error", error="KafkaException: Unexpected error code 15 while fetching")
         self.add("rd_send-0", "error", error="OUT_OF_ORDER_SEQUENCE_NUMBER: Broker received an out of order sequence")
         self.expect("client-error Unexpected error", "client-error OUT_OF_ORDER_SEQUENCE_NUMBER")
+
+    def fail_send(self, value, partition, began, time):
+        self.invoke(value, partition)
+        self.events[-1]["time"] = began
+        self.add("send-0", "send", type="info", value=value, error="OutOfOrderSequenceException", time=time)
+
+    def test_only_the_records_of_an_expired_batch_may_fail(self):
+        allowed = f"client-error OutOfOrderSequence after a timeout{ALLOWED}"
+        self.fail_send(6, "plain-0", began=100, time=1000)
+        self.fail_send(7, "plain-0", began=999, time=1000.001)
+        self.expect(allowed)
+        for partition, time in (("plain-1", 1000.001), ("plain-0", 1000.1)):
+            self.fail_send(8, partition, began=999, time=time)
+            self.expect(allowed, "client-error OutOfOrderSequence")
+            del self.events[-2:]
