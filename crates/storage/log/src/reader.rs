@@ -358,15 +358,48 @@ impl LogReader {
         }
         candidates.sort_by_key(|(timestamp, ..)| Reverse(*timestamp));
 
+        let rank = |found: &FoundOffset| (found.timestamp, Reverse(found.offset));
+        let mut best: Option<FoundOffset> = None;
         for (timestamp, offset, segment) in candidates {
-            let scan = self.checked(segment.scan_from(offset));
-            if let Some(scan) = self.unless_deleted(segment, scan)? {
-                return self
-                    .find_record(scan, timestamp, |at, _| at == timestamp)
-                    .inspect_err(|error| suspect_if_corrupt(segment, error));
+            if best.is_some_and(|best| rank(&best) > (timestamp, Reverse(segment.base()))) {
+                break;
+            }
+            let found = self
+                .newest_record(segment, timestamp, offset)
+                .inspect_err(|error| suspect_if_corrupt(segment, error));
+            let found = self.unless_deleted(segment, found)?.flatten();
+            best = best.into_iter().chain(found).max_by_key(rank);
+        }
+        Ok(best)
+    }
+
+    /// The first record with the largest timestamp in a segment, whose batch at `offset` has the largest `timestamp`.
+    fn newest_record(
+        &self,
+        segment: &Segment,
+        timestamp: Timestamp,
+        offset: Offset,
+    ) -> Result<Option<FoundOffset>, ReadError> {
+        let find = |timestamp: Timestamp, offset: Offset| {
+            let scan = self.checked(segment.scan_from(offset))?;
+            self.find_record(scan, timestamp, |at, _| at == timestamp)
+        };
+        if let Some(found) = find(timestamp, offset)? {
+            return Ok(Some(found));
+        }
+
+        // Compaction keeps a producer's last batch even without records, and that batch keeps its timestamp.
+        let mut scan = self.checked(segment.scan_from(segment.base()))?;
+        let mut newest = None;
+        while let Some(batch) = self.checked(scan.next())? {
+            if batch.has_records() && batch.max_timestamp > Timestamp::NONE {
+                newest = newest.max(Some((batch.max_timestamp, Reverse(batch.base_offset))));
             }
         }
-        Ok(None)
+        match newest {
+            Some((timestamp, Reverse(offset))) => find(timestamp, offset),
+            None => Ok(None),
+        }
     }
 
     /// The first record that satisfies `is_match`, in a batch whose largest timestamp is at least `timestamp`.

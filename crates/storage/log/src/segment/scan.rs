@@ -40,6 +40,11 @@ impl BatchView {
         self.position + self.size
     }
 
+    /// A batch that compaction has emptied consists of its header. That is impossible in formats 0 and 1.
+    pub(crate) fn has_records(&self) -> bool {
+        self.magic < 2 || self.size as usize > HEADER_BYTES
+    }
+
     pub(crate) fn is_control(&self) -> bool {
         self.is_control
     }

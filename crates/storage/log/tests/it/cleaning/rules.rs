@@ -188,6 +188,30 @@ fn held_tombstones_and_markers_are_removed_without_new_records_once_they_are_rel
 }
 
 #[test]
+fn an_emptied_batch_does_not_hide_the_record_with_the_largest_timestamp() {
+    let (_fixture, mut log) = new_log();
+    let builder = || BatchBuilder::new(Compression::None);
+    put(&mut log, &[("b", "1")]);
+    append(
+        &mut log,
+        keyed(builder().producer(1, 0, 0), &[("a", "1")], 900),
+    );
+    put(&mut log, &[("a", "2")]);
+    roll(&mut log);
+    put(&mut log, &[("x", "1")]);
+    clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    assert_eq!(dump(&log)[1], "1..1");
+
+    let newest = |log: &Log| {
+        let found = log.reader().max_timestamp().expect("it is read");
+        found.map(|found| (found.timestamp, found.offset))
+    };
+    assert_eq!(newest(&log), Some((Timestamp(500), Offset(0))));
+    append(&mut log, keyed(builder(), &[("y", "1")], 600));
+    assert_eq!(newest(&log), Some((Timestamp(600), Offset(4))));
+}
+
+#[test]
 fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
     let (_fixture, mut log) = new_log();
     put_as_producer(&mut log, 1, 0, true, &[("a", "aborted")]);
