@@ -27,6 +27,23 @@ final class GroupConditions {
                         .allMatch(join -> join.sender.equals(member.get("clientId").asText()));
     }
 
+    /** The heartbeat that has attempted the upgrade is compared after this join, so it is not in the history yet. */
+    static boolean waitsWithEmptySubscription(Finding finding) {
+        return finding.exchange().wasHeld
+                && finding.exchange().odd
+                && finding.request().findValuesAsText("metadata").contains("");
+    }
+
+    /** Each additional result is a denial that Apache Kafka has returned too. */
+    static boolean repeatsDenial(Finding finding) {
+        List<JsonNode> denials = Values.stream(finding.kafka().get("results"))
+                .filter(result -> result.get("errorCode").asText().equals("GROUP_AUTHORIZATION_FAILED"))
+                .toList();
+        return finding.exchange().odd
+                && finding.mismatch().kafka().isEmpty()
+                && Values.stream(finding.mismatch().milena()).allMatch(denials::contains);
+    }
+
     /** Both brokers have replaced the leader of the previous join. */
     static boolean hasNewLeader(Finding finding) {
         return finding.inGroup(JOIN_GROUP)

@@ -48,6 +48,10 @@ final class KnownDifferences {
                     "A member is removed or joins again while its JoinGroup or SyncGroup waits",
                     "(Join|Sync)Group /errorCode: NO_RESPONSE, Milena (REBALANCE_IN_PROGRESS|UNKNOWN_MEMBER_ID)",
                     finding -> finding.exchange().wasHeld),
+            diverging(
+                    "A malformed subscription prevents the upgrade of a classic group while JoinGroup requests wait",
+                    "JoinGroup /errorCode: REBALANCE_IN_PROGRESS, Milena NO_RESPONSE",
+                    GroupConditions::waitsWithEmptySubscription),
             diverging("The leader of a classic group leaves", "JoinGroup /leader", GroupConditions::hasNewLeader),
             diverging(
                     "A consumer group with several classic members becomes a classic group",
@@ -245,7 +249,7 @@ final class KnownDifferences {
                             && finding.request().findValues("fetchOffset").isEmpty()),
             harmless(
                     "A request about offsets or transactions has a duplicate, or a topic without partitions",
-                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|DescribeShareGroupOffsets|ListOffsets) .*:"
+                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|(Alter|Describe)ShareGroupOffsets|ListOffsets) .*:"
                             + " Milena has (more|fewer)",
                     finding -> finding.exchange().odd
                             && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
@@ -281,6 +285,10 @@ final class KnownDifferences {
                             && errorCodes(finding.kafka()).equals(List.of("INVALID_REQUEST"))
                             && errorCodes(finding.milena())
                                     .equals(Collections.nCopies(2, "TOPIC_AUTHORIZATION_FAILED"))),
+            harmless(
+                    "An unauthorized DeleteGroups request names a group twice",
+                    "DeleteGroups /results: Milena has more",
+                    GroupConditions::repeatsDenial),
             diverging(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: (NONE|OUT_OF_ORDER_SEQUENCE_NUMBER),"
