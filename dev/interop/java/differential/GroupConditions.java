@@ -27,9 +27,9 @@ final class GroupConditions {
                         .allMatch(join -> join.sender.equals(member.get("clientId").asText()));
     }
 
-    /** The heartbeat that has attempted the upgrade is compared after this join, so it is not in the history yet. */
+    /** A consumer's heartbeat, which attempts the upgrade, has ended the wait of a join without a subscription. */
     static boolean waitsWithEmptySubscription(Finding finding) {
-        return finding.exchange().wasHeld
+        return finding.exchange().releasedBy == CONSUMER_GROUP_HEARTBEAT
                 && finding.exchange().odd
                 && finding.request().findValuesAsText("metadata").contains("");
     }
