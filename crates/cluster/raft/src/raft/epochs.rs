@@ -27,7 +27,7 @@ use crate::voters::ReplicaKey;
 const EPOCH_MAX: Epoch = Epoch(i32::MAX / 2);
 
 impl Raft {
-    /// Whether a request's epoch must be rejected, because it would leave too few epochs for elections and recoveries.
+    /// Whether a request's epoch must be rejected, because it would leave too few epochs for later elections.
     /// Small steps beyond the limit are allowed, or a request with exactly that epoch would prevent the next election.
     pub(super) fn exhausts_epochs(&self, epoch: Epoch) -> bool {
         epoch > EPOCH_MAX && spans_recovery(self.epoch, epoch)
