@@ -313,6 +313,10 @@ final class KnownDifferences {
                     "A producer alternates between topic names and ids after it has skipped sequence numbers at a new leader",
                     "Produce /responses/partitionResponses/errorCode: NONE, Milena NOT_LEADER_OR_FOLLOWER",
                     ProducerConditions::followsGapWithOtherNaming),
+            diverging(
+                    "A producer has skipped sequence numbers at a new leader, which loses and regains the leadership within 30 s",
+                    "Produce /responses/partitionResponses/errorCode: NONE, Milena NOT_LEADER_OR_FOLLOWER",
+                    ProducerConditions::followsGapAtReturningLeader),
             harmless(
                     "A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785)",
                     "EndTxn /errorCode: INVALID_TXN_STATE, Milena PRODUCER_FENCED",

@@ -8,6 +8,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.PRODUCE;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import java.util.List;
+import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 
@@ -52,8 +53,18 @@ final class ProducerConditions {
 
     /** A batch that named the topic like this one was out of order, and all batches since then named it the other way. */
     static boolean followsGapWithOtherNaming(Finding finding) {
+        return followsUnresolvedGap(finding, ProducerConditions::hasTopicId);
+    }
+
+    /** The last batch to this broker was out of order, and all batches since then went to other brokers. */
+    static boolean followsGapAtReturningLeader(Finding finding) {
+        return followsUnresolvedGap(finding, produce -> produce.sender);
+    }
+
+    /** A broker forgets a rejected batch when the next one arrives by the same route, and none has. */
+    private static boolean followsUnresolvedGap(Finding finding, Function<Exchange, Object> route) {
         List<Exchange> earlier = lowerBatches(finding).toList();
-        int last = earlier.stream().map(ProducerConditions::hasTopicId).toList().lastIndexOf(hasTopicId(finding.exchange()));
+        int last = earlier.stream().map(route).toList().lastIndexOf(route.apply(finding.exchange()));
         return followsLeaderChange(finding)
                 && last >= 0
                 && last < earlier.size() - 1
