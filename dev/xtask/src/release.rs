@@ -5,6 +5,14 @@ use std::process::Command;
 
 use crate::{executable, files};
 
+/// The labels of exception tables, and the instances of the standard library's destructors and B-trees. These names are
+/// a tenth of the binary, which would exceed the image's size limit. A backtrace still names their callers.
+const DISPENSABLE_SYMBOLS: [&str; 3] = [
+    "GCC_except_table*",
+    "_ZN4core3ptr*drop_in_place*",
+    "_ZN5alloc11collections5btree*",
+];
+
 /// The files of a release run with glibc 2.28 or later, which RHEL 8 and Debian 10 have.
 pub const GLIBC_MINOR: u32 = 28;
 
@@ -196,9 +204,12 @@ impl Platform {
         (has_libraries && Path::new(&qemu).exists()).then(|| format!("{qemu} -L {root}"))
     }
 
-    /// Writes a copy without debug information to `output`, and returns that path. Function names stay, for backtraces.
+    /// Writes a copy without debug information to `output`, and returns that path. Function names stay, for backtraces,
+    /// except the `DISPENSABLE_SYMBOLS`.
     pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
         let mut strip = Command::new(format!("{}-strip", self.gnu));
+        strip.arg("--wildcard");
+        strip.args(DISPENSABLE_SYMBOLS.map(|pattern| format!("--strip-symbol={pattern}")));
         run_checked(strip.args(["--strip-debug", "-o"]).arg(&output).arg(binary))?;
         Ok(output)
     }
