@@ -34,14 +34,25 @@ final class GroupConditions {
                 && finding.request().findValuesAsText("metadata").contains("");
     }
 
-    /** Each additional result is a denial that Apache Kafka has returned too. */
+    /** Each additional result is a denial that Apache Kafka has returned too, possibly with another text. */
     static boolean repeatsDenial(Finding finding) {
-        List<JsonNode> denials = Values.stream(finding.kafka().get("results"))
-                .filter(result -> result.get("errorCode").asText().equals("GROUP_AUTHORIZATION_FAILED"))
-                .toList();
         return finding.exchange().odd
-                && finding.mismatch().kafka().isEmpty()
-                && Values.stream(finding.mismatch().milena()).allMatch(denials::contains);
+                && Values.stream(finding.mismatch().kafka()).allMatch(GroupConditions::isDenial)
+                && Values.stream(finding.mismatch().milena()).allMatch(GroupConditions::isDenial)
+                && deniedGroups(finding.kafka()).equals(deniedGroups(finding.milena()));
+    }
+
+    private static List<String> deniedGroups(JsonNode response) {
+        return Values.stream(response.get("results"))
+                .filter(GroupConditions::isDenial)
+                .map(result -> result.get("groupId").asText())
+                .distinct()
+                .sorted()
+                .toList();
+    }
+
+    private static boolean isDenial(JsonNode result) {
+        return result.get("errorCode").asText().equals("GROUP_AUTHORIZATION_FAILED");
     }
 
     /** Both brokers have replaced the leader of the previous join. */

@@ -261,6 +261,10 @@ final class KnownDifferences {
                     "A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version",
                     "Produce /responses/partitionResponses/errorCode: NONE, Milena OUT_OF_ORDER_SEQUENCE_NUMBER",
                     ProducerConditions::followsOlderProtocol),
+            diverging(
+                    "A first batch in `transaction.version` 1 follows a rejected one of an earlier epoch in version 2",
+                    "Produce /responses/partitionResponses/errorCode: OUT_OF_ORDER_SEQUENCE_NUMBER, Milena NONE",
+                    ProducerConditions::followsNewerProtocol),
             harmless(
                     "DescribeTopicPartitions has a cursor near the highest partition index",
                     "DescribeTopicPartitions /(topics: Milena has more|nextCursor(: null only in Milena|/\\w+))",

@@ -96,14 +96,24 @@ final class ProducerConditions {
         return sincePredecessor(finding).anyMatch(earlier -> ok(earlier.response));
     }
 
-    /** Produce implies `transaction.version` 2 from version 12 on. */
     static boolean followsOlderProtocol(Finding finding) {
+        return bumpsEpoch(finding.exchange()) && followsOtherProtocol(finding);
+    }
+
+    /** Once the log has a batch of the producer, both brokers check the sequence against that batch. */
+    static boolean followsNewerProtocol(Finding finding) {
+        return !bumpsEpoch(finding.exchange())
+                && followsOtherProtocol(finding)
+                && producerBatches(finding).noneMatch(earlier -> ok(earlier.response));
+    }
+
+    /** Apache Kafka keeps the `transaction.version` of a rejected batch for the producer's later epochs. */
+    private static boolean followsOtherProtocol(Finding finding) {
         JsonNode batch = batch(finding.exchange());
-        return finding.exchange().version >= 12
-                && isTransactional(finding.exchange())
+        return isTransactional(finding.exchange())
                 && batch.get("sequence").asInt() > 0
                 && producerBatches(finding)
-                        .anyMatch(earlier -> earlier.version < 12
+                        .anyMatch(earlier -> bumpsEpoch(earlier) != bumpsEpoch(finding.exchange())
                                 && isTransactional(earlier)
                                 && !ok(earlier.response)
                                 && batch(earlier).get("epoch").asInt() < batch.get("epoch").asInt());
@@ -133,6 +143,11 @@ final class ProducerConditions {
                 .filter(earlier -> earlier.api == PRODUCE
                         && PartitionEntry.of(earlier.shownRequest, finding.partition()).findAny().isPresent()
                         && batch(earlier).path("producerId").equals(batch(finding.exchange()).get("producerId")));
+    }
+
+    /** Produce implies `transaction.version` 2 from version 12 on. */
+    private static boolean bumpsEpoch(Exchange produce) {
+        return produce.version >= 12;
     }
 
     private static boolean hasTopicId(Exchange produce) {

@@ -6,6 +6,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_DESCRIBE;
 import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_HEARTBEAT;
 import static org.apache.kafka.common.protocol.ApiKeys.CREATE_ACLS;
 import static org.apache.kafka.common.protocol.ApiKeys.CREATE_TOPICS;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_GROUPS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
@@ -30,6 +31,9 @@ final class SceneSteps extends GroupSteps {
     /** The steps of each scene. With the profile "restart", the brokers restart before the last one. */
     static final List<String> ONE_NODE = List.of(
             "allowDescribing createIllegalTopicAsGuest",
+            "deleteGroupTwiceAsGuest finalGroups",
+            "skipSequenceInVersion1 finalMetadata",
+            "produceFencedInVersion2 skipSequenceInVersion1 finalMetadata",
             "fetchWithoutGroup acknowledgeWithoutGroup fetchAndAcknowledgeWithoutGroup finalGroups",
             "describeOffsetsWithoutGroup",
             "changeOffsetsWithoutGroup",
@@ -69,6 +73,36 @@ final class SceneSteps extends GroupSteps {
     void createIllegalTopicAsGuest() {
         for (boolean creates : List.of(false, true))
             call(METADATA, 12, "allowAutoTopicCreation", creates, "topics", one("name", prefix + "no good"));
+    }
+
+    /** Only version 3 has an error message. */
+    void deleteGroupTwiceAsGuest() {
+        session.odd = true;
+        for (int version : List.of(2, 3)) call(DELETE_GROUPS, version, "groupsNames", names("g", "g"));
+    }
+
+    void produceFencedInVersion2() {
+        int fencedEpoch = startProducer().epoch;
+        appendInTransaction(startProducer(), 12, fencedEpoch, 0);
+    }
+
+    void skipSequenceInVersion1() {
+        Producer producer = startProducer();
+        new TransactionSteps(session).add(producer, 3, producer.epoch, List.of(topic(prefix + "a", null, List.of(0))));
+        appendInTransaction(producer, 11, producer.epoch, 2);
+    }
+
+    /** Each call gives the same producer a new epoch. */
+    private Producer startProducer() {
+        Producer producer = new ProduceSteps(session).producer(0);
+        new TransactionSteps(session).init(producer, false);
+        return producer;
+    }
+
+    private void appendInTransaction(Producer producer, int version, int epoch, int sequence) {
+        var produce = new ProduceSteps(session);
+        MemoryRecords records = produce.batch(producer.id, epoch, sequence, true);
+        produce.append(version, producer.transactionalId, new TopicPartition(prefix + "a", 0), records);
     }
 
     void produceZstdWithoutReplica() {

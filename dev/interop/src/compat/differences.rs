@@ -128,6 +128,7 @@ operators see during a failure.
 | A batch follows a rejected transactional batch that cannot be its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER if the rejected batch had a lower sequence number | ignores a rejected batch of a higher epoch, and accepts a batch that continues the log's sequence or is not transactional |
 | A transaction's first batch follows the duplicate of a batch of an earlier transaction | returns OUT_OF_ORDER_SEQUENCE_NUMBER | accepts it if it continues the log's sequence |
 | A first batch in `transaction.version` 2 follows a rejected one of an earlier epoch and version | can accept a sequence number above 0, which fails the retry of its predecessor | returns OUT_OF_ORDER_SEQUENCE_NUMBER |
+| A first batch in `transaction.version` 1 follows a rejected one of an earlier epoch in version 2 | returns OUT_OF_ORDER_SEQUENCE_NUMBER for a sequence number above 0 | accepts it, as both do without the rejected batch |
 | DeleteRecords passes the start of an open transaction | reports a last stable offset below the log start offset | reports the log start offset |
 | The pattern of ListTransactions names a Unicode class, or ignores case | applies that to all characters | applies it only to ASCII |
 
