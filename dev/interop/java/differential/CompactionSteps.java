@@ -4,11 +4,13 @@ import static differential.Values.map;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 
 import java.util.List;
+import java.util.function.IntSupplier;
 import java.util.stream.IntStream;
 import org.apache.kafka.common.TopicPartition;
 
 /** Rolls and compacts the segments of one topic. */
 final class CompactionSteps extends Steps {
+    static final int SMALL_SEGMENT_BYTES = 1_000, LARGE_SEGMENT_BYTES = 1_000_000;
 
     CompactionSteps(Session session) {
         super(session);
@@ -18,11 +20,15 @@ final class CompactionSteps extends Steps {
         set(TOPIC, prefix + "a", "segment.ms=30000");
     }
 
+    void compact() {
+        compactInto(() -> pick(SMALL_SEGMENT_BYTES, LARGE_SEGMENT_BYTES));
+    }
+
     /**
      * Enables compaction until it has removed a record of the last closed segment of each partition. The cleaner stops at an open
      * transaction, so these are aborted first.
      */
-    void compact() {
+    void compactInto(IntSupplier segmentBytes) {
         new TransactionSteps(session).abortAll();
         List<Integer> indexes = IntStream.range(0, 3)
                 .filter(index -> session.partitions.containsKey(new TopicPartition(prefix + "a", index)))
@@ -35,7 +41,7 @@ final class CompactionSteps extends Steps {
         set(
                 TOPIC,
                 prefix + "a",
-                "internal.segment.bytes=" + pick(1_000, 1_000_000),
+                "internal.segment.bytes=" + segmentBytes.getAsInt(),
                 "cleanup.policy=compact",
                 "min.cleanable.dirty.ratio=0");
         indexes.forEach(index -> awaitRemoval(index, duplicates.get(index)));

@@ -94,6 +94,11 @@ record Finding(Exchange exchange, Mismatch mismatch, JsonNode kafka, JsonNode mi
                 .map(config -> config.get("value").asText());
     }
 
+    /** This finding without the history before the first exchange that matches. */
+    Finding since(Predicate<Exchange> first) {
+        return new Finding(exchange, mismatch, kafka, milena, history.stream().dropWhile(first.negate()).toList());
+    }
+
     boolean follows(Predicate<Exchange> earlier) {
         return history.stream().anyMatch(other -> other != exchange && earlier.test(other));
     }

@@ -171,6 +171,10 @@ final class KnownDifferences {
                     "Fetch /responses/records: Milena has (more|fewer)",
                     ReadConditions::followsRollWithoutAppend),
             harmless(
+                    "A compaction starts between DeleteRecords and the next retention check",
+                    "Fetch /responses/records: Milena has (more|fewer)",
+                    finding -> ReadConditions.oneEndsEarlier(finding) && ReadConditions.isCompactedAfterDeletion(finding)),
+            harmless(
                     "A producer's rejected or duplicate batch would begin a new segment",
                     "Fetch /responses/abortedTransactions: Milena has more",
                     finding -> ReadConditions.followsRollWithoutAppend(finding)

@@ -2,6 +2,7 @@ package differential;
 
 import static differential.Values.ok;
 import static differential.Values.stream;
+import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 
@@ -10,6 +11,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.function.Function;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.apache.kafka.common.Uuid;
 
@@ -80,6 +82,26 @@ final class ReadConditions {
                         .anyMatch(probe -> probe.response.findValues("base").size() == 1
                                 && probe.response.findPath("base").asLong()
                                         <= probe.request.findPath("fetchOffset").asLong());
+    }
+
+    /** Both responses have batches, and the longer one begins with all those of the shorter one. */
+    static boolean oneEndsEarlier(Finding finding) {
+        JsonNode theirs = finding.theirEntry().get("records"), ours = finding.ourEntry().get("records");
+        int common = Math.min(theirs.size(), ours.size());
+        return common > 0 && IntStream.range(0, common).allMatch(index -> theirs.get(index).equals(ours.get(index)));
+    }
+
+    /** Deleted records change the boundaries of merged segments only if the size of a segment limits the merge. */
+    static boolean isCompactedAfterDeletion(Finding finding) {
+        return finding.since(exchange -> deletesRecords(exchange, finding.partition()))
+                .configs(finding.topic(), "internal.segment.bytes")
+                .anyMatch(Integer.toString(CompactionSteps.SMALL_SEGMENT_BYTES)::equals);
+    }
+
+    private static boolean deletesRecords(Exchange exchange, String partition) {
+        return exchange.api == DELETE_RECORDS
+                && PartitionEntry.of(exchange.shownResponse, partition)
+                        .anyMatch(result -> ok(result) && result.get("lowWatermark").asLong() > 0);
     }
 
     /** Both brokers list aborted transactions up to the segment's end. Those after the last record have no effect. */

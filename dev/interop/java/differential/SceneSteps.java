@@ -10,6 +10,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.DELETE_GROUPS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.METADATA;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_ACKNOWLEDGE;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
@@ -34,6 +35,7 @@ final class SceneSteps extends GroupSteps {
             "deleteGroupTwiceAsGuest finalGroups",
             "skipSequenceInVersion1 finalMetadata",
             "produceFencedInVersion2 skipSequenceInVersion1 finalMetadata",
+            "deleteCompactedSegment fetchAfterTwoCompactions finalLogs",
             "fetchWithoutGroup acknowledgeWithoutGroup fetchAndAcknowledgeWithoutGroup finalGroups",
             "describeOffsetsWithoutGroup",
             "changeOffsetsWithoutGroup",
@@ -103,6 +105,22 @@ final class SceneSteps extends GroupSteps {
         var produce = new ProduceSteps(session);
         MemoryRecords records = produce.batch(producer.id, epoch, sequence, true);
         produce.append(version, producer.transactionalId, new TopicPartition(prefix + "a", 0), records);
+    }
+
+    /** The segment is too large to be merged into a small one. */
+    void deleteCompactedSegment() {
+        var target = new TopicPartition(prefix + "a", 0);
+        for (byte key = 10; key < 30; key++) new ProduceSteps(session).appendRecord(target, PAST_MS, key);
+        new CompactionSteps(session).compactInto(() -> CompactionSteps.LARGE_SEGMENT_BYTES);
+        deleteEarlierRecords();
+    }
+
+    void fetchAfterTwoCompactions() {
+        Object position = partition(0, "fetchOffset", appendRecord(), "partitionMaxBytes", 1 << 20);
+        var compaction = new CompactionSteps(session);
+        compaction.compactInto(() -> CompactionSteps.LARGE_SEGMENT_BYTES);
+        compaction.compactInto(() -> CompactionSteps.SMALL_SEGMENT_BYTES);
+        call(FETCH, 12, "topics", List.of(topic(prefix + "a", null, List.of(position))));
     }
 
     void produceZstdWithoutReplica() {
@@ -175,9 +193,14 @@ final class SceneSteps extends GroupSteps {
         share(SHARE_FETCH, prefix + "g", 1, acknowledgement(-1, ACCEPT));
     }
 
-    void deleteAcquiredRecord() {
+    /** Appends a record, and moves the log start offset to it. */
+    private void deleteEarlierRecords() {
         Object partitions = List.of(partition(0, "offset", appendRecord()));
         call(DELETE_RECORDS, 2, "timeoutMs", 30_000, "topics", List.of(topic(prefix + "a", null, partitions)));
+    }
+
+    void deleteAcquiredRecord() {
+        deleteEarlierRecords();
         share(SHARE_FETCH, prefix + "g", 1, List.of());
     }
 
