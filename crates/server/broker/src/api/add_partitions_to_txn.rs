@@ -50,7 +50,7 @@ fn has_fenced_partition(response: &AddPartitionsToTxnResponse) -> bool {
         .any(|partition| is_fenced(partition.partition_error_code))
 }
 
-/// Either all topics are added or none. If one is unauthorized or unknown, the others are not attempted.
+/// Either all partitions are added or none. If one is unauthorized or unknown, the others are not attempted.
 fn authorize_client(
     caller: &Caller,
     view: &View,
@@ -59,7 +59,7 @@ fn authorize_client(
     let topics = &request.v3_and_below_topics;
     let id = Resource::TransactionalId(&request.v3_and_below_transactional_id);
     if let Err(code) = caller.authorize(Operation::Write, id) {
-        return Err(error_response(topics, |_| code));
+        return Err(error_response(view, topics, |_| Err(code)));
     }
     // Only a coordinator may write to an internal topic, regardless of the client's ACLs.
     let authorize = |name: &str| {
@@ -72,26 +72,30 @@ fn authorize_client(
     if topics.iter().all(|topic| authorize(&topic.name).is_ok()) {
         return Ok(());
     }
-    Err(error_response(topics, |name| match authorize(name) {
-        Err(code) => code,
-        Ok(()) if view.topic_id(name).is_none() => ErrorCode::UnknownTopicOrPartition,
-        Ok(()) => ErrorCode::OperationNotAttempted,
-    }))
+    Err(error_response(view, topics, authorize))
 }
 
 fn error_response(
+    view: &View,
     topics: &[AddPartitionsToTxnTopic],
-    code: impl Fn(&str) -> ErrorCode,
+    authorize: impl Fn(&str) -> Result<(), ErrorCode>,
 ) -> AddPartitionsToTxnResponse {
     let results = topics.iter().map(|topic| {
-        let partition_error_code = code(&topic.name).code();
+        let authorized = authorize(&topic.name);
+        let error = |partition: i32| match authorized {
+            Err(code) => code,
+            Ok(()) if view.has_partition(&topic.name, partition) => {
+                ErrorCode::OperationNotAttempted
+            }
+            Ok(()) => ErrorCode::UnknownTopicOrPartition,
+        };
         let partitions = topic.partitions.iter();
         AddPartitionsToTxnTopicResult {
             name: topic.name.clone(),
             results_by_partition: partitions
                 .map(|&partition_index| AddPartitionsToTxnPartitionResult {
                     partition_index,
-                    partition_error_code,
+                    partition_error_code: error(partition_index).code(),
                 })
                 .collect(),
         }

@@ -4,6 +4,7 @@ use milena_controller::list_items;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
+use super::repeats::remove_repeats;
 use super::{Action, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{remove_unauthorized, to_coordinator};
 
@@ -13,6 +14,7 @@ pub(super) fn handle(
     mut request: DeleteGroupsRequest,
     out: &mut Outbox,
 ) -> Reply {
+    remove_repeats(&mut request.groups_names, Clone::clone);
     let mut filters = ResponseFilters::default();
     remove_unauthorized(
         caller,

@@ -58,9 +58,7 @@ impl Topics for ImageTopics {
     }
 
     fn has_partition(&self, name: &str, partition: i32) -> bool {
-        let image = self.view.image();
-        let topic = image.topics.named(name);
-        topic.is_some_and(|topic| topic.partitions.contains_key(&partition))
+        self.view.has_partition(name, partition)
     }
 
     fn partitions(&self, name: &str) -> Option<i32> {

@@ -55,9 +55,7 @@ struct ImageCluster(Arc<View>);
 
 impl Cluster for ImageCluster {
     fn has_partition(&self, topic: &str, partition: i32) -> bool {
-        let image = self.0.image();
-        let topic = image.topics.named(topic);
-        topic.is_some_and(|topic| topic.partitions.contains_key(&partition))
+        self.0.has_partition(topic, partition)
     }
 
     fn offsets_partition(&self, group: &str) -> TopicPartition {

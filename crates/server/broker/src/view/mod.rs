@@ -144,6 +144,12 @@ impl View {
         self.image.load().topics.id(name)
     }
 
+    pub(crate) fn has_partition(&self, topic: &str, partition: i32) -> bool {
+        let image = self.image.load();
+        let topic = image.topics.named(topic);
+        topic.is_some_and(|topic| topic.partitions.contains_key(&partition))
+    }
+
     pub fn topic_name(&self, id: Uuid) -> Option<Str> {
         let image = self.image.load();
         image.topics.get(id).map(|topic| topic.name.clone())
