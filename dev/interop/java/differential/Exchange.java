@@ -43,8 +43,8 @@ final class Exchange {
     boolean followsRestart;
     /** Whether both brokers held the request beyond its step. */
     boolean wasHeld;
-    /** For a request that was held, the API of the last request that was sent before its response arrived. */
-    ApiKeys releasedBy;
+    /** For a request that was held, the last request that was sent before its response arrived. */
+    Exchange releasedBy;
 
     Exchange(Socket socket, String clientId, ApiKeys api, int version, Map<String, Object> fields) {
         this.socket = socket;

@@ -6,6 +6,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
 import static org.apache.kafka.common.protocol.ApiKeys.STREAMS_GROUP_HEARTBEAT;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.function.Function;
@@ -27,32 +28,31 @@ final class GroupConditions {
                         .allMatch(join -> join.sender.equals(member.get("clientId").asText()));
     }
 
-    /** A consumer's heartbeat, which attempts the upgrade, has ended the wait of a join without a subscription. */
-    static boolean waitsWithEmptySubscription(Finding finding) {
-        return finding.exchange().releasedBy == CONSUMER_GROUP_HEARTBEAT
-                && finding.exchange().odd
-                && finding.request().findValuesAsText("metadata").contains("");
+    /** A consumer's heartbeat, which attempts the upgrade, has failed for a malformed subscription and ended the wait. */
+    static boolean waitsDuringFailedUpgrade(Finding finding) {
+        Exchange heartbeat = finding.exchange().releasedBy;
+        return heartbeat != null
+                && heartbeat.api == CONSUMER_GROUP_HEARTBEAT
+                && heartbeat.request.get("groupId").equals(finding.request().get("groupId"))
+                && heartbeat.response.path("errorMessage").asText().contains("malformed");
     }
 
-    /** Each additional result is a denial that Apache Kafka has returned too, possibly with another text. */
-    static boolean repeatsDenial(Finding finding) {
-        return finding.exchange().odd
-                && Values.stream(finding.mismatch().kafka()).allMatch(GroupConditions::isDenial)
-                && Values.stream(finding.mismatch().milena()).allMatch(GroupConditions::isDenial)
-                && deniedGroups(finding.kafka()).equals(deniedGroups(finding.milena()));
-    }
-
-    private static List<String> deniedGroups(JsonNode response) {
-        return Values.stream(response.get("results"))
-                .filter(GroupConditions::isDenial)
-                .map(result -> result.get("groupId").asText())
-                .distinct()
-                .sorted()
+    /** Another entry of the same group has an error, and the request names each missing partition more than once. */
+    static boolean repeatsFailedEntry(Finding finding) {
+        String topic = PartitionEntry.topic(finding.theirEntry(), "");
+        List<JsonNode> requested = entriesOfGroup(finding.exchange().shownRequest, finding)
+                .flatMap(group -> Values.stream(group.path("topics")))
+                .filter(entry -> PartitionEntry.topic(entry, "").equals(topic))
+                .flatMap(entry -> Values.stream(entry.get("partitionIndexes")))
                 .toList();
+        return finding.mismatch().milena().isEmpty()
+                && entriesOfGroup(finding.milena(), finding).anyMatch(group -> !ok(group))
+                && Values.stream(finding.mismatch().kafka())
+                        .allMatch(missing -> Collections.frequency(requested, missing.get("partitionIndex")) > 1);
     }
 
-    private static boolean isDenial(JsonNode result) {
-        return result.get("errorCode").asText().equals("GROUP_AUTHORIZATION_FAILED");
+    private static Stream<JsonNode> entriesOfGroup(JsonNode message, Finding finding) {
+        return Values.stream(message.get("groups")).filter(group -> group.get("groupId").equals(finding.group()));
     }
 
     /** Both brokers have replaced the leader of the previous join. */

@@ -51,7 +51,7 @@ final class KnownDifferences {
             diverging(
                     "A malformed subscription prevents the upgrade of a classic group while JoinGroup requests wait",
                     "JoinGroup /errorCode: REBALANCE_IN_PROGRESS, Milena NO_RESPONSE",
-                    GroupConditions::waitsWithEmptySubscription),
+                    GroupConditions::waitsDuringFailedUpgrade),
             diverging("The leader of a classic group leaves", "JoinGroup /leader", GroupConditions::hasNewLeader),
             diverging(
                     "A consumer group with several classic members becomes a classic group",
@@ -253,7 +253,7 @@ final class KnownDifferences {
                             && finding.request().findValues("fetchOffset").isEmpty()),
             harmless(
                     "A request about offsets or transactions has a duplicate, or a topic without partitions",
-                    "(OffsetDelete|TxnOffsetCommit|AddPartitionsToTxn|(Alter|Describe)ShareGroupOffsets|ListOffsets) .*:"
+                    "(OffsetDelete|(Txn)?OffsetCommit|AddPartitionsToTxn|(Alter|Describe)ShareGroupOffsets|ListOffsets) .*:"
                             + " Milena has (more|fewer)",
                     finding -> finding.exchange().odd
                             && partitionResults(finding.kafka()).equals(partitionResults(finding.milena()))),
@@ -294,9 +294,9 @@ final class KnownDifferences {
                             && errorCodes(finding.milena())
                                     .equals(Collections.nCopies(2, "TOPIC_AUTHORIZATION_FAILED"))),
             harmless(
-                    "An unauthorized DeleteGroups request names a group twice",
-                    "DeleteGroups /results: Milena has more",
-                    GroupConditions::repeatsDenial),
+                    "An OffsetFetch request repeats a group, and only the earlier entry fails",
+                    "OffsetFetch /groups/topics/partitions: Milena has fewer",
+                    GroupConditions::repeatsFailedEntry),
             diverging(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: (NONE|OUT_OF_ORDER_SEQUENCE_NUMBER),"

@@ -47,6 +47,8 @@ record Mismatch(String path, JsonNode kafka, JsonNode milena, Mismatch parent) {
     }
 
     boolean changesState() {
+        // A request that still waits can take effect later.
+        if (milena.asText().equals("NO_RESPONSE")) return true;
         if (path.endsWith("rrorCode")) return !isRefusal(kafka) || !isRefusal(milena);
         return !isText()
                 && !path.contains("(")

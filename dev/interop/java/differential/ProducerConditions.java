@@ -38,7 +38,8 @@ final class ProducerConditions {
     }
 
     static boolean followsMisroutedBatch(Finding finding) {
-        return lowerBatches(finding)
+        return producerBatches(finding)
+                .filter(earlier -> precedes(batch(earlier), batch(finding.exchange())))
                 .flatMap(earlier -> earlier.errors().stream())
                 .anyMatch(List.of("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID", "NOT_LEADER_OR_FOLLOWER")::contains);
     }
@@ -136,6 +137,12 @@ final class ProducerConditions {
         int sequence = batch(finding.exchange()).path("sequence").asInt();
         return producerBatches(finding)
                 .filter(earlier -> batch(earlier).get("sequence").asInt() < sequence);
+    }
+
+    /** Sequence numbers wrap around, so the nearer direction applies. */
+    private static boolean precedes(JsonNode earlier, JsonNode later) {
+        int distance = (later.path("sequence").asInt() - earlier.get("sequence").asInt()) & Integer.MAX_VALUE;
+        return 0 < distance && distance <= Integer.MAX_VALUE / 2;
     }
 
     private static Stream<Exchange> producerBatches(Finding finding) {

@@ -74,7 +74,7 @@ final class Run implements AutoCloseable {
                 pair.kafka.wasHeld = true;
                 continue;
             }
-            if (pair.kafka.wasHeld) pair.kafka.releasedBy = open.get(open.size() - 1).kafka.api;
+            if (pair.kafka.wasHeld) pair.kafka.releasedBy = open.get(open.size() - 1).kafka;
             open.remove(pair);
             compare(
                     pair.kafka,

@@ -11,7 +11,10 @@ import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
+import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
 import static org.apache.kafka.common.protocol.ApiKeys.METADATA;
+import static org.apache.kafka.common.protocol.ApiKeys.OFFSET_COMMIT;
+import static org.apache.kafka.common.protocol.ApiKeys.OFFSET_FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_ACKNOWLEDGE;
 import static org.apache.kafka.common.protocol.ApiKeys.SHARE_FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.STREAMS_GROUP_HEARTBEAT;
@@ -22,10 +25,12 @@ import java.util.Map;
 import java.util.stream.Stream;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.acl.AclOperation;
 import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.record.internal.SimpleRecord;
+import org.apache.kafka.common.resource.ResourceType;
 
 /** Short, fixed sequences for situations that random ones reach about once in 100,000 requests. */
 final class SceneSteps extends GroupSteps {
@@ -33,6 +38,11 @@ final class SceneSteps extends GroupSteps {
     static final List<String> ONE_NODE = List.of(
             "allowDescribing createIllegalTopicAsGuest",
             "deleteGroupTwiceAsGuest finalGroups",
+            "allowCommits commitTopicTwiceAsGuest finalGroups",
+            "addInternalAndMissingPartitions finalMetadata",
+            "joinWithMalformedSubscription joinStaticMember upgrade joinDynamicMember finalMetadata",
+            "fetchOffsetsWithTwoEpochs finalMetadata",
+            "wrapSequenceInMissingPartition finalMetadata",
             "skipSequenceInVersion1 finalMetadata",
             "produceFencedInVersion2 skipSequenceInVersion1 finalMetadata",
             "deleteCompactedSegment fetchAfterTwoCompactions finalLogs",
@@ -66,10 +76,18 @@ final class SceneSteps extends GroupSteps {
     }
 
     void allowDescribing() {
+        allowGuest(ResourceType.TOPIC, AclOperation.DESCRIBE);
+    }
+
+    void allowCommits() {
+        allowGuest(ResourceType.GROUP, AclOperation.READ);
+    }
+
+    private void allowGuest(ResourceType type, AclOperation operation) {
         session.usedAcls = true;
         change(CREATE_ACLS, 3, "creations", one(
-                "resourceType", TOPIC, "resourceName", prefix, "resourcePatternType", 4,
-                "principal", "User:guest", "host", "*", "operation", 8, "permissionType", 3));
+                "resourceType", type.code(), "resourceName", prefix, "resourcePatternType", 4,
+                "principal", "User:guest", "host", "*", "operation", operation.code(), "permissionType", 3));
     }
 
     void createIllegalTopicAsGuest() {
@@ -83,6 +101,29 @@ final class SceneSteps extends GroupSteps {
         for (int version : List.of(2, 3)) call(DELETE_GROUPS, version, "groupsNames", names("g", "g"));
     }
 
+    void commitTopicTwiceAsGuest() {
+        session.odd = true;
+        Object topic = topic(prefix + "a", currentId(prefix + "a"), List.of(partition(0)));
+        for (int version : List.of(9, 10))
+            call(OFFSET_COMMIT, version, "groupId", prefix + "g", "topics", List.of(topic, topic));
+    }
+
+    /** The member's epoch is 2. */
+    void fetchOffsetsWithTwoEpochs() {
+        heartbeat("~m0", 0, names("a"), null);
+        session.odd = true;
+        Object topics = one("name", prefix + "a", "partitionIndexes", List.of(0));
+        call(OFFSET_FETCH, 9, "groups", Values.map(List.of(1, 2), epoch -> Values.of(
+                "groupId", prefix + "g", "memberId", "~m0", "memberEpoch", epoch, "topics", topics)));
+    }
+
+    void wrapSequenceInMissingPartition() {
+        var produce = new ProduceSteps(session);
+        long producerId = produce.producer(3).id;
+        for (int sequence : List.of(Integer.MAX_VALUE - 1, 0))
+            produce.append(11, null, new TopicPartition(prefix + "a", 9), produce.batch(producerId, 0, sequence, false));
+    }
+
     void produceFencedInVersion2() {
         int fencedEpoch = startProducer().epoch;
         appendInTransaction(startProducer(), 12, fencedEpoch, 0);
@@ -92,6 +133,13 @@ final class SceneSteps extends GroupSteps {
         Producer producer = startProducer();
         new TransactionSteps(session).add(producer, 3, producer.epoch, List.of(topic(prefix + "a", null, List.of(0))));
         appendInTransaction(producer, 11, producer.epoch, 2);
+    }
+
+    /** No client is authorized for an internal topic. */
+    void addInternalAndMissingPartitions() {
+        Producer producer = startProducer();
+        Object topics = List.of(topic("__consumer_offsets", null, List.of(0)), topic(prefix + "a", null, List.of(0, 9)));
+        new TransactionSteps(session).add(producer, 3, producer.epoch, topics);
     }
 
     /** Each call gives the same producer a new epoch. */
@@ -227,11 +275,32 @@ final class SceneSteps extends GroupSteps {
     }
 
     void joinClassicMembers() {
-        for (int index : List.of(0, 2)) new ClassicGroupSteps(session).join(member(prefix + "g", "c", index), List.of("range"));
+        joinDynamicMember();
+        joinStaticMember();
+    }
+
+    void joinDynamicMember() {
+        new ClassicGroupSteps(session).join(member(prefix + "g", "c", 0), List.of("range"));
+    }
+
+    void joinStaticMember() {
+        new ClassicGroupSteps(session).join(member(prefix + "g", "c", 2), List.of("range"));
+    }
+
+    void joinWithMalformedSubscription() {
+        Member member = member(prefix + "g", "c", 0);
+        JsonNode response = call(JOIN_GROUP, 3, "groupId", member.group, "protocolType", "consumer",
+                "sessionTimeoutMs", LONG_TIMEOUT_MS, "rebalanceTimeoutMs", LONG_TIMEOUT_MS,
+                "protocols", one("name", "range", "metadata", new byte[] {0, 1, 2}));
+        new ClassicGroupSteps(session).joined(member, response);
+    }
+
+    void upgrade() {
+        heartbeat("~m0", 0, names("a"), null);
     }
 
     void upgradeAndDowngrade() {
-        heartbeat("~m0", 0, names("a"), null);
+        upgrade();
         heartbeat("~m0", -1, null, null);
     }
 
