@@ -64,16 +64,20 @@ record Finding(Exchange exchange, Mismatch mismatch, JsonNode kafka, JsonNode mi
 
     /** The exchanges about {@link #group}, including this one. */
     Stream<Exchange> inGroup(ApiKeys api) {
-        return history.stream().filter(other -> other.api == api && isAboutGroup(other));
+        return history.stream().filter(other -> other.api == api && isAbout(group(), other));
     }
 
     /** The exchanges of all APIs about {@link #group}, without this one. */
     List<Exchange> earlierInGroup() {
-        return history.stream().filter(other -> other != exchange && isAboutGroup(other)).toList();
+        return earlierInGroup(group());
     }
 
-    private boolean isAboutGroup(Exchange other) {
-        return other.shownRequest.path("groupId").equals(group());
+    List<Exchange> earlierInGroup(JsonNode group) {
+        return history.stream().filter(other -> other != exchange && isAbout(group, other)).toList();
+    }
+
+    private static boolean isAbout(JsonNode group, Exchange other) {
+        return other.shownRequest.path("groupId").equals(group);
     }
 
     /** The offset to which DeleteRecords has last moved the partition's log start, or 0. */

@@ -80,17 +80,29 @@ final class GroupConditions {
                         .noneMatch(join -> join.get("leader").asText().isEmpty());
     }
 
-    /** Apache Kafka has no group or a new one, and has accepted no heartbeat since it rejected a classic member. */
+    /** Apache Kafka has no group or a new one. */
     static boolean isForgottenAfterRejectedJoin(Finding finding) {
+        return followsRejectedJoin(finding.earlierInGroup())
+                && (finding.exchange().errors().contains("GROUP_ID_NOT_FOUND") || finding.theirs() == 2);
+    }
+
+    static boolean listsForgottenGroup(Finding finding) {
+        return finding.mismatch().kafka().isEmpty()
+                && Values.stream(finding.mismatch().milena())
+                        .allMatch(group -> followsRejectedJoin(finding.earlierInGroup(group.get("groupId"))));
+    }
+
+    /** A consumer group has accepted no heartbeat since it rejected a classic member. */
+    private static boolean followsRejectedJoin(List<Exchange> history) {
         boolean wasConsumerGroup = false, isForgotten = false;
-        for (Exchange earlier : finding.earlierInGroup()) {
+        for (Exchange earlier : history) {
             if (earlier.api == CONSUMER_GROUP_HEARTBEAT && ok(earlier.response)) {
                 wasConsumerGroup = true;
                 isForgotten = false;
             }
             isForgotten |= wasConsumerGroup && earlier.api == JOIN_GROUP && earlier.errors().contains("UNKNOWN_MEMBER_ID");
         }
-        return isForgotten && (finding.exchange().errors().contains("GROUP_ID_NOT_FOUND") || finding.theirs() == 2);
+        return isForgotten;
     }
 
     /** A restart resets both epochs, while Milena's member still has one more. A broker omits the member's own epoch. */

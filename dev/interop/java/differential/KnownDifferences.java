@@ -351,8 +351,13 @@ final class KnownDifferences {
             diverging(
                     "JoinGroup names an unknown member of an empty consumer group",
                     "ConsumerGroupHeartbeat /(memberEpoch|errorCode: GROUP_ID_NOT_FOUND, Milena UNKNOWN_MEMBER_ID)"
-                            + "|ConsumerGroupDescribe /groups/errorCode: GROUP_ID_NOT_FOUND, Milena NONE",
+                            + "|(ConsumerGroupDescribe /groups|DeleteGroups /results|OffsetDelete )/errorCode:"
+                            + " GROUP_ID_NOT_FOUND, Milena NONE",
                     GroupConditions::isForgottenAfterRejectedJoin),
+            diverging(
+                    "JoinGroup names an unknown member of an empty consumer group",
+                    "ListGroups /groups: Milena has more",
+                    GroupConditions::listsForgottenGroup),
             harmless(
                     "AlterPartitionReassignments names no topic",
                     "AlterPartitionReassignments /allowReplicationFactorChange",

@@ -53,6 +53,8 @@ final class SceneSteps extends GroupSteps {
             "openQueue acquireRecord fetchAndAcknowledgeNegativeOffset finalGroups",
             "openQueue acquireRecord deleteAcquiredRecord releaseDeletedRecord finalGroups",
             "openQueue acquireRecord deleteAcquiredRecord acquireRecord",
+            "upgradeAndDowngrade joinUnknownMember joinNeighbouringGroup finalGroups deleteOffsets finalMetadata",
+            "upgradeAndDowngrade joinUnknownMember deleteGroups finalMetadata",
             "leaveAndJoinWithRegex finalGroups",
             "joinClassicMembers rebalance rebalance upgradeAndDowngrade rebalance",
             "joinWithEndpoint changeEndpoint",
@@ -293,6 +295,16 @@ final class SceneSteps extends GroupSteps {
                 "sessionTimeoutMs", LONG_TIMEOUT_MS, "rebalanceTimeoutMs", LONG_TIMEOUT_MS,
                 "protocols", one("name", "range", "metadata", new byte[] {0, 1, 2}));
         new ClassicGroupSteps(session).joined(member, response);
+    }
+
+    void joinUnknownMember() {
+        member(prefix + "g", "c", 0).id = "unknown";
+        joinDynamicMember();
+    }
+
+    /** Apache Kafka lists the groups as of the last write to their partition, which "g" and "i" share. */
+    void joinNeighbouringGroup() {
+        new ClassicGroupSteps(session).join(member(prefix + "i", "c", 2), List.of("range"));
     }
 
     void upgrade() {
