@@ -20,11 +20,12 @@ use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fau
 use milena_replica::AppendFailure;
 use tracing::{info, warn};
 
+use super::retention;
 use crate::broker::Broker;
 use crate::counters::activity::DiskUse;
 use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
-use crate::events::maintenance::CleanerEvent;
+use crate::events::maintenance::{CleanerEvent, HousekeepingTask};
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
 use crate::partitions::condition::{Activity, Defect};
@@ -164,8 +165,28 @@ impl Cleaner {
             ratio(b).total_cmp(&ratio(a))
         });
         for candidate in candidates.into_iter().take(shard_capacity) {
-            self.start_cleaning(candidate, jobs_max, now, out);
+            match self.apply_retention(&candidate, now, out) {
+                Ok(true) => self.next_scan_at = now.mono,
+                Ok(false) => self.start_cleaning(candidate, jobs_max, now, out),
+                Err(fault) => self.broker.partitions.on_fault(fault, out),
+            }
         }
+    }
+
+    /// Deletes old segments, because their records would stay if the cleaning merged them with newer ones. Returns
+    /// whether the log has to be scanned again.
+    fn apply_retention(
+        &self,
+        candidate: &Candidate,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<bool, Fault> {
+        let result = retention::apply(&self.broker, &candidate.hosted, now, out)?;
+        if let Some(flush) = result.rolled {
+            let partition = candidate.id;
+            out.post(HousekeepingTask::Flush { partition, flush });
+        }
+        Ok(result.segments > 0 || result.is_unfinished)
     }
 
     /// Updates the metrics with the results of the last scan.

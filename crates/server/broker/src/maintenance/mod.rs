@@ -3,3 +3,4 @@
 pub(crate) mod cleaner;
 pub(crate) mod housekeeping;
 pub(crate) mod moves;
+mod retention;

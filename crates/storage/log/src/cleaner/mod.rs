@@ -45,7 +45,7 @@ use crate::error::Fault;
 use crate::log::{Log, Segments};
 use crate::options::LogOptions;
 use crate::reader::{LogReader, aborted_between};
-use crate::segment::{AbortedTxn, AppendedBatch, Appender, Env, Segment};
+use crate::segment::{AppendedBatch, Appender, Env, Segment};
 pub use dirty::Cleanable;
 use filter::{CleaningRules, Counts, LastBatch, RetainedPart};
 use newest::NewestRecords;
@@ -125,7 +125,6 @@ pub struct Cleaning {
     env: Arc<Env>,
     view: Arc<Segments>,
     options: LogOptions,
-    log_start: Offset,
     first_dirty: Offset,
     first_uncleanable: Offset,
     io_buffer_bytes: usize,
@@ -200,7 +199,6 @@ impl Log {
             env,
             view,
             options: self.options.clone(),
-            log_start: self.log_start(),
             first_dirty: cleanable.first_dirty,
             first_uncleanable: cleanable.first_uncleanable,
             io_buffer_bytes: cleaner.io_buffer_bytes.max(1),
@@ -296,20 +294,12 @@ impl Cleaning {
         let end = self.view.partition_point(|segment| segment.base() < to);
         let first = self.view.partition_point(|segment| segment.base() <= from);
         let mut transactions = Transactions::default();
-        transactions.add(self.aborted_between(from, to)?);
+        transactions.add(aborted_between(&self.view, from, to)?);
         Ok(Mapping {
             segments: first.saturating_sub(1).min(end)..end,
             source: None,
             transactions,
         })
-    }
-
-    /// Aborted transactions, without those that ended before the log start offset. Kafka leaves them out, too, since no
-    /// consumer reads them.
-    fn aborted_between(&self, from: Offset, to: Offset) -> io::Result<Vec<AbortedTxn>> {
-        let mut aborted = aborted_between(&self.view, from, to)?;
-        aborted.retain(|txn| txn.last_offset >= self.log_start);
-        Ok(aborted)
     }
 
     /// Reads one buffer into the map. Returns whether the map is complete or full.
@@ -462,7 +452,9 @@ impl Cleaning {
             return Err(source::invalid(hole));
         }
 
-        let aborted = self.aborted_between(segment.base(), to)?;
+        // Unlike in Kafka, this includes transactions below the log start offset. A crash can lower that offset again,
+        // and their records would then look committed.
+        let aborted = aborted_between(&self.view, segment.base(), to)?;
         self.transactions.add(aborted);
         SegmentReader::new(segment, 0)
     }

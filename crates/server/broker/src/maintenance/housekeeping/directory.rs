@@ -20,8 +20,8 @@ use crate::dir_index::DirIndex;
 use crate::events::maintenance::{CheckpointKind, DirJob, HousekeepingTask};
 use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
+use crate::maintenance::retention;
 use crate::partitions::dirs::Dir;
-use crate::partitions::expiry::describe_newest;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::kept_tails::take_due_tails;
 
@@ -294,10 +294,7 @@ impl DirHousekeeper {
         for (id, hosted) in unvisited.split_off(unvisited.len().saturating_sub(STEP_LOGS_MAX)) {
             let flush = match job {
                 _ if hosted.dir() != self.index => continue, // only its future replica is here
-                DirJob::Retention => self.apply_retention(&hosted, now).map(|retention| {
-                    if retention.segments > 0 {
-                        self.broker.waiting.wake(id, out);
-                    }
+                DirJob::Retention => self.check_retention(&hosted, now, out).map(|retention| {
                     if retention.is_unfinished {
                         unvisited.insert(0, (id, hosted));
                     }
@@ -325,16 +322,16 @@ impl DirHousekeeper {
         false
     }
 
-    fn apply_retention(&self, hosted: &Hosted, now: Now) -> Result<RetentionResult, Fault> {
-        let high_watermark = hosted.partition.high_watermark();
-        let _io_guard = self.broker.partitions.begin_io(hosted);
-        let result = hosted.partition.with_log(|log| {
-            log.close_idle_files();
-            log.retention(now, high_watermark)
-        });
-        let retention = result.transpose()?.unwrap_or_default();
-        log_retention_result(hosted, &retention);
-        Ok(retention)
+    fn check_retention(
+        &self,
+        hosted: &Hosted,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<RetentionResult, Fault> {
+        let io_guard = self.broker.partitions.begin_io(hosted);
+        hosted.partition.with_log(|log| log.close_idle_files());
+        drop(io_guard);
+        retention::apply(&self.broker, hosted, now, out)
     }
 
     /// Removes the files whose delay has passed. Returns a flush if `flush.ms` has passed or writes were deferred.
@@ -438,21 +435,6 @@ fn write_topic_ids_batched(dir: &LogDir, logs: &[Arc<Hosted>]) -> Result<(), Fau
     for_each_log(logs, |log| log.write_topic_id_step(TopicIdStep::Rename))?;
     dir.sync()?;
     for_each_log(logs, |log| log.write_topic_id_step(TopicIdStep::Done))
-}
-
-fn log_retention_result(hosted: &Hosted, retention: &RetentionResult) {
-    let name = &hosted.partition.name;
-    if retention.segments > 0 {
-        let reason = retention.reasons.join(", ");
-        let newest = retention
-            .newest_expired
-            .map(describe_newest)
-            .unwrap_or_default();
-        info!(partition = %name, segments = retention.segments, bytes = retention.bytes, log_start = retention.log_start.0, "retention dropped segments: {reason}{newest}");
-    }
-    if let Some(time) = retention.future_timestamp {
-        warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
-    }
 }
 
 fn due_deletions_and_flush(

@@ -159,3 +159,22 @@ fn the_cleaner_waits_for_its_backoff_and_for_the_dirty_ratio() {
         assert_eq!(is_first_removed, is_compacted, "{broker_key}");
     }
 }
+
+#[test]
+fn the_cleaner_does_not_merge_an_expired_segment_with_a_newer_one() {
+    let topic_keys = [
+        ("cleanup.policy", "compact,delete"),
+        ("retention.ms", "3600000"),
+        ("segment.ms", "1000"),
+    ];
+    let mut fixture = Fixture::start("", &topic_keys);
+    for age_minutes in [61, 2, 1, 0] {
+        fixture.produce(b"value", age_minutes * MINUTE_MS);
+    }
+    assert_eq!(fixture.segments(), 4);
+    // The cleaner's first scan precedes the first retention check.
+    fixture.node.advance_ms(16_000);
+    assert_eq!(fixture.segments(), 2);
+    assert!(fixture.batch_at(0).is_empty());
+    assert!(!fixture.batch_at(1).is_empty());
+}

@@ -4,7 +4,10 @@ use std::io::ErrorKind;
 
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::{Op, SimDisk};
-use milena_log::{AppendOrigin, CleanError, CleanStep, CleanerOptions, Log, LogOptions, OpenHints};
+use milena_log::{
+    AppendOrigin, CleanError, CleanStep, CleanerOptions, DeletionRequest, Log, LogOptions,
+    OpenHints,
+};
 use milena_records::{
     Batch, BatchBuilder, Compression, HEADER_BYTES, Limits, NewRecord, ValidBatch, batches,
     check_replicated,
@@ -209,6 +212,25 @@ fn an_emptied_batch_does_not_hide_the_record_with_the_largest_timestamp() {
     assert_eq!(newest(&log), Some((Timestamp(500), Offset(0))));
     append(&mut log, keyed(builder(), &[("y", "1")], 600));
     assert_eq!(newest(&log), Some((Timestamp(600), Offset(4))));
+}
+
+#[test]
+fn a_crash_that_undoes_a_deletion_brings_no_aborted_record_back() {
+    let (fixture, mut log) = new_log();
+    put_as_producer(&mut log, 1, 0, true, &[("a", "aborted")]);
+    end_txn(&mut log, 1, false);
+    put(&mut log, &[("b", "1")]);
+    roll(&mut log);
+    put(&mut log, &[("x", "1")]);
+    log.advance_log_start(&DeletionRequest(Offset(2)));
+    clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    drop(log);
+    // The checkpoint still has the old log start offset.
+    let (log, _) = fixture.open_after_crash(Offset(3), Offset::ZERO);
+    assert_eq!(
+        dump(&log),
+        ["0..0", "1..1 abort", "2..2 b=1@2", "3..3 x=1@3"]
+    );
 }
 
 #[test]

@@ -1,0 +1,47 @@
+//! Applies retention to one log, in the periodic check and before a cleaning.
+
+use milena_base::Now;
+use milena_log::{Fault, RetentionResult};
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::events::reply::Outbox;
+use crate::partitions::expiry::describe_newest;
+use crate::partitions::hosted::Hosted;
+
+/// The caller queues the flush in [`RetentionResult::rolled`].
+pub(super) fn apply(
+    broker: &Broker,
+    hosted: &Hosted,
+    now: Now,
+    out: &mut Outbox,
+) -> Result<RetentionResult, Fault> {
+    let high_watermark = hosted.partition.high_watermark();
+    let io_guard = broker.partitions.begin_io(hosted);
+    let result = hosted
+        .partition
+        .with_log(|log| log.retention(now, high_watermark));
+    drop(io_guard);
+
+    let retention = result.transpose()?.unwrap_or_default();
+    log_result(hosted, &retention);
+    if retention.segments > 0 {
+        broker.waiting.wake(hosted.partition.id, out);
+    }
+    Ok(retention)
+}
+
+fn log_result(hosted: &Hosted, retention: &RetentionResult) {
+    let name = &hosted.partition.name;
+    if retention.segments > 0 {
+        let reason = retention.reasons.join(", ");
+        let newest = retention
+            .newest_expired
+            .map(describe_newest)
+            .unwrap_or_default();
+        info!(partition = %name, segments = retention.segments, bytes = retention.bytes, log_start = retention.log_start.0, "retention dropped segments: {reason}{newest}");
+    }
+    if let Some(time) = retention.future_timestamp {
+        warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
+    }
+}
