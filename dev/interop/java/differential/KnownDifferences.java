@@ -160,8 +160,8 @@ final class KnownDifferences {
                             && finding.ourEntry().get("abortedTransactions").isEmpty()),
             harmless(
                     "Compaction after DeleteRecords has removed an aborted transaction's records",
-                    "Fetch /responses/abortedTransactions: Milena has more",
-                    ReadConditions::addsOnlyDeletedTransactions),
+                    "Fetch /responses/abortedTransactions: Milena has (more|fewer)",
+                    ReadConditions::differsOnlyInDeletedTransactions),
             harmless(
                     "ListOffsets by time after DeleteRecords or compaction",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
@@ -171,7 +171,7 @@ final class KnownDifferences {
                     "Fetch /responses/records: Milena has (more|fewer)",
                     ReadConditions::followsRollWithoutAppend),
             harmless(
-                    "A compaction starts between DeleteRecords and the next retention check",
+                    "A compaction starts just after segments have expired or DeleteRecords has passed them",
                     "Fetch /responses/records: Milena has (more|fewer)",
                     finding -> ReadConditions.oneEndsEarlier(finding) && ReadConditions.isCompactedAfterDeletion(finding)),
             harmless(

@@ -101,11 +101,13 @@ final class ProducerConditions {
         return bumpsEpoch(finding.exchange()) && followsOtherProtocol(finding);
     }
 
-    /** Once the log has a batch of the producer, both brokers check the sequence against that batch. */
+    /** Both brokers check the sequence against a batch in the log, and against a rejected one of the same epoch. */
     static boolean followsNewerProtocol(Finding finding) {
+        JsonNode epoch = batch(finding.exchange()).get("epoch");
         return !bumpsEpoch(finding.exchange())
                 && followsOtherProtocol(finding)
-                && producerBatches(finding).noneMatch(earlier -> ok(earlier.response));
+                && producerBatches(finding).noneMatch(earlier -> ok(earlier.response))
+                && lowerBatches(finding).noneMatch(earlier -> batch(earlier).get("epoch").equals(epoch));
     }
 
     /** Apache Kafka keeps the `transaction.version` of a rejected batch for the producer's later epochs. */

@@ -84,11 +84,14 @@ final class ReadConditions {
                                         <= probe.request.findPath("fetchOffset").asLong());
     }
 
-    /** Both responses have batches, and the longer one begins with all those of the shorter one. */
+    /** Both responses have batches, the longer one begins with the shorter one, and the reader may see all of them. */
     static boolean oneEndsEarlier(Finding finding) {
         JsonNode theirs = finding.theirEntry().get("records"), ours = finding.ourEntry().get("records");
         int common = Math.min(theirs.size(), ours.size());
-        return common > 0 && IntStream.range(0, common).allMatch(index -> theirs.get(index).equals(ours.get(index)));
+        String limit = finding.request().get("isolationLevel").asInt() == 1 ? "lastStableOffset" : "highWatermark";
+        return common > 0
+                && IntStream.range(0, common).allMatch(index -> theirs.get(index).equals(ours.get(index)))
+                && stream(ours).allMatch(batch -> batch.get("last").asLong() < finding.theirEntry().get(limit).asLong());
     }
 
     /** Deleted records change the boundaries of merged segments only if the size of a segment limits the merge. */
@@ -112,11 +115,10 @@ final class ReadConditions {
     }
 
     /** Each additional transaction began before the log start, and the response has nothing of it but its marker. */
-    static boolean addsOnlyDeletedTransactions(Finding finding) {
+    static boolean differsOnlyInDeletedTransactions(Finding finding) {
         long logStart = finding.logStart(finding.partition());
-        return finding.mismatch().kafka().isEmpty()
-                && mayBeCompacted(finding)
-                && stream(finding.mismatch().milena())
+        return mayBeCompacted(finding)
+                && Stream.concat(stream(finding.mismatch().kafka()), stream(finding.mismatch().milena()))
                         .allMatch(aborted -> aborted.get("firstOffset").asLong() < logStart
                                 && hidesNoRecord(aborted, finding.ourEntry().get("records")));
     }

@@ -162,10 +162,12 @@ final class SceneSteps extends GroupSteps {
         var target = new TopicPartition(prefix + "a", 0);
         for (byte key = 10; key < 30; key++) new ProduceSteps(session).appendRecord(target, PAST_MS, key);
         new CompactionSteps(session).compactInto(() -> CompactionSteps.LARGE_SEGMENT_BYTES);
-        deleteEarlierRecords();
+        deleteRecordsBefore(appendRecord() - 1);
     }
 
+    /** Apache Kafka cleans the dirtiest log before it applies retention, so this one gets the most records. */
     void fetchAfterTwoCompactions() {
+        for (int i = 0; i < 70; i++) appendRecord();
         Object position = partition(0, "fetchOffset", appendRecord(), "partitionMaxBytes", 1 << 20);
         var compaction = new CompactionSteps(session);
         compaction.compactInto(() -> CompactionSteps.LARGE_SEGMENT_BYTES);
@@ -243,14 +245,13 @@ final class SceneSteps extends GroupSteps {
         share(SHARE_FETCH, prefix + "g", 1, acknowledgement(-1, ACCEPT));
     }
 
-    /** Appends a record, and moves the log start offset to it. */
-    private void deleteEarlierRecords() {
-        Object partitions = List.of(partition(0, "offset", appendRecord()));
+    private void deleteRecordsBefore(long offset) {
+        Object partitions = List.of(partition(0, "offset", offset));
         call(DELETE_RECORDS, 2, "timeoutMs", 30_000, "topics", List.of(topic(prefix + "a", null, partitions)));
     }
 
     void deleteAcquiredRecord() {
-        deleteEarlierRecords();
+        deleteRecordsBefore(appendRecord());
         share(SHARE_FETCH, prefix + "g", 1, List.of());
     }
 

@@ -144,8 +144,9 @@ operators see during a failure.
 | The response that opens a fetch session has records | reads the same partitions first again, so the others wait for one more fetch | reads the other partitions first, as both do after later responses |
 | A fetch without partitions requests a session | opens one | opens none |
 | A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
-| A compaction starts between DeleteRecords and the next retention check | has usually removed the deleted segments, because its cleaner applies retention to compacted logs every `log.cleaner.backoff.ms` | still has them and can merge them with later ones, so a fetch can end at another offset, and up to `segment.bytes` of deleted records stay on disk |
-| Compaction after DeleteRecords has removed an aborted transaction's records | can stop listing the transaction in fetch responses | can list it for longer, which hides no record |
+| A compaction starts just after segments have expired or DeleteRecords has passed them | can merge them with later segments, which keeps their records and changes where a fetch ends | deletes them first |
+| A compaction meets an aborted transaction below the log start offset | keeps its records, which look committed if a crash lowers that offset again | removes its records |
+| Compaction after DeleteRecords has removed an aborted transaction's records | | can stop listing the transaction in fetch responses at another time, which affects no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
 | ListOffsets for the latest tiered offset after all remote segments were deleted | returns the last offset that was uploaded | returns -1 |

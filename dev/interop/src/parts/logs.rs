@@ -303,6 +303,10 @@ impl Run {
     /// Runs both cleaners, with an offset map that may or may not fit all keys.
     fn clean(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         self.run_on_both(kafka, "high")?;
+        // Only Milena removes the records of such a transaction, as KAFKA.md describes.
+        if self.milena.has_deleted_abort()? {
+            return Ok(());
+        }
         self.cleanings.now += self.prng.below(400) as i64;
         let keys = 3 + self.prng.below(30);
         let Cleanings { to, now, .. } = self.cleanings;

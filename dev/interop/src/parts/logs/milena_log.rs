@@ -69,6 +69,15 @@ impl MilenaLog {
         log.is_some_and(|log| log.log_start() > log.first_segment_base())
     }
 
+    /// Whether a segment has an aborted transaction that ended below the log start offset.
+    pub fn has_deleted_abort(&mut self) -> Result<bool, String> {
+        let log = self.log()?;
+        let start = log.log_start();
+        let aborted = log.reader().aborted_transactions(Offset::ZERO, start);
+        let aborted = aborted.map_err(read_error)?;
+        Ok(aborted.iter().any(|txn| txn.last_offset < start))
+    }
+
     pub fn execute(
         &mut self,
         command: &str,
