@@ -282,6 +282,15 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
     }
 }
 
+/// A short interval also shortens the default delay. A configured delay always holds, since it may protect records.
+fn initial_task_delay(config: &NodeConfig) -> Duration {
+    let delay = config.millis(keys::LOG_INITIAL_TASK_DELAY_MS);
+    if config.is_set(keys::LOG_INITIAL_TASK_DELAY_MS) {
+        return delay;
+    }
+    delay.min(config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS))
+}
+
 fn fetch_sessions_max(config: &NodeConfig) -> usize {
     let slots = config.get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
     slots.max(0) as usize
@@ -347,7 +356,7 @@ fn settings(
             .into(),
         metadata_dir: metadata_log::metadata_partition_dir(config.metadata_log_dir()),
         retention_check_interval: config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
-        initial_task_delay: config.millis(keys::LOG_INITIAL_TASK_DELAY_MS),
+        initial_task_delay: initial_task_delay(config),
         high_watermark_checkpoint_interval: config
             .millis(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
         recovery_point_checkpoint_interval: config

@@ -174,11 +174,7 @@ impl DirHousekeeper {
                 ids.into_iter().for_each(|id| self.add_new_log(id, now))
             }
             HousekeepingTask::LogsLoaded => {
-                // As in Kafka, the first check runs soon after startup.
-                let settings = &self.broker.view.settings;
-                let delay = settings
-                    .retention_check_interval
-                    .min(settings.initial_task_delay);
+                let delay = self.broker.view.settings.initial_task_delay;
                 self.schedule(DirJob::Retention, now.mono + delay);
                 self.schedule(DirJob::OpenLogs, now.mono + LAZY_LOG_OPEN_DELAY);
             }

@@ -178,3 +178,17 @@ fn the_cleaner_does_not_merge_an_expired_segment_with_a_newer_one() {
     assert!(fixture.batch_at(0).is_empty());
     assert!(!fixture.batch_at(1).is_empty());
 }
+
+#[test]
+fn only_a_configured_initial_delay_may_exceed_the_retention_check_interval() {
+    for (delay_key, is_delayed) in [("", false), ("log.initial.task.delay.ms=60000\n", true)] {
+        let keys =
+            format!("log.retention.hours=1\nlog.retention.check.interval.ms=1000\n{delay_key}");
+        let mut fixture = Fixture::start(&keys, &[]);
+        fixture.produce(b"value", 61 * MINUTE_MS);
+        fixture.node.advance_ms(3000);
+        assert_eq!(!fixture.batch_at(0).is_empty(), is_delayed);
+        fixture.node.advance_ms(60_000);
+        assert!(fixture.batch_at(0).is_empty());
+    }
+}
