@@ -146,7 +146,7 @@ operators see during a failure.
 | A `read_committed` fetch returns no batch of a partition | can list aborted transactions, or return null | returns an empty list |
 | A compaction starts just after segments have expired or DeleteRecords has passed them | can merge them with later segments, which keeps their records and changes where a fetch ends | deletes them first |
 | A compaction meets an aborted transaction below the log start offset | keeps its records, which look committed if a crash lowers that offset again | removes its records |
-| Compaction after DeleteRecords has removed an aborted transaction's records | | can stop listing the transaction in fetch responses at another time, which affects no record |
+| Compaction after DeleteRecords has removed an aborted transaction's records | eventually stops listing the transaction in fetch responses | can stop sooner or later, which affects no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
 | ListOffsets for the latest tiered offset after all remote segments were deleted | returns the last offset that was uploaded | returns -1 |

@@ -6,6 +6,7 @@
 //! logs never queue behind one another. A shard with several cleanings runs them round-robin. A cleaning's memory is
 //! allocated when it starts and freed when it ends.
 
+mod candidate;
 mod claims;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -20,17 +21,17 @@ use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fau
 use milena_replica::AppendFailure;
 use tracing::{info, warn};
 
-use super::retention;
 use crate::broker::Broker;
 use crate::counters::activity::DiskUse;
 use crate::dir_index::DirIndex;
 use crate::events::mailbox::Mailbox;
-use crate::events::maintenance::{CleanerEvent, HousekeepingTask};
+use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{DeliverFn, Sharded, broadcast, shard_prng};
 use crate::partitions::condition::{Activity, Defect};
 use crate::partitions::held_tombstones::Observation;
 use crate::partitions::hosted::Hosted;
+use candidate::Candidate;
 use claims::Claims;
 
 /// A changed rate takes effect within this time.
@@ -46,16 +47,6 @@ struct CleaningJob {
     started_at: Instant,
     steps: u64,
     dedupe_bytes: i64,
-}
-
-/// A log that is to be cleaned.
-struct Candidate {
-    id: TopicIdPartition,
-    hosted: Arc<Hosted>,
-    cleanable: Cleanable,
-    high_watermark: Offset,
-    /// Tombstones and markers stay from this offset on.
-    held_from: Offset,
 }
 
 /// The state that all shards share.
@@ -164,29 +155,14 @@ impl Cleaner {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
         });
-        for candidate in candidates.into_iter().take(shard_capacity) {
-            match self.apply_retention(&candidate, now, out) {
-                Ok(true) => self.next_scan_at = now.mono,
-                Ok(false) => self.start_cleaning(candidate, jobs_max, now, out),
-                Err(fault) => self.broker.partitions.on_fault(fault, out),
-            }
+        let prepared: Vec<Candidate> = candidates
+            .into_iter()
+            .filter_map(|candidate| candidate.prepare(&self.broker, now, out))
+            .take(shard_capacity)
+            .collect();
+        for candidate in prepared {
+            self.start_cleaning(candidate, jobs_max, now, out);
         }
-    }
-
-    /// Deletes old segments, because their records would stay if the cleaning merged them with newer ones. Returns
-    /// whether the log has to be scanned again.
-    fn apply_retention(
-        &self,
-        candidate: &Candidate,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Result<bool, Fault> {
-        let result = retention::apply(&self.broker, &candidate.hosted, now, out)?;
-        if let Some(flush) = result.rolled {
-            let partition = candidate.id;
-            out.post(HousekeepingTask::Flush { partition, flush });
-        }
-        Ok(result.segments > 0 || result.is_unfinished)
     }
 
     /// Updates the metrics with the results of the last scan.

@@ -27,8 +27,9 @@ pub struct Cleanable {
     pub cleanable_bytes: u64,
     /// How long the log has been dirty beyond `max.compaction.lag.ms`; 0 if it has not.
     pub overdue_ms: i64,
-    /// Whether `first_dirty` differs from the checkpoint: the checkpoint does not fit the log, or the log was
-    /// truncated. The caller has to write the new offset, since the log reports this only once.
+    /// Whether `first_dirty` is below the checkpoint: the checkpoint does not fit the log, or the log was
+    /// truncated. The caller has to write the new offset, since the log reports this only once. A checkpoint below
+    /// the log start offset stays, because that offset may not be durable.
     pub is_reset: bool,
 }
 
@@ -111,7 +112,7 @@ impl Log {
             clean_bytes: bytes(&mut segments.iter().filter(is_clean)),
             cleanable_bytes: bytes(&mut dirty.iter().filter(is_cleanable)),
             overdue_ms: self.overdue_ms(dirty, now)?,
-            is_reset: cleaned_to.is_some_and(|offset| offset != first_dirty),
+            is_reset: cleaned_to.is_some_and(|offset| offset > first_dirty),
         })
     }
 
