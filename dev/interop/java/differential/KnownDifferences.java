@@ -72,6 +72,11 @@ final class KnownDifferences {
                     "DescribeConfigs /results/configs/(value|configSource)",
                     KnownDifferences::hasConfigOfDeletedTopic),
             harmless(
+                    "A broker restarts after a SCRAM credential was deleted",
+                    "DescribeUserScramCredentials /results"
+                            + "((/credentialInfos)?: Milena has more|/errorCode: RESOURCE_NOT_FOUND, Milena NONE)",
+                    ScramConditions::areLostInRestart),
+            harmless(
                     "The first assignment in a new share group",
                     "ShareGroupHeartbeat /heartbeatIntervalMs",
                     finding -> finding.ours() == 500 && ShareConditions.mayInitializePartitions(finding)),

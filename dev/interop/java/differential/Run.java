@@ -51,7 +51,14 @@ final class Run implements AutoCloseable {
             collect();
             diverged |= ours.size() != theirs.size();
             played++;
+            if (diverged) deleteAcls();
         }
+    }
+
+    /** During a restart, other sequences continue before this one is closed, and would see that its ACLs differ. */
+    private void deleteAcls() {
+        kafka.session.deleteAcls();
+        milena.session.deleteAcls();
     }
 
     /** Abandons the requests that are held, before the brokers restart. */

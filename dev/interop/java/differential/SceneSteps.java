@@ -2,6 +2,7 @@ package differential;
 
 import static differential.Values.PAST_MS;
 import static differential.Values.one;
+import static org.apache.kafka.common.protocol.ApiKeys.ALTER_USER_SCRAM_CREDENTIALS;
 import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_DESCRIBE;
 import static org.apache.kafka.common.protocol.ApiKeys.CONSUMER_GROUP_HEARTBEAT;
 import static org.apache.kafka.common.protocol.ApiKeys.CREATE_ACLS;
@@ -10,6 +11,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.DELETE_GROUPS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_RECORDS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
+import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_USER_SCRAM_CREDENTIALS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
 import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
 import static org.apache.kafka.common.protocol.ApiKeys.METADATA;
@@ -41,6 +43,7 @@ final class SceneSteps extends GroupSteps {
             "allowCommits commitTopicTwiceAsGuest finalGroups",
             "addInternalAndMissingPartitions finalMetadata",
             "joinWithMalformedSubscription joinStaticMember upgrade joinDynamicMember finalMetadata",
+            "deleteOneOfTwoUsers describeRemainingUser",
             "fetchOffsetsWithTwoEpochs finalMetadata",
             "wrapSequenceInMissingPartition finalMetadata",
             "skipSequenceInVersion1 finalMetadata",
@@ -101,6 +104,17 @@ final class SceneSteps extends GroupSteps {
     void deleteGroupTwiceAsGuest() {
         session.odd = true;
         for (int version : List.of(2, 3)) call(DELETE_GROUPS, version, "groupsNames", names("g", "g"));
+    }
+
+    void deleteOneOfTwoUsers() {
+        change(ALTER_USER_SCRAM_CREDENTIALS, 0, "upsertions", Values.map(names("u", "v"), name -> Values.of(
+                "name", name, "mechanism", 1, "iterations", 4096, "salt", new byte[16], "saltedPassword", new byte[32])));
+        change(ALTER_USER_SCRAM_CREDENTIALS, 0, "deletions", one("name", prefix + "u", "mechanism", 1));
+    }
+
+    void describeRemainingUser() {
+        call(DESCRIBE_USER_SCRAM_CREDENTIALS, 0, "users", null);
+        call(DESCRIBE_USER_SCRAM_CREDENTIALS, 0, "users", one("name", prefix + "v"));
     }
 
     void commitTopicTwiceAsGuest() {

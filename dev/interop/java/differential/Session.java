@@ -223,9 +223,15 @@ final class Session implements AutoCloseable {
         members.values().forEach(member -> member.waiting = null);
     }
 
+    /** All sequences see these. */
+    void deleteAcls() {
+        if (usedAcls) ask(DELETE_ACLS, "filters", List.of(SecuritySteps.ANY_ACL));
+        usedAcls = false;
+    }
+
     @Override
     public void close() {
-        if (usedAcls) ask(DELETE_ACLS, "filters", List.of(SecuritySteps.ANY_ACL));
+        deleteAcls();
         ask(DELETE_TOPICS, "topics", map(allTopics(), name -> of("name", name)), "timeoutMs", 30_000);
         disconnect();
     }

@@ -218,6 +218,7 @@ operators see during a failure.
 | A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
 | `kafka-configs` changes a key store or a trust store | applies it with the metadata update | applies it up to 1 s later |
 | ApiVersions between SaslHandshake and SaslAuthenticate | returns ILLEGAL_SASL_STATE, and closes the connection | only closes the connection |
+| A broker restarts after a SCRAM credential was deleted | can omit the other users of that mechanism from DescribeUserScramCredentials | returns them |
 | A SCRAM client repeats its own nonce before the combined one, as librdkafka before 2.6.1 does | refuses the login | accepts exactly this form |
 | An IPv6 address as an ACL's host | must be written in full | may use any notation |
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
