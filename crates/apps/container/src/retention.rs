@@ -16,6 +16,7 @@ const SETTINGS: &[Setting] = &[
     ],
     &[("log.retention.bytes", 1)],
     &[("log.retention.check.interval.ms", 1)],
+    &[("log.initial.task.delay.ms", 1)],
     &[("log.roll.ms", 1), ("log.roll.hours", 3_600_000)],
     &[("log.cleanup.policy", 1)],
     &[("log.cleaner.enable", 1)],
@@ -151,6 +152,11 @@ mod tests {
                 Apache,
                 "KAFKA_CFG_DELETE_TOPIC_ENABLE=false",
                 "delete.topic.enable=false",
+            ),
+            (
+                Bitnami,
+                "KAFKA_LOG_INITIAL_TASK_DELAY_MS=3600000",
+                "log.initial.task.delay.ms=3600000",
             ),
             // Kafka's own precedence applies among the variables that the image reads.
             (
