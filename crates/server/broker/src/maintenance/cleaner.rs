@@ -433,7 +433,12 @@ impl Cleaner {
         let counts = &self.broker.view.counts.cleaner;
         counts.record_cleaning(elapsed, stats.bytes_read, stats.bytes_written);
         job.hosted.held_tombstones().record_cleaning(&stats);
-        job.hosted.set_cleaned_to(cleaned_to);
+        // Under the lock, no truncation comes between the check and the new offset.
+        job.hosted.partition.with_log(|_| {
+            if !job.cleaning.is_outdated() {
+                job.hosted.set_cleaned_to(cleaned_to);
+            }
+        });
         self.write_checkpoint(out);
         // The memory is freed before another shard can start a cleaning in its place.
         drop(job.cleaning);

@@ -55,6 +55,8 @@ impl Log {
     ///
     /// Records at and above the last stable offset cannot be cleaned, nor records that are not flushed. Otherwise the
     /// cleaner could remove the older of two records with the same key, and a power cut could then take the newer one.
+    ///
+    /// Do not call this during a cleaning of the log, which would then miss a truncation.
     pub fn cleanable(
         &mut self,
         cleaned_to: Option<Offset>,
@@ -63,9 +65,9 @@ impl Log {
     ) -> Result<Cleanable, Fault> {
         let found = self.find_cleanable(cleaned_to, high_watermark, now);
         let found = found.map_err(|error| self.shared.env.fault(error))?;
-        // The caller writes the new offset to the checkpoint. If `truncated_to` stayed set, each cleaning would be followed
-        // by another one.
-        self.truncated_to = None;
+        // The caller writes the new offset to the checkpoint. If the truncation were remembered, each cleaning would be
+        // followed by another one.
+        self.shared.forget_truncations();
         Ok(found)
     }
 
@@ -77,7 +79,7 @@ impl Log {
     ) -> io::Result<Cleanable> {
         let start = self.log_start();
         let end = self.log_end();
-        let cut = self.truncated_to.unwrap_or(Offset::MAX);
+        let cut = self.shared.truncated_to();
         let checkpoint = cleaned_to.map(|offset| offset.min(cut));
         let fits = |offset: &Offset| (start..=end).contains(offset);
         let first_dirty = checkpoint.filter(fits).unwrap_or(start);

@@ -16,9 +16,9 @@
 //! A map that is full ends the first pass early. Then the log is clean up to the last offset in the map, and the next
 //! cleaning begins there.
 //!
-//! A cleaning works in short steps, on segments that do not change any more. Its owner holds the partition's lock only
-//! for [`Log::begin_cleaning`] and for [`Log::replace_segments`], and can pause or abandon the cleaning between two steps.
-//! Readers that still use the old segments keep their files.
+//! A cleaning works in short steps, on closed segments. Only a truncation changes those, and it ends the cleaning. The
+//! owner holds the partition's lock only for [`Log::begin_cleaning`] and for [`Log::replace_segments`], and can pause or
+//! abandon the cleaning between two steps. Readers that still use the old segments keep their files.
 
 mod dirty;
 mod filter;
@@ -225,8 +225,17 @@ impl Cleaning {
         self.rules.held_from = offset;
     }
 
+    /// Whether a truncation has removed records that this cleaning covers. Other records can have their offsets now,
+    /// even in the same segment, so neither the map nor the copies are valid.
+    pub fn is_outdated(&self) -> bool {
+        self.reader.shared.truncated_to() < self.first_uncleanable
+    }
+
     /// Reads about one buffer, and writes the records that stay. It needs no lock.
     pub fn step(&mut self) -> Result<CleanStep, CleanError> {
+        if self.is_outdated() {
+            return Err(CleanError::LogChanged);
+        }
         let before = self.stats;
         let stepped = self.try_step();
         if let Some(step) = self.checked(stepped)? {
@@ -256,7 +265,7 @@ impl Cleaning {
 
     fn checked<T>(&self, result: io::Result<T>) -> Result<T, CleanError> {
         result.map_err(|error| match error.kind() {
-            _ if self.env.is_discarded() => CleanError::LogChanged,
+            _ if self.env.is_discarded() || self.is_outdated() => CleanError::LogChanged,
             io::ErrorKind::NotFound => CleanError::LogChanged,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 CleanError::Uncleanable(format!("{}: {error}", self.env.dir().display()))

@@ -20,10 +20,13 @@ use crate::segment::{Env, Segment, rename_to_deleted, suffixed};
 
 impl Log {
     /// Replaces the old segments by the one that the last step has completed. Returns `false` if the log has lost some
-    /// of the old segments meanwhile, or if a file of the new one is missing. The caller then abandons the cleaning.
-    /// This waits until the new names are durable.
+    /// of the old segments or records meanwhile, or if a file of the new one is missing. The caller then abandons the
+    /// cleaning. This waits until the new names are durable.
     pub fn replace_segments(&mut self, cleaning: &mut Cleaning, now: Now) -> Result<bool, Fault> {
         self.check_writable()?;
+        if cleaning.is_outdated() {
+            return Ok(false);
+        }
         let Phase::Copying { current, .. } = &mut cleaning.phase else {
             return Ok(true);
         };

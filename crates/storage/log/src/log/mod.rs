@@ -76,6 +76,7 @@ pub(crate) struct Shared {
     deferred_from: AtomicI64,
     /// The first offset of an open transaction; −1 if there is none.
     first_unstable: AtomicI64,
+    truncated_to: AtomicI64,
 }
 
 impl Shared {
@@ -85,6 +86,19 @@ impl Shared {
 
     pub(crate) fn log_end(&self) -> Offset {
         Offset(self.log_end.load(Ordering::Acquire))
+    }
+
+    /// The lowest offset to which the log was truncated since the last call of [`Log::cleanable`], or the largest one.
+    pub(crate) fn truncated_to(&self) -> Offset {
+        Offset(self.truncated_to.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn record_truncation(&self, offset: Offset) {
+        self.truncated_to.fetch_min(offset.0, Ordering::SeqCst);
+    }
+
+    pub(crate) fn forget_truncations(&self) {
+        self.truncated_to.store(Offset::MAX.0, Ordering::SeqCst);
     }
 
     pub(crate) fn recovery_point(&self) -> Offset {
@@ -168,8 +182,6 @@ pub struct Log {
     kept_tails: Vec<kept_tails::KeptTail>,
     /// The last segment for which timestamps in the future were reported.
     pub(crate) reported_future: Option<Offset>,
-    /// The lowest offset to which the log was truncated since the last call of [`Log::cleanable`].
-    pub(crate) truncated_to: Option<Offset>,
     /// No batch at or above this offset belongs to a transaction.
     pub(crate) transactional_end: Offset,
     /// Why the log accepts no more records.

@@ -565,6 +565,7 @@ impl LogLoader<'_> {
             recovery_point: AtomicI64::new(recovery_point.0),
             deferred_from: AtomicI64::new(Offset::MAX.0),
             first_unstable: AtomicI64::new(first_unstable.0),
+            truncated_to: AtomicI64::new(Offset::MAX.0),
         };
         Ok(Parts {
             shared: Arc::new(shared),
@@ -654,7 +655,6 @@ impl Parts {
             deletions: Vec::new(),
             kept_tails: Vec::new(),
             reported_future: None,
-            truncated_to: None,
             broken: None,
         }
     }

@@ -49,11 +49,7 @@ impl Log {
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();
         self.set_epochs(&epochs);
-        self.truncated_to = other
-            .truncated_to
-            .into_iter()
-            .chain(self.truncated_to)
-            .min();
+        self.shared.record_truncation(other.shared.truncated_to());
         Ok(())
     }
 }

@@ -174,10 +174,7 @@ impl Log {
     /// Lowers the offsets that readers and recovery use, before the records are removed.
     pub(super) fn lower_end_offsets(&mut self, offset: Offset) {
         self.shared.tiers.truncate_to(offset);
-        self.truncated_to = Some(
-            self.truncated_to
-                .map_or(offset, |before| before.min(offset)),
-        );
+        self.shared.record_truncation(offset);
         let ordering = std::sync::atomic::Ordering::Release;
         self.shared.log_end.store(offset.0, ordering);
         self.indexed_to = self.indexed_to.min(offset);

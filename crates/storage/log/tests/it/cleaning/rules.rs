@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::{Op, SimDisk};
 use milena_log::{
-    AppendOrigin, CleanError, CleanStep, CleanerOptions, DeletionRequest, Log, LogOptions,
-    OpenHints,
+    AppendOrigin, CleanError, CleanStep, CleanerOptions, Cleaning, DeletionRequest, Log,
+    LogOptions, OpenHints,
 };
 use milena_records::{
     Batch, BatchBuilder, Compression, HEADER_BYTES, Limits, NewRecord, ValidBatch, batches,
@@ -523,6 +523,66 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
         .cleanable(Some(Offset(2)), Offset(2), now.wall)
         .expect("looked at");
     assert_eq!(found.first_dirty, Offset(1));
+}
+
+/// A log with the key `a` four times in its closed segment, and a cleaning that has run for up to `steps` steps.
+fn cleaning_after(log: &mut Log, steps: usize) -> Cleaning {
+    (0..4).for_each(|_| put(log, &[("a", "1")]));
+    roll(log);
+    put(log, &[("z", "1")]);
+    log.flush(at(1_000).mono).expect("it is flushed");
+    let now = at(2_000).wall;
+    let cleanable = log.cleanable(None, Offset(5), now).expect("looked at");
+    let started = log.begin_cleaning(&cleanable, Offset(5), now, &cleaner());
+    let mut cleaning = started.expect("it begins");
+    for _ in 0..steps {
+        if cleaning.step().expect("a step") == CleanStep::Ready {
+            break;
+        }
+    }
+    cleaning
+}
+
+/// Returns whether the cleaning has replaced a segment.
+fn try_to_replace(log: &mut Log, mut cleaning: Cleaning) -> bool {
+    for _ in 0..100 {
+        match cleaning.step() {
+            Ok(CleanStep::Worked { .. }) => {}
+            Ok(_) | Err(CleanError::LogChanged) => break,
+            Err(error) => panic!("{error}"),
+        }
+    }
+    let replaced = log.replace_segments(&mut cleaning, at(3_000));
+    cleaning.abandon().expect("its files are removed");
+    replaced.expect("it is tried")
+}
+
+#[test]
+fn a_cleaning_does_not_touch_the_records_that_replace_truncated_ones() {
+    for steps in 0..10 {
+        let (_fixture, mut log) = new_log();
+        let cleaning = cleaning_after(&mut log, steps);
+        log.truncate_to(Offset(1), at(2_000)).expect("it is cut");
+        for key in ["b", "c", "d"] {
+            put(&mut log, &[(key, "2")]);
+        }
+        roll(&mut log);
+        log.flush(at(2_000).mono).expect("it is flushed");
+        let before = dump(&log);
+
+        let is_replaced = try_to_replace(&mut log, cleaning);
+        assert_eq!(dump(&log), before, "after {steps} steps");
+        assert!(!is_replaced);
+    }
+}
+
+#[test]
+fn a_truncation_of_later_records_does_not_end_a_cleaning() {
+    let (_fixture, mut log) = new_log();
+    let cleaning = cleaning_after(&mut log, 1);
+    log.truncate_to(Offset(4), at(2_000)).expect("it is cut");
+    assert!(try_to_replace(&mut log, cleaning));
+    assert_eq!(dump(&log), ["3..3 a=1@3"]);
 }
 
 #[test]
