@@ -100,6 +100,13 @@ impl CheckpointOffsets {
         self.unopened.get(partition)?[checkpoint as usize]
     }
 
+    /// Forgets one offset of a partition whose log was not opened yet.
+    pub fn remove(&mut self, checkpoint: Checkpoint, partition: &TopicPartition) {
+        if let Some(offsets) = self.unopened.get_mut(partition) {
+            offsets[checkpoint as usize] = None;
+        }
+    }
+
     /// Lowers a partition's log start offset to `limit`. Returns the previous one if it was higher.
     pub fn limit_log_start(&mut self, partition: &TopicPartition, limit: Offset) -> Option<Offset> {
         let offset = self.unopened.get_mut(partition)?[Checkpoint::LogStart as usize].as_mut()?;

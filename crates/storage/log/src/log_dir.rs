@@ -338,9 +338,24 @@ impl LogDir {
         self.lines().was_lost(partition)
     }
 
-    /// The first dirty offset of a compacted log in the checkpoint.
-    pub fn cleaned_to(&self, partition: &TopicPartition) -> Option<Offset> {
-        self.lines().offset_of(Checkpoint::CleanedTo, partition)
+    /// The first dirty offset of a compacted log in the checkpoint. An offset beyond `log_end` is removed instead,
+    /// because the records that are appended up to it would count as clean.
+    pub fn cleaned_to(
+        &self,
+        partition: &TopicPartition,
+        log_end: Offset,
+    ) -> Result<Option<Offset>, Fault> {
+        let mut lines = self.lines();
+        let offset = lines.offset_of(Checkpoint::CleanedTo, partition);
+        if offset.is_none_or(|offset| offset <= log_end) || planted(Plant::OldCleanerOffset) {
+            return Ok(offset);
+        }
+        lines.remove(Checkpoint::CleanedTo, partition);
+        match self.remove_lines(Checkpoint::CleanedTo, |name| name == partition) {
+            Err(fault) if !fault.is_transient() => Err(fault),
+            // A log has to open on a full disk too. The next checkpoint omits the line.
+            _ => Ok(None),
+        }
     }
 
     /// A partition's log was opened. From now on it knows its offsets itself.
@@ -393,25 +408,36 @@ impl LogDir {
             return Ok(());
         }
         for checkpoint in Checkpoint::ALL {
-            let path = self.path.join(checkpoint.file());
-            let text = match read_text(&*self.disk, &path) {
-                Err(error) if error.kind() != io::ErrorKind::InvalidData => {
-                    return Err(Fault::new(&self.path, error));
-                }
-                text => text.ok().flatten().unwrap_or_default(),
-            };
-            // A damaged checkpoint has no lines.
-            let mut offsets = parse_offsets(&text).unwrap_or_default();
-            let before = offsets.len();
-            offsets.retain(|name, _| !lines.is_stale_in(checkpoint, name));
-            if offsets.len() < before {
-                reached("a checkpoint names another topic");
-                let retained = offsets.iter().map(|(name, offset)| (name, *offset));
-                self.write(checkpoint.file(), &format_offsets(retained))?;
-            }
-            lines.written(checkpoint, offsets.len());
+            let count =
+                self.remove_lines(checkpoint, |name| lines.is_stale_in(checkpoint, name))?;
+            lines.written(checkpoint, count);
         }
         Ok(())
+    }
+
+    /// Rewrites a checkpoint without these partitions, if it has any. Returns the number of remaining lines.
+    fn remove_lines(
+        &self,
+        checkpoint: Checkpoint,
+        is_removed: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<usize, Fault> {
+        let path = self.path.join(checkpoint.file());
+        let text = match read_text(&*self.disk, &path) {
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+                return Err(Fault::new(&self.path, error));
+            }
+            text => text.ok().flatten().unwrap_or_default(),
+        };
+        // A damaged checkpoint has no lines.
+        let mut offsets = parse_offsets(&text).unwrap_or_default();
+        let before = offsets.len();
+        offsets.retain(|name, _| !is_removed(name));
+        if offsets.len() < before {
+            reached("a checkpoint has a line that does not belong to its log");
+            let retained = offsets.iter().map(|(name, offset)| (name, *offset));
+            self.write(checkpoint.file(), &format_offsets(retained))?;
+        }
+        Ok(offsets.len())
     }
 
     /// The partitions in the directory by name, without the metadata log.

@@ -205,7 +205,7 @@ impl Cleaner {
             match checked {
                 Some(Ok((cleanable, is_due))) => {
                     if cleanable.is_reset {
-                        hosted.set_cleaned_to(cleanable.first_dirty);
+                        hosted.lower_cleaned_to(cleanable.first_dirty);
                         is_checkpoint_stale = true;
                     }
                     max_dirty_ratio = cleanable.dirty_ratio().max(max_dirty_ratio);
@@ -487,25 +487,12 @@ impl Cleaner {
     }
 
     fn write_checkpoint(&self, out: &mut Outbox) {
-        let dir = self.dir;
-        let directory = self.broker.partitions.dirs.get(dir);
-        if directory.is_offline() {
+        let partitions = &self.broker.partitions;
+        if partitions.dirs.get(self.dir).is_offline() {
             return;
         }
-        let all = self
-            .broker
-            .partitions
-            .open_partitions_where(|hosted| hosted.dir() == dir);
-        // Skip partitions that have since left the directory, because another may have reused the name.
-        let present = all.iter().filter(|(_, hosted)| hosted.is_in_dir(dir));
-        let written = directory
-            .log_dir
-            .write_cleaner_offsets(present.filter_map(|(_, hosted)| {
-                let cleaned_to = hosted.cleaned_to()?;
-                Some((&hosted.partition.name, cleaned_to))
-            }));
-        if let Err(fault) = written {
-            self.broker.partitions.on_fault(fault, out);
+        if let Err(fault) = partitions.write_cleaner_offsets_now(self.dir) {
+            partitions.on_fault(fault, out);
         }
     }
 }

@@ -338,9 +338,9 @@ impl Dirs {
             );
         }
         Ok(OpenLog {
+            cleaned_to: dir.cleaned_to(partition, log.log_end())?,
             log,
             high_watermark: dir.high_watermark(partition).unwrap_or(Offset::ZERO),
-            cleaned_to: dir.cleaned_to(partition),
         })
     }
 

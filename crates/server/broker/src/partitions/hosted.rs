@@ -126,6 +126,11 @@ impl Hosted {
         self.cleaned_to.store(offset.0, Ordering::Release);
     }
 
+    /// Returns whether the log counted as clean beyond `offset`.
+    pub(crate) fn lower_cleaned_to(&self, offset: Offset) -> bool {
+        self.cleaned_to.fetch_min(offset.0, Ordering::AcqRel) > offset.0
+    }
+
     /// Whether the replica's condition allows this. The caller checks the role.
     pub(crate) fn may(&self, activity: Activity) -> bool {
         self.condition

@@ -1,10 +1,8 @@
 //! Tests that deleted records do not return: DeleteRecords waits for the followers, and a move keeps the log start.
 
-use std::path::Path;
-
 use milena_base::{BrokerId, Epoch, ErrorCode, Offset, Uuid};
 use milena_broker::mailbox::Action;
-use milena_disk::{SimDisk, read_all};
+use milena_disk::SimDisk;
 use milena_protocol::assign_replicas_to_dirs_request as assign;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::{AssignReplicasToDirsRequest, BrokerHeartbeatRequest, DeleteRecordsRequest};
@@ -165,36 +163,4 @@ fn a_power_cut_right_after_a_move_keeps_a_log_start_within_a_batch() {
         hosted(&node, TOPIC).partition.offsets().log_start,
         Offset(2)
     );
-}
-
-/// The cleaner skips deleted records. If they returned as clean, a tombstone among them would expire without effect.
-#[test]
-fn deleted_records_do_not_return_below_the_cleaner_checkpoint() {
-    for is_cleaned in [false, true] {
-        let disk = SimDisk::new(1);
-        let keys = "log.cleanup.policy=compact,delete\nlog.roll.ms=1000\nlog.cleaner.backoff.ms=1000\n\
-            log.cleaner.min.cleanable.ratio=0";
-        let mut node = start(&disk, keys);
-        create_topic_on(&mut node, TOPIC, 1, &[1]);
-        let append_segment = |node: &mut TestNode| {
-            crate::shards::produce(node, 0);
-            node.advance_ms(2000);
-        };
-        (0..2).for_each(|_| append_segment(&mut node));
-        send(&mut node, 2, &request(25, 0));
-        node.advance_ms(2000);
-        if is_cleaned {
-            append_segment(&mut node);
-        }
-
-        // The process ends, and all that it has written stays.
-        drop(node);
-        let node = start(&disk, keys);
-        let log = hosted(&node, TOPIC);
-        let (log_start, cleaned_to) = if is_cleaned { (25, 40) } else { (0, 20) };
-        assert_eq!(log.partition.offsets().log_start, Offset(log_start));
-        let path = Path::new("/data/cleaner-offset-checkpoint");
-        let checkpoint = String::from_utf8(read_all(&disk, path, 1000).unwrap().unwrap()).unwrap();
-        assert_eq!(checkpoint, format!("0\n1\n{TOPIC} 0 {cleaned_to}\n"));
-    }
 }

@@ -4,6 +4,7 @@ mod audit;
 mod authorization;
 mod bounded_steps;
 mod catch_up;
+mod cleaner_checkpoint;
 mod cleaner_panic;
 mod cold_reads;
 mod damage_scan;

@@ -37,7 +37,7 @@ fn checkpointed_offsets(dir: &LogDir, topic: &str) -> [Offset; 4] {
         hints.recovery_point,
         hints.log_start.max(Offset::ZERO),
         or_none(dir.high_watermark(&name)),
-        or_none(dir.cleaned_to(&name)),
+        or_none(dir.cleaned_to(&name, Offset::MAX).unwrap()),
     ]
 }
 

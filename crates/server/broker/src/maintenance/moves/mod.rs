@@ -31,7 +31,7 @@ use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use crate::partitions::truncations::LoweredCheckpoints;
 use calls::{LateMove, RECHECK_INTERVAL};
 use unconfirmed::UnconfirmedAssignments;
 
@@ -234,8 +234,8 @@ impl Moves {
         let is_recovery_point_lowered = copy.recovery_point() < recovery_point;
         drop((reader, log));
         if is_recovery_point_lowered {
-            partitions.write_lowered_recovery_points(
-                &LoweredRecoveryPoints::in_dir(dir_move.future.dir),
+            partitions.write_lowered_checkpoints(
+                &LoweredCheckpoints::recovery_points_in(dir_move.future.dir),
                 out,
             );
         }

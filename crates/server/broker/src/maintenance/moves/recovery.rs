@@ -14,7 +14,7 @@ use crate::dir_index::DirIndex;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use crate::partitions::truncations::LoweredCheckpoints;
 
 impl Moves {
     /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and the copy of an
@@ -65,7 +65,7 @@ impl Moves {
             partitions.dirs.get(dir).log_dir.log_opened(name);
             self.start_move(id, hosted, dir, log);
             return partitions
-                .write_lowered_recovery_points(&LoweredRecoveryPoints::in_dir(dir), out);
+                .write_lowered_checkpoints(&LoweredCheckpoints::recovery_points_in(dir), out);
         }
         reached("a copy to another directory is found that nobody waits for");
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());

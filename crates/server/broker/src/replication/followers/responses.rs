@@ -23,7 +23,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::io_health::IoGuard;
-use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use crate::partitions::truncations::LoweredCheckpoints;
 use crate::waiting::syncs::request_sync;
 
 /// Applies a fetch response. `on_caught_up` receives the partitions that reached the leader's high watermark, with the
@@ -47,13 +47,12 @@ pub(super) fn on_fetched(
     }
     let session_id = response.session_id;
     fetcher.on_fetch_done(RequestOutcome::Responded { session_id }, now.mono);
-    let mut lowered_points = LoweredRecoveryPoints::default();
+    let mut lowered = LoweredCheckpoints::default();
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
             let early_retry = retry.on_error(error_code(data.error_code), now.mono);
-            let outcome =
-                on_partition_data(broker, fetcher, id, data, now, out, &mut lowered_points);
+            let outcome = on_partition_data(broker, fetcher, id, data, now, out, &mut lowered);
             if let Some(retry_at) = early_retry {
                 fetcher.shorten_pause(id, retry_at);
             }
@@ -62,9 +61,7 @@ pub(super) fn on_fetched(
             }
         }
     }
-    broker
-        .partitions
-        .write_lowered_recovery_points(&lowered_points, out);
+    broker.partitions.write_lowered_checkpoints(&lowered, out);
 }
 
 fn error_code(code: i16) -> ErrorCode {
@@ -78,7 +75,7 @@ fn on_partition_data(
     data: PartitionData,
     now: Now,
     out: &mut Outbox,
-    lowered_points: &mut LoweredRecoveryPoints,
+    lowered: &mut LoweredCheckpoints,
 ) -> Option<(Epoch, ActionOutcome)> {
     let has_divergence = data.diverging_epoch.end_offset >= 0;
     let result = PartitionResult {
@@ -119,7 +116,7 @@ fn on_partition_data(
             divergence,
         } => {
             let partition = &hosted.partition;
-            let result = lowered_points.track_truncation(&hosted, || {
+            let result = lowered.track_truncation(&hosted, || {
                 partition.truncate_to_divergence(position, divergence, now)
             });
             let reason = "truncated to the offset where the leader's log diverges";
@@ -127,7 +124,7 @@ fn on_partition_data(
         }
         FollowerAction::TruncateToHighWatermark { position } => {
             let partition = &hosted.partition;
-            let result = lowered_points.track_truncation(&hosted, || {
+            let result = lowered.track_truncation(&hosted, || {
                 partition.truncate_to_high_watermark(position, now)
             });
             let reason = "fetching old-format records above the high watermark again";
@@ -293,7 +290,7 @@ pub(super) fn on_list_offsets(
     let Ok(response) = result else {
         return;
     };
-    let mut lowered_points = LoweredRecoveryPoints::default();
+    let mut lowered = LoweredCheckpoints::default();
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         for data in &topic.partitions {
@@ -312,7 +309,7 @@ pub(super) fn on_list_offsets(
         let missing = Err(ErrorCode::UnknownTopicOrPartition);
         let result = offsets.get(&key).copied().unwrap_or(missing);
         let action = fetcher.on_leader_offset(*id, (*epoch, *kind), result, now.mono);
-        let result = lowered_points.track_truncation(&hosted, || {
+        let result = lowered.track_truncation(&hosted, || {
             handle_out_of_range(&broker.partitions, &hosted, action, now, out)
         });
         if let Some(outcome) = result {
@@ -333,9 +330,7 @@ pub(super) fn on_list_offsets(
             }
         }
     }
-    broker
-        .partitions
-        .write_lowered_recovery_points(&lowered_points, out);
+    broker.partitions.write_lowered_checkpoints(&lowered, out);
 }
 
 fn handle_out_of_range(
