@@ -71,7 +71,7 @@ pub use controller::{Controller, Options, QuorumFacts, Voters};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
 pub use demotions::demotion_delay;
 pub use fixed_partitions::check_fixed_partitions;
-pub use log_comparison::{LogEnd, LogEndQuery, QueriedPartition};
+pub use log_comparison::{EpochEnd, LogEnd, LogEndQuery, QueriedPartition};
 pub use log_lines::{LogLine, list_items};
 pub use policy_check::PolicyCheck;
 pub use request::{ControllerRequest, ControllerResponse, RequestContext};

@@ -61,7 +61,7 @@ use milena_metadata::Partition;
 use crate::Controller;
 use crate::partition_change::is_isr_in_doubt;
 use history::{BrokerHistory, DiskState};
-pub use logs::LogEnd;
+pub use logs::{EpochEnd, LogEnd};
 use notices::Waiting;
 pub use queries::{LogEndQuery, QueriedPartition};
 
@@ -346,7 +346,7 @@ impl Election<'_> {
     }
 
     /// The replica's current report. It is `None` again if the replica is no longer live, or its broker has restarted.
-    fn log_end(&self, replica: BrokerId) -> Option<LogEnd> {
+    fn log_end(&self, replica: BrokerId) -> Option<&LogEnd> {
         self.controller
             .log_end(self.partition, self.leaderless, replica)
     }

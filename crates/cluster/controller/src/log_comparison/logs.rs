@@ -8,6 +8,12 @@
 //! Replica 2 has the most complete log. The leader epoch is compared first: the records that were committed in epoch 5
 //! are not in the log of replica 1, although its end offset is higher.
 //!
+//! The epoch alone can mislead, because a new leader commits older records without appending one. Suppose that replica 2
+//! wrote the offsets 600 to 699 in epoch 5 and failed before any follower had them. Replica 1 then led in epoch 6,
+//! committed its own records up to 899, and wrote nothing. So a log that diverges from the last leader's is
+//! *discarded*, whatever its epoch. This applies only above its own high watermark, because the last leader may have
+//! returned with an older copy of its disk.
+//!
 //! A log that was emptied by retention or DeleteRecords may have no leader epoch, but its start offset proves that all
 //! earlier offsets were committed. A replica that ends below that offset is stale. If it became the leader, deleted
 //! records would return and offsets would be used twice, so only an unclean election can elect it.
@@ -17,12 +23,12 @@ use std::cmp::Reverse;
 use milena_base::{BrokerId, TopicIdPartition, reached};
 use milena_metadata::Partition;
 
-use super::Leaderless;
 use super::history::DiskState;
+use super::{Leaderless, last_leader};
 use crate::Controller;
 
 /// The state of a replica's log, as its broker reports it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEnd {
     /// The leader epoch of the last record. If the log is empty, the latest epoch that it knows, or −1.
     pub epoch: i32,
@@ -32,6 +38,15 @@ pub struct LogEnd {
     pub start_offset: i64,
     /// Whether the broker knows that this log lacks records that it once had. Apache Kafka's brokers never report this.
     pub has_lost_records: bool,
+    /// The earlier epochs that end at or above the replica's high watermark, latest first. The list may be cut short.
+    pub uncommitted_ends: Vec<EpochEnd>,
+}
+
+/// The offset after the last record whose leader epoch is at most `epoch`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochEnd {
+    pub epoch: i32,
+    pub offset: i64,
 }
 
 impl LogEnd {
@@ -42,6 +57,18 @@ impl LogEnd {
     pub(super) fn is_stale_against(&self, other: &LogEnd) -> bool {
         let is_other_discarded = (0..self.epoch).contains(&other.epoch);
         self.offset < other.start_offset && !is_other_discarded
+    }
+
+    /// Whether this log has uncommitted records of a later epoch, without having the last record of `other`.
+    fn diverges_from(&self, other: &LogEnd) -> bool {
+        let mut ends = self.uncommitted_ends.iter();
+        let shared = ends.find(|end| end.epoch <= other.epoch);
+        // The epoch of an emptied log may be that of a leader that wrote nothing.
+        let has_records = other.start_offset < other.offset;
+        let lacks_last = |end: &EpochEnd| {
+            end.offset < other.offset || has_records && (0..other.epoch).contains(&end.epoch)
+        };
+        (0..self.epoch).contains(&other.epoch) && shared.is_some_and(lacks_last)
     }
 }
 
@@ -70,16 +97,16 @@ impl Controller {
     }
 
     /// The log end that a replica reported, if its broker has not registered again since.
-    pub(super) fn log_end(
+    pub(super) fn log_end<'a>(
         &self,
         partition: &Partition,
-        leaderless: &Leaderless,
+        leaderless: &'a Leaderless,
         replica: BrokerId,
-    ) -> Option<LogEnd> {
+    ) -> Option<&'a LogEnd> {
         let (epoch, end) = leaderless.log_ends.get(&replica)?;
         let broker = self.state.broker(replica)?;
         let is_current = broker.epoch == *epoch && self.may_lead(partition, replica);
-        is_current.then_some(*end)
+        is_current.then_some(end)
     }
 
     /// Whether every replica has reported its log, none is known to have lost records, and this one is the most complete.
@@ -88,26 +115,43 @@ impl Controller {
         let Some((partition, leaderless)) = self.state.partition(key).zip(leaderless) else {
             return false;
         };
-        let is_intact = |id: &BrokerId| {
-            self.log_end(partition, leaderless, *id)
-                .is_some_and(|log| !log.has_lost_records)
-                && self.log_comparison.disk_state(key, *id) != DiskState::Replaced
-        };
+        let is_intact = |id: &BrokerId| self.intact_log(key, partition, leaderless, *id).is_some();
         partition.replicas.iter().all(is_intact)
-            && self.longest_log(partition, leaderless) == Some(replica)
+            && self.longest_log(key, partition, leaderless) == Some(replica)
+    }
+
+    /// The log that a replica has reported, unless it is known to have lost records.
+    fn intact_log<'a>(
+        &self,
+        key: TopicIdPartition,
+        partition: &Partition,
+        leaderless: &'a Leaderless,
+        replica: BrokerId,
+    ) -> Option<&'a LogEnd> {
+        let is_replaced = self.log_comparison.disk_state(key, replica) == DiskState::Replaced;
+        let log = self.log_end(partition, leaderless, replica);
+        log.filter(|log| !log.has_lost_records && !is_replaced)
     }
 
     /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,
     /// so that deleted records do not return, and then the first one in the replica list.
     pub(super) fn longest_log(
         &self,
+        key: TopicIdPartition,
         partition: &Partition,
         leaderless: &Leaderless,
     ) -> Option<BrokerId> {
         let reported =
             |replica: &BrokerId| Some((*replica, self.log_end(partition, leaderless, *replica)?));
-        let logs: Vec<(BrokerId, LogEnd)> =
-            partition.replicas.iter().filter_map(reported).collect();
+        let mut logs = Vec::from_iter(partition.replicas.iter().filter_map(reported));
+
+        let last = last_leader(partition);
+        if let Some(last) = last.and_then(|id| self.intact_log(key, partition, leaderless, id)) {
+            if logs.iter().any(|(_, log)| log.diverges_from(last)) {
+                reached("a log with a later epoch diverges from the last leader's");
+            }
+            logs.retain(|(_, log)| !log.diverges_from(last));
+        }
 
         let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
         if logs.iter().any(|(_, log)| is_stale(log)) {
@@ -134,7 +178,8 @@ impl Controller {
         partition: &Partition,
     ) -> Option<BrokerId> {
         let leaderless = self.log_comparison.partitions.get(&key);
-        let longest = leaderless.and_then(|leaderless| self.longest_log(partition, leaderless));
+        let longest =
+            leaderless.and_then(|leaderless| self.longest_log(key, partition, leaderless));
         longest.or_else(|| self.live_replicas(partition).next())
     }
 }

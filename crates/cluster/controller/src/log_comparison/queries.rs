@@ -111,7 +111,7 @@ impl Controller {
             let leaderless = self.log_comparison.partitions.get_mut(&queried.id);
             let leaderless = leaderless.filter(|known| known.leader_epoch == queried.leader_epoch);
             if let (Some(leaderless), Some(end)) = (leaderless, log_ends.get(&queried.id)) {
-                let reported = (query.broker_epoch, *end);
+                let reported = (query.broker_epoch, end.clone());
                 leaderless.log_ends.insert(query.broker, reported);
             }
         }

@@ -180,7 +180,7 @@ impl Controller {
             .retain(|replica, _| unreported.contains(replica));
 
         let first_live = self.live_replicas(partition).next();
-        let longest = self.longest_log(partition, leaderless);
+        let longest = self.longest_log(key, partition, leaderless);
         if first_live.is_none() || longest != leaderless.longest {
             leaderless.longest = longest;
             leaderless.longest_since = None;

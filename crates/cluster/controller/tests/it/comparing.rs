@@ -61,6 +61,22 @@ fn offsets_discarded_by_an_earlier_unclean_election_are_ignored() {
 }
 
 #[test]
+fn uncommitted_records_that_diverge_from_the_last_leader_lose_despite_their_epoch() {
+    assert_eq!(elected_among("1=2/700,0/600 2=0/800 3=0/900"), 3);
+    assert_eq!(elected_among("1=2/990,1/950,0/600 2=0/800 3=0/900"), 3);
+    assert_eq!(elected_among("1=2/602,0/601 2=1/601 3=1/601"), 2);
+    // The last leader has lost its unflushed records, but the rest still shows which branch it had.
+    assert_eq!(elected_among("1=2/700,0/600 2=0/800 3=0/650"), 2);
+}
+
+#[test]
+fn a_later_epoch_wins_if_it_is_committed_or_continues_the_last_leader() {
+    assert_eq!(elected_among("1=2/700 2=0/800 3=0/900"), 1);
+    assert_eq!(elected_among("1=2/700,1/650 2=0/800 3=0/900"), 1);
+    assert_eq!(elected_among("1=2/700,0/600 2=0/500 3=0/600"), 1);
+}
+
+#[test]
 fn only_an_operator_elects_a_stale_replica_after_the_emptied_one_fails() {
     let mut cluster = Cluster::after_crash("1=-1/1000..1000 2=2/400 3=2/500");
     cluster.wait(5, "heartbeat 1");

@@ -21,6 +21,7 @@ pub const EMPTY: LogEnd = LogEnd {
     offset: 0,
     start_offset: 0,
     has_lost_records: false,
+    uncommitted_ends: Vec::new(),
 };
 
 pub struct Harness {
@@ -209,7 +210,7 @@ impl Harness {
             offset: seed % 101,
             ..EMPTY
         };
-        let configured = self.log_ends.get(&(broker.0, id)).copied();
+        let configured = self.log_ends.get(&(broker.0, id)).cloned();
         configured.unwrap_or(if self.logs_differ { any } else { EMPTY })
     }
 
@@ -234,7 +235,8 @@ impl Harness {
                 let other = self.log_end(*replica, id);
                 assert!(
                     (elected.epoch, elected.offset) >= (other.epoch, other.offset)
-                        || elected.start_offset >= other.offset,
+                        || elected.start_offset >= other.offset
+                        || !other.uncommitted_ends.is_empty(),
                     "{replica} has more than {change:?}: {before:?}"
                 );
             }

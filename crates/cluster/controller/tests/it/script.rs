@@ -29,7 +29,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode, TopicIdPartition, Uuid};
-use milena_controller::{Decision, LogEnd};
+use milena_controller::{Decision, EpochEnd, LogEnd};
 use milena_metadata::{ConfigResource, MIGRATION_UNFINISHED, MetadataVersion};
 use milena_protocol::*;
 
@@ -734,18 +734,24 @@ impl Script {
     }
 
     /// `t-0 1=5/1000 2=4/200..700`: the last leader epoch and the log end offset of each broker, optionally with the
-    /// log start offset.
+    /// log start offset. `1=5/1000,3/600` adds that epoch 3 ends at 600, and that no later record is committed.
     fn logs(&mut self, args: &Args) -> String {
         let (topic, partition) = topic_partition(args.positional[0]);
         let id = TopicIdPartition::new(self.topic_id(topic), partition);
         for (broker, end) in &args.keyed {
-            let (epoch, offsets) = end.split_once('/').unwrap();
+            let mut ends = end.split(',').map(|end| end.split_once('/').unwrap());
+            let (epoch, offsets) = ends.next().unwrap();
+            let earlier = ends.map(|(epoch, offset)| EpochEnd {
+                epoch: epoch.parse().unwrap(),
+                offset: offset.parse().unwrap(),
+            });
             let (start, end) = offsets.split_once("..").unwrap_or(("0", offsets));
             let log = LogEnd {
                 epoch: epoch.parse().unwrap(),
                 offset: end.parse().unwrap(),
                 start_offset: start.parse().unwrap(),
                 has_lost_records: false,
+                uncommitted_ends: earlier.collect(),
             };
             let key = (broker.parse().unwrap(), id);
             self.harness.log_ends.insert(key, log);

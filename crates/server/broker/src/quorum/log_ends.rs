@@ -7,6 +7,7 @@
 //! 2. A second ListOffsets returns the log start offset.
 //! 3. A Fetch that names a leader epoch returns the end offset of that epoch, or an error if the log has no such epoch
 //!    or a later one (KIP-595). A few of these fetches, which read no records, find the last epoch by binary search.
+//!    If that begins at or above the high watermark, further ones find the ends of the epochs before it.
 //!
 //! Each request contains all partitions of the query that are not complete yet.
 //!
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Now, Plant, TopicIdPartition, planted};
-use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};
+use milena_controller::{EpochEnd, LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
@@ -38,6 +39,8 @@ const FETCH_VERSION: i16 = 12;
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 /// The offset of the fetches that search for an epoch. It is beyond every log, so they read no records.
 pub(crate) const EPOCH_PROBE_OFFSET: i64 = i64::MAX;
+/// Each of these costs a round trip. A log without a checkpoint of its high watermark could have hundreds.
+const UNCOMMITTED_ENDS_MAX: usize = 8;
 
 /// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +69,7 @@ struct PendingQuery {
 ///
 /// In an emptied log, every epoch ends at the log end offset. In that case the result is the latest epoch that the log
 /// knows, or −1.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct EpochSearch {
     start_offset: i64,
     end_offset: i64,
@@ -80,6 +83,17 @@ struct EpochSearch {
     stride: i32,
     /// The epoch to name in the next fetch.
     probe_epoch: i32,
+    /// The response to the probe of `lower_epoch`.
+    lower_end: Option<Probe>,
+    /// The result so far, once the last epoch is known and the earlier ones are probed.
+    log: Option<LogEnd>,
+}
+
+/// The response to a probe: the end of the last epoch up to the probed one.
+#[derive(Clone, Copy, Debug)]
+struct Probe {
+    end: EpochEnd,
+    high_watermark: i64,
 }
 
 impl EpochSearch {
@@ -92,6 +106,8 @@ impl EpochSearch {
             found_epoch: None,
             stride: 1,
             probe_epoch: 0,
+            lower_end: None,
+            log: None,
         };
         search.with_next_probe()
     }
@@ -103,31 +119,60 @@ impl EpochSearch {
         self
     }
 
-    /// `response` is the last epoch up to the probed one and its end offset, or `None` if the probed epoch is later
-    /// than all epochs of the log.
-    fn on_probe_response(
-        mut self,
-        response: Option<(i32, i64)>,
-    ) -> ControlFlow<LogEnd, EpochSearch> {
+    /// `response` is `None` if the probed epoch is later than all epochs of the log.
+    fn on_probe_response(mut self, response: Option<Probe>) -> ControlFlow<LogEnd, EpochSearch> {
+        if let Some(log) = self.log.take() {
+            return self.add_earlier_epoch(log, response);
+        }
+
         let is_emptied = self.start_offset >= self.end_offset;
         match response {
-            Some((_, end)) if end < self.end_offset || is_emptied => {
-                self.lower_epoch = self.probe_epoch
+            Some(probe) if probe.end.offset < self.end_offset || is_emptied => {
+                self.lower_epoch = self.probe_epoch;
+                self.lower_end = response.filter(|_| !is_emptied);
             }
             _ => {
                 self.upper_epoch = self.probe_epoch;
-                self.found_epoch = response.map(|(epoch, _)| epoch);
+                self.found_epoch = response.map(|probe| probe.end.epoch);
             }
         }
         if self.lower_epoch + 1 < self.upper_epoch {
             return ControlFlow::Continue(self.with_next_probe());
         }
-        ControlFlow::Break(LogEnd {
+
+        let log = LogEnd {
             epoch: self.found_epoch.unwrap_or(self.lower_epoch),
             offset: self.end_offset,
             start_offset: self.start_offset,
             has_lost_records: false,
-        })
+            uncommitted_ends: Vec::new(),
+        };
+        let previous = self.lower_end;
+        self.add_earlier_epoch(log, previous)
+    }
+
+    /// Adds the end of an epoch unless the records after it are committed, and then probes the epoch before it.
+    fn add_earlier_epoch(
+        mut self,
+        mut log: LogEnd,
+        response: Option<Probe>,
+    ) -> ControlFlow<LogEnd, EpochSearch> {
+        let is_uncommitted = |probe: &Probe| (0..=probe.end.offset).contains(&probe.high_watermark);
+        let Some(Probe { mut end, .. }) = response.filter(is_uncommitted) else {
+            return ControlFlow::Break(log);
+        };
+        if end.offset <= self.start_offset {
+            // A broker then repeats the probed epoch, although the log has no record of it or of an earlier one.
+            end.epoch = -1;
+        }
+        log.uncommitted_ends.push(end);
+        if end.epoch <= 0 || log.uncommitted_ends.len() == UNCOMMITTED_ENDS_MAX {
+            return ControlFlow::Break(log);
+        }
+
+        self.probe_epoch = end.epoch - 1;
+        self.log = Some(log);
+        ControlFlow::Continue(self)
     }
 }
 
@@ -294,6 +339,7 @@ impl PendingQuery {
                     offset,
                     start_offset: offset,
                     has_lost_records: false,
+                    uncommitted_ends: Vec::new(),
                 };
                 self.results.insert(id, empty_log);
             }
@@ -337,7 +383,13 @@ impl PendingQuery {
                     // The log has neither the probed epoch nor a later one.
                     Some(ErrorCode::OffsetOutOfRange) => search.on_probe_response(None),
                     Some(ErrorCode::None) if diverging.epoch >= 0 => {
-                        search.on_probe_response(Some((diverging.epoch, diverging.end_offset)))
+                        search.on_probe_response(Some(Probe {
+                            end: EpochEnd {
+                                epoch: diverging.epoch,
+                                offset: diverging.end_offset,
+                            },
+                            high_watermark: partition.high_watermark,
+                        }))
                     }
                     _ => continue,
                 };
@@ -397,6 +449,7 @@ mod tests {
         epochs: Vec<(i32, i64)>,
         start: i64,
         end: i64,
+        high_watermark: i64,
     }
 
     impl Log {
@@ -405,6 +458,7 @@ mod tests {
                 epochs: Vec::new(),
                 start: 0,
                 end: 0,
+                high_watermark: 0,
             };
             let mut epoch = prng.below(3) as i32;
             for _ in 0..prng.below(6) {
@@ -425,6 +479,7 @@ mod tests {
             if prng.chance(1, 3) {
                 log.epochs.retain(|(_, start)| *start < log.end);
             }
+            log.high_watermark = log.start + prng.below((log.end - log.start) as u64 + 1) as i64;
             log
         }
 
@@ -459,6 +514,24 @@ mod tests {
             self.end % 2 == 0
         }
 
+        fn uncommitted_ends(&self) -> Vec<EpochEnd> {
+            let mut ends = Vec::new();
+            let mut previous = -1;
+            for &(epoch, start) in &self.epochs {
+                if epoch > 0 && (self.high_watermark..self.end).contains(&start) {
+                    ends.insert(
+                        0,
+                        EpochEnd {
+                            epoch: previous,
+                            offset: start,
+                        },
+                    );
+                }
+                previous = epoch;
+            }
+            ends
+        }
+
         fn expected_log_end(&self) -> LogEnd {
             let is_emptied = self.start == self.end && self.end > 0;
             let epochs = self.epochs.iter();
@@ -468,6 +541,7 @@ mod tests {
                 offset: self.end,
                 start_offset: self.start,
                 has_lost_records: self.has_lost_records(),
+                uncommitted_ends: self.uncommitted_ends(),
             }
         }
     }
@@ -520,6 +594,7 @@ mod tests {
         let partition = |(id, search): (&TopicIdPartition, &EpochSearch)| {
             let mut data = PartitionData {
                 partition_index: id.partition,
+                high_watermark: logs[id.partition as usize].high_watermark,
                 ..PartitionData::default()
             };
             match logs[id.partition as usize].end_offset_for(search.probe_epoch) {
@@ -549,7 +624,7 @@ mod tests {
             let logs: Vec<Log> = (0..5).map(|_| Log::random(&mut prng)).collect();
             let mut log_ends = LogEndQueries::default();
             log_ends.start(query(&logs), now, &mut out);
-            let result = (0..18).find_map(|_| {
+            let result = (0..18 + UNCOMMITTED_ENDS_MAX).find_map(|_| {
                 let call = sent_call(&mut out);
                 let pending = &log_ends.pending[&call.call_id];
                 let response = match pending.step {
@@ -581,6 +656,7 @@ mod tests {
             epochs: vec![(0, 0)],
             start: 0,
             end: 7,
+            high_watermark: 7,
         }];
         log_ends.start(query(&logs), now, &mut out);
         let end_offsets = respond(

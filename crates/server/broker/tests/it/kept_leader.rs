@@ -1,18 +1,27 @@
 //! A reassignment that removes a follower begins a new leader epoch. The requests that wait at the leader continue.
 
+use milena_broker::requests::Reply;
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use milena_protocol::{AlterPartitionReassignmentsRequest, DeleteRecordsRequest, ProduceRequest};
 
-use crate::delete_records;
 use crate::keys::{LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker};
 use crate::memory::TOPIC;
 use crate::power::{follower_fetch, hosted, produce, produce_request, send};
 use crate::test_node::TestNode;
+use crate::{delete_records, first_batches};
 
 /// `replicas` must lack one of the current replicas.
 pub fn reassign(node: &mut TestNode, replicas: &[i32]) {
+    let replica = hosted(node, TOPIC);
+    let epoch = replica.partition.role().leader_epoch;
+    request_reassignment(node, replicas);
+    node.advance_ms(300);
+    assert_ne!(replica.partition.role().leader_epoch, epoch);
+}
+
+pub fn request_reassignment(node: &mut TestNode, replicas: &[i32]) {
     let request = AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
             name: TOPIC.into(),
@@ -23,11 +32,7 @@ pub fn reassign(node: &mut TestNode, replicas: &[i32]) {
         }],
         ..Default::default()
     };
-    let replica = hosted(node, TOPIC);
-    let epoch = replica.partition.role().leader_epoch;
     send(node, 0, &request);
-    node.advance_ms(300);
-    assert_ne!(replica.partition.role().leader_epoch, epoch);
 }
 
 fn leader() -> TestNode {
@@ -69,4 +74,18 @@ fn a_waiting_deletion_succeeds() {
     let response = node.response::<DeleteRecordsRequest>(connection, sequence, 2);
     let result = &response.unwrap().topics[0].partitions[0];
     assert_eq!((result.error_code, result.low_watermark), (0, 1));
+}
+
+#[test]
+fn only_a_waiting_write_with_a_producer_id_counts_as_idempotent() {
+    let mut node = leader();
+    let connection = node.connect();
+    let plain = ProduceRequest {
+        acks: -1,
+        ..produce_request(&node, "key", None)
+    };
+    let out = node.handle(connection, 10, &plain);
+    assert!(matches!(out.replies[..], [(_, Reply::Parked)]));
+    let out = node.handle(connection, 10, &first_batches::request(7, 0));
+    assert!(matches!(out.replies[..], [(_, Reply::ParkedIdempotent)]));
 }

@@ -270,6 +270,7 @@ impl Cluster {
                     offset: broker.log_end,
                     start_offset: 0,
                     has_lost_records: broker.has_lost_records,
+                    uncommitted_ends: Vec::new(),
                 };
                 let report =
                     (broker.phase == Phase::Responding).then_some((query.partitions[0].id, log));
