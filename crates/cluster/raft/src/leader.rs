@@ -214,7 +214,6 @@ impl Leader {
         state.last_fetch_mono = now.mono;
         state.end = Some(offset);
 
-        self.on_contact(replica, now.mono);
         self.is_voter(replica) && self.raise_high_watermark()
     }
 

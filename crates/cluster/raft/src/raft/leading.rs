@@ -103,6 +103,13 @@ impl Raft {
             bytes_max: (request.max_bytes.max(0) as usize).min(BATCH_BYTES_MAX),
             until: now.mono + Duration::from_millis(request.max_wait_ms as u64).min(FETCH_WAIT_MAX),
         };
+        // Only the arrival counts as contact. If the process pauses, a parked fetch completes long after it was sent.
+        if let Role::Leader(leader) = &mut self.role
+            && leader.epoch.0 == fetch.partition.current_leader_epoch
+        {
+            leader.on_contact(fetch.replica, now.mono);
+        }
+
         let (response, complete) = self.try_fetch(&fetch, now, out)?;
         if complete || request.max_wait_ms == 0 {
             respond(token, response, out);
