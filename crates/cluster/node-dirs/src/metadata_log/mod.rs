@@ -454,7 +454,12 @@ impl ReplicatedLog for MetadataLog {
         self.log.advance_log_start(&DeletionRequest(id.offset));
         // The high watermark is at least the end of the snapshot, and only segments below the log start offset are
         // deleted.
-        self.log.retention(now, id.offset).map_err(log_fault)?;
+        while self
+            .log
+            .retention(now, id.offset)
+            .map_err(log_fault)?
+            .is_unfinished
+        {}
         self.snapshots.remove_before(id, now)
     }
 

@@ -20,6 +20,8 @@ use crate::segment::{Segment, rename_to_deleted};
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
 /// One retention check reads the headers of about this many bytes of batches to confirm the dates of segments.
 const DATE_CHECK_BYTES_MAX: u32 = 4 << 20;
+/// One retention check deletes at most this many segments, because each takes a sync under the partition's lock.
+const SEGMENTS_PER_CHECK_MAX: usize = 32;
 
 /// The result of a retention check.
 #[derive(Debug, Default)]
@@ -38,7 +40,7 @@ pub struct RetentionResult {
     pub newest_expired: Option<Timestamp>,
     /// A timestamp in the oldest segment that lies in the future. It is reported once for each segment.
     pub future_timestamp: Option<Timestamp>,
-    /// Whether a segment seems to have expired, and further checks are needed to confirm its date.
+    /// Whether further checks are needed, to delete more segments or to confirm the date of one.
     pub is_unfinished: bool,
 }
 
@@ -209,7 +211,7 @@ impl Log {
             Ok(!is_unfinished && is_expired(segment, next)?)
         })?;
 
-        result.is_unfinished = is_unfinished;
+        result.is_unfinished |= is_unfinished;
         timestamps.truncate(result.segments - deleted_before);
         result.newest_expired = timestamps.into_iter().max();
         result.future_timestamp = future_timestamp
@@ -248,6 +250,10 @@ impl Log {
             let empty_active = next.is_none() && segment.size() == 0;
             let end = next.unwrap_or(self.log_end());
             if empty_active || high_watermark < end {
+                break;
+            }
+            if result.segments + count == SEGMENTS_PER_CHECK_MAX {
+                result.is_unfinished = true;
                 break;
             }
             let should_delete = should_delete(segment, next);
@@ -301,7 +307,8 @@ impl Log {
             .last()
             .and_then(|last| self.hole_before(last, start));
         if removed.len() > 1 {
-            self.allow_gaps(start)?; // a power cut may bring some of the segments back
+            // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there.
+            self.allow_gaps(start)?;
         }
         match removal {
             Removal::Records => {
@@ -366,11 +373,13 @@ impl Log {
         for segment in removed {
             segment.close_files();
             let renamed = rename_to_deleted(&env, segment.base(), &[FileKind::Log]);
-            paths.extend(self.guard(renamed)?);
-        }
-        if !paths.is_empty() {
-            let synced = env.disk.sync_dir(&env.dir());
-            self.guard(synced)?;
+            let renamed = self.guard(renamed)?;
+            // A power cut could otherwise bring a segment back without its successor, and readers would skip that one.
+            if !renamed.is_empty() {
+                let synced = env.disk.sync_dir(&env.dir());
+                self.guard(synced)?;
+            }
+            paths.extend(renamed);
         }
         for segment in removed {
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);

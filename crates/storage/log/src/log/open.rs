@@ -35,7 +35,7 @@ use crate::checkpoint::parse_epochs;
 use crate::epochs::LeaderEpochs;
 use crate::error::{Fault, unless_full};
 use crate::log::compacted_txns::StoredBatches;
-use crate::log::recover::{Rebuilt, epochs_of, load_producers, recover_segment};
+use crate::log::recover::{Rebuilt, epochs_of, learn_epochs_from, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
 use crate::log::{HoleRules, Log, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
@@ -229,11 +229,21 @@ impl LogLoader<'_> {
         if let Some(epochs) = parsed {
             self.epochs_start = Some(epochs.earliest().map_or(Offset::MAX, |e| e.start_offset));
             self.epochs = epochs;
-            return Ok(());
+            return self.learn_first_epochs();
         }
         reached("leader epochs are read from the batches");
         self.epochs = epochs_of(&self.segments)?;
         self.epochs_dirty = listing.epochs_len.is_some() || self.epochs.latest().is_some();
+        Ok(())
+    }
+
+    /// A crash can bring deleted records back, if the new log start offset had reached only the leader epoch checkpoint.
+    fn learn_first_epochs(&mut self) -> io::Result<()> {
+        let start = self.local_start();
+        if !self.hints.clean && learn_epochs_from(start, &self.segments, &mut self.epochs)? {
+            reached("deleted records return without their leader epochs");
+            self.epochs_dirty = true;
+        }
         Ok(())
     }
 

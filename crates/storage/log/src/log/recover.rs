@@ -167,6 +167,31 @@ pub(crate) fn epochs_of(segments: &[Arc<Segment>]) -> io::Result<LeaderEpochs> {
     Ok(epochs)
 }
 
+/// Adds the leader epochs of the batches between `start` and the first known epoch. Returns whether there are any.
+pub(crate) fn learn_epochs_from(
+    start: Offset,
+    segments: &[Arc<Segment>],
+    epochs: &mut LeaderEpochs,
+) -> io::Result<bool> {
+    let Some(first) = epochs.earliest().filter(|it| it.start_offset > start) else {
+        return Ok(false);
+    };
+    let mut latest = Epoch::ZERO;
+    'segments: for segment in segments.iter().filter(|it| it.base() < first.start_offset) {
+        let mut scan = segment.bulk_scan_from(segment.base(), segment.size())?;
+        while let Step::Batch(batch) = scan.step()? {
+            // Old message formats have no epoch, and segments from another topic can have any.
+            let is_rising = (latest..=first.epoch).contains(&batch.leader_epoch);
+            if !is_rising || batch.base_offset >= first.start_offset {
+                break 'segments;
+            }
+            latest = batch.leader_epoch;
+            epochs.learn(latest, batch.base_offset);
+        }
+    }
+    Ok(epochs.earliest() != Some(first))
+}
+
 impl Log {
     pub(super) fn stored_batches<'a>(&self, segments: &'a [Arc<Segment>]) -> StoredBatches<'a> {
         StoredBatches::new(segments, self.shared.holes.gaps_allowed_to(), &self.options)

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use milena_base::{Epoch, Offset};
 use milena_disk::{Op, OpenMode, SimDisk};
-use milena_log::{AppendError, Cleanup, Log, LogOptions};
+use milena_log::{AppendError, Cleanup, DeletionRequest, Log, LogOptions};
 use milena_records::{BatchBuilder, Compression, NewRecord, ValidBatch, check_replicated};
 
 use crate::cleaning::{clean, cleaner, compacted};
@@ -186,6 +186,68 @@ fn a_mirror_ends_with_a_batch_after_a_power_cut_at_any_call() {
         };
         assert!((1..100).any(is_complete));
     }
+}
+
+/// A flushed log with one record in each segment.
+fn small_segments(disk: &SimDisk, count: i64) -> (LogFixture, Log) {
+    let (fixture, mut log) = full_segment(disk, false);
+    (1..count).for_each(|offset| append_at(&mut log, offset).expect("the disk works"));
+    log.flush(at(1_000).mono).expect("the disk works");
+    (fixture, log)
+}
+
+#[test]
+fn a_power_cut_during_a_deletion_brings_no_segment_back_without_its_successors() {
+    for seed in 0..200 {
+        let disk = SimDisk::new(seed);
+        let (fixture, mut log) = small_segments(&disk, 5);
+        log.advance_log_start(&DeletionRequest(Offset(4)));
+        disk.crash_at(1 + seed % 10);
+        drop(log.retention(at(1_000), Offset(5)));
+        drop(log);
+        disk.disarm();
+        disk.power_cut();
+
+        let (log, _) = fixture.open_after_crash(Offset(5), Offset(0));
+        let bases = log
+            .reader()
+            .segment_sizes()
+            .into_iter()
+            .map(|(base, _)| base.0);
+        assert_eq!(
+            Vec::from_iter(bases),
+            Vec::from_iter(log.log_start().0..5),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn many_segments_are_deleted_in_several_checks() {
+    let (_fixture, mut log) = small_segments(&SimDisk::new(1), 50);
+    log.advance_log_start(&DeletionRequest(Offset(40)));
+    for expected in [(32, true), (8, false)] {
+        let result = log.retention(at(1_000), Offset(50)).unwrap();
+        assert_eq!((result.segments, result.is_unfinished), expected);
+    }
+}
+
+#[test]
+fn deleted_records_that_a_crash_brings_back_have_their_leader_epochs() {
+    let (fixture, mut log) = full_segment(&SimDisk::new(1), false);
+    for (offset, epoch) in [(1, 3), (2, 3), (3, 5)] {
+        let mut batch = keyed(1);
+        batch.stamp(Offset(offset), Epoch(epoch), None);
+        log.append_as_follower(&[batch], at(1_000)).unwrap();
+    }
+    let epochs = log.reader().epochs();
+    log.advance_log_start(&DeletionRequest(Offset(2)));
+    log.flush(at(1_000).mono).unwrap();
+    assert_ne!(log.reader().epochs(), epochs);
+    drop(log);
+
+    let (log, _) = fixture.open_after_crash(Offset(4), Offset(0));
+    assert_eq!(log.reader().epochs(), epochs);
 }
 
 #[test]

@@ -43,6 +43,8 @@ const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 const INDIVIDUAL_SYNCS_MAX: usize = 32;
 /// The number of logs that one step visits or opens.
 const STEP_LOGS_MAX: usize = 256;
+/// A step ends with the log that takes it to this many deleted segments, each of which needs a sync.
+const STEP_DELETIONS_MAX: usize = 256;
 /// The number of new logs that one step writes. It is larger, because they share two syncs of the file system.
 const STEP_NEW_LOGS_MAX: usize = 4096;
 /// The delay before a job tries a stalled directory again.
@@ -298,10 +300,17 @@ impl DirHousekeeper {
         let mut unvisited =
             unvisited.unwrap_or_else(|| self.broker.partitions.hosted_in(self.index));
 
-        for (id, hosted) in unvisited.split_off(unvisited.len().saturating_sub(STEP_LOGS_MAX)) {
+        let mut next = unvisited
+            .split_off(unvisited.len().saturating_sub(STEP_LOGS_MAX))
+            .into_iter();
+        let mut deletions = 0;
+        while deletions < STEP_DELETIONS_MAX
+            && let Some((id, hosted)) = next.next()
+        {
             let flush = match job {
                 _ if hosted.dir() != self.index => continue, // only its future replica is here
                 DirJob::Retention => self.check_retention(&hosted, now, out).map(|retention| {
+                    deletions += retention.segments;
                     if retention.is_unfinished {
                         unvisited.insert(0, (id, hosted));
                     }
@@ -321,6 +330,7 @@ impl DirHousekeeper {
             }
         }
 
+        unvisited.extend(next);
         if !unvisited.is_empty() {
             self.unvisited.insert(job, unvisited);
             return true;

@@ -424,10 +424,11 @@ impl RecoveredState {
         (self.end - self.start) as u64
     }
 
-    /// Whether no record is missing from `start` on. Some of the deleted records before it may be back.
+    /// Whether no record is missing from `start` on. The last of the deleted records before it may be back.
     pub fn is_contiguous(&self, start: Offset) -> bool {
         let from = self.batches.partition_point(|batch| batch.last < start);
-        let follows = self.batches[from..]
+        let follows = self
+            .batches
             .windows(2)
             .all(|pair| pair[0].last + 1 == pair[1].base);
         let reaches_end = self
