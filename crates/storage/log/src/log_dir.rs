@@ -358,6 +358,29 @@ impl LogDir {
         }
     }
 
+    /// Lowers a recovery point beyond `log_end` in the checkpoint, because the records that are appended up to it would
+    /// count as flushed. A crash during a truncation leaves one.
+    pub fn limit_recovery_point(
+        &self,
+        partition: &TopicPartition,
+        log_end: Offset,
+    ) -> Result<(), Fault> {
+        let lines = self.lines();
+        let point = lines.offset_of(Checkpoint::RecoveryPoint, partition);
+        if point <= Some(log_end) || planted(Plant::OldRecoveryPoint) {
+            return Ok(());
+        }
+        let mut points = self.read_lines(Checkpoint::RecoveryPoint)?;
+        points
+            .entry(partition.clone())
+            .and_modify(|point| *point = log_end);
+        match self.write_lines(Checkpoint::RecoveryPoint, &points) {
+            Err(fault) if !fault.is_transient() => Err(fault),
+            // On a full disk, the next checkpoint corrects the line.
+            _ => Ok(()),
+        }
+    }
+
     /// A partition's log was opened. From now on it knows its offsets itself.
     pub fn log_opened(&self, partition: &TopicPartition) {
         self.lines().log_opened(partition);
@@ -421,6 +444,21 @@ impl LogDir {
         checkpoint: Checkpoint,
         is_removed: impl Fn(&TopicPartition) -> bool,
     ) -> Result<usize, Fault> {
+        let mut offsets = self.read_lines(checkpoint)?;
+        let before = offsets.len();
+        offsets.retain(|name, _| !is_removed(name));
+        if offsets.len() < before {
+            reached("a checkpoint has a line that does not belong to its log");
+            self.write_lines(checkpoint, &offsets)?;
+        }
+        Ok(offsets.len())
+    }
+
+    /// A damaged checkpoint has no lines.
+    fn read_lines(
+        &self,
+        checkpoint: Checkpoint,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Fault> {
         let path = self.path.join(checkpoint.file());
         let text = match read_text(&*self.disk, &path) {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => {
@@ -428,16 +466,16 @@ impl LogDir {
             }
             text => text.ok().flatten().unwrap_or_default(),
         };
-        // A damaged checkpoint has no lines.
-        let mut offsets = parse_offsets(&text).unwrap_or_default();
-        let before = offsets.len();
-        offsets.retain(|name, _| !is_removed(name));
-        if offsets.len() < before {
-            reached("a checkpoint has a line that does not belong to its log");
-            let retained = offsets.iter().map(|(name, offset)| (name, *offset));
-            self.write(checkpoint.file(), &format_offsets(retained))?;
-        }
-        Ok(offsets.len())
+        Ok(parse_offsets(&text).unwrap_or_default())
+    }
+
+    fn write_lines(
+        &self,
+        checkpoint: Checkpoint,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), Fault> {
+        let rows = offsets.iter().map(|(name, offset)| (name, *offset));
+        self.write(checkpoint.file(), &format_offsets(rows))
     }
 
     /// The partitions in the directory by name, without the metadata log.

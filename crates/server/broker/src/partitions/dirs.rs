@@ -338,6 +338,7 @@ impl Dirs {
                 "recovered"
             );
         }
+        dir.limit_recovery_point(partition, log.log_end())?;
         Ok(OpenLog {
             cleaned_to: dir.cleaned_to(partition, log.log_end())?,
             log,

@@ -100,6 +100,23 @@ fn checkpoints_of_a_deleted_topic_do_not_apply_to_a_new_one_with_its_name() {
 }
 
 #[test]
+fn a_recovery_point_beyond_the_end_of_its_log_is_lowered() {
+    let disk = disk_with_checkpoints(&["short", "whole"], &["short", "whole"]);
+    let dir = load(&disk);
+    dir.limit_recovery_point(&partition("short"), Offset(4))
+        .unwrap();
+    dir.limit_recovery_point(&partition("whole"), Offset(5))
+        .unwrap();
+    drop(dir);
+    let dir = load(&disk);
+    assert_eq!(
+        checkpointed_offsets(&dir, "short"),
+        [4, 5, 5, 5].map(Offset)
+    );
+    assert_eq!(checkpointed_offsets(&dir, "whole"), FIVE);
+}
+
+#[test]
 fn a_checkpoint_line_without_a_directory_applies_to_no_log() {
     let disk = disk_with_checkpoints(&["kept"], &["old", "kept"]);
     let dir = load(&disk);
