@@ -1,6 +1,7 @@
 //! Tests the handles that a paused thread can hold while its replica is removed and created again. They must neither use
 //! the new log's files nor fail its directory.
 
+mod moves;
 mod retention;
 
 use std::collections::BTreeMap;

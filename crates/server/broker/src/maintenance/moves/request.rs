@@ -145,15 +145,16 @@ impl Moves {
         let name = hosted.partition.name.clone();
         let path = partitions.dirs.get(target_dir).log_dir.path().display();
 
-        match hosted.future_replica() {
-            Some(future) if future.dir == target_dir => return Ok(()),
-            Some(_) => {
-                if let Some(moving) = self.moves.remove(&id) {
-                    info!(partition = %name, "cancelled the move to another directory");
-                    self.cancel_move(id, moving, now, out);
-                }
-            }
-            None => {}
+        if hosted
+            .future_replica()
+            .is_some_and(|it| it.dir == target_dir)
+        {
+            return Ok(());
+        }
+        // This may also be the move of an earlier replica, which was removed after that move's last step.
+        if let Some(moving) = self.moves.remove(&id) {
+            info!(partition = %name, "cancelled the move to another directory");
+            self.cancel_move(id, moving, now, out);
         }
         if hosted.dir() == target_dir {
             return Ok(());
