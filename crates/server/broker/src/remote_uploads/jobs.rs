@@ -17,6 +17,8 @@
 //! - A job checks that its reason still holds before it writes any record but `DeleteFinished` (`may_continue`).
 //! - An upload is *abandoned* if its task fails, or ends after the leader has resigned. It never gets `CopyFinished`,
 //!   and a deletion job removes its objects. The next attempt uses another segment id.
+//! - An upload whose `CopyFinished` is not read back is *unconfirmed*. It is abandoned once its deletion is recorded,
+//!   because another leader may have deleted its objects before the last one was written.
 //! - If deletions are delayed, one job writes the first record, and a later one does the rest.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -385,6 +387,7 @@ impl RemoteLogManager {
 
     /// Advances the jobs that wait for the metadata topic: each continues, is aborted, or writes its records.
     pub(super) fn poll_jobs(&mut self, now: Now, out: &mut Outbox) {
+        self.poll_unconfirmed_uploads();
         for job_id in Vec::from_iter(self.jobs.keys().copied()) {
             let job = &self.jobs[&job_id];
             let JobPhase::WritingMetadata {
@@ -420,7 +423,7 @@ impl RemoteLogManager {
 
         // Objects that are deleted must be recorded as such, whatever has changed since.
         if state != DeleteFinished && !self.may_continue(job) {
-            self.jobs.remove(&job_id);
+            self.give_up_job(job_id);
             return;
         }
 
@@ -727,6 +730,33 @@ impl RemoteLogManager {
         self.abandoned_uploads.truncate(ABANDONED_UPLOADS_MAX);
     }
 
+    /// Removes a job that has not completed.
+    fn give_up_job(&mut self, job_id: u64) -> Option<Job> {
+        let job = self.jobs.remove(&job_id)?;
+        if let JobPhase::WritingMetadata {
+            state: CopyFinished,
+            ..
+        } = job.phase
+        {
+            self.unconfirmed_uploads.extend_from_slice(&job.segments);
+            self.unconfirmed_uploads.truncate(ABANDONED_UPLOADS_MAX);
+        }
+        Some(job)
+    }
+
+    fn poll_unconfirmed_uploads(&mut self) {
+        for segment in std::mem::take(&mut self.unconfirmed_uploads) {
+            match self.state_of(&segment) {
+                Some(CopyStarted) => self.unconfirmed_uploads.push(segment),
+                Some(CopyFinished) => {}
+                _ => {
+                    reached("an upload is deleted while its last record is unconfirmed");
+                    self.abandon_uploads(vec![segment]);
+                }
+            }
+        }
+    }
+
     fn retry_abandoned(&mut self, segments: Vec<SegmentMetadata>, now: Now) {
         let backoff = &mut self.abandoned_upload_backoff;
         backoff.record_failure(self.options.retry, &mut self.prng, now.mono);
@@ -736,7 +766,7 @@ impl RemoteLogManager {
     /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains,
     /// except for an abandoned upload: another leader may have deleted it before this one wrote its last object.
     fn abort_job(&mut self, job_id: u64, now: Now) {
-        let Some(job) = self.jobs.remove(&job_id) else {
+        let Some(job) = self.give_up_job(job_id) else {
             return;
         };
         match job.kind {
@@ -763,6 +793,7 @@ impl RemoteLogManager {
     /// Abandons all jobs, because the replayed metadata can no longer show whether their records were written.
     pub(super) fn cancel_jobs(&mut self) {
         self.abandoned_uploads.clear();
+        self.unconfirmed_uploads.clear();
         self.jobs.retain(|_, job| {
             let is_running = !matches!(job.phase, JobPhase::WritingMetadata { .. });
             job.phase = JobPhase::Cancelled;

@@ -204,6 +204,8 @@ struct RemoteLogManager {
     deletion_queue: JobQueue,
     /// Uploads of this process that will never be recorded as finished.
     abandoned_uploads: VecDeque<SegmentMetadata>,
+    /// Complete uploads whose last record may or may not have been written.
+    unconfirmed_uploads: Vec<SegmentMetadata>,
     abandoned_upload_backoff: Backoff,
     copy_rate: Rate,
     throttled_until: Instant,
@@ -244,6 +246,7 @@ impl RemoteLogManager {
             upload_queue: JobQueue::default(),
             deletion_queue: JobQueue::default(),
             abandoned_uploads: VecDeque::new(),
+            unconfirmed_uploads: Vec::new(),
             abandoned_upload_backoff: Backoff::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
