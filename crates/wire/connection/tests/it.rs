@@ -493,6 +493,21 @@ fn a_full_backlog_reduces_other_connections_to_one_request() {
 }
 
 #[test]
+fn a_flood_of_small_producers_gets_no_overlap_of_its_own() {
+    let backlog = ProduceBacklog::default();
+    let mut flood = Vec::from_iter((0..400).map(|_| connection_of(&backlog)));
+    let parked = Vec::from_iter(flood.iter_mut().map(|it| fill_backlog(it, 1_000).len()));
+    assert_eq!(parked[399], 1);
+    assert!(backlog.bytes() < (1 << 20) + 400 * 1_100);
+
+    // The guarantee returns with the end of that flood, although a large one has begun.
+    drop(flood);
+    let mut stalled = connection_of(&backlog);
+    fill_backlog(&mut stalled, 100_000);
+    assert!(fill_backlog(&mut connection_of(&backlog), 100).len() > 10);
+}
+
+#[test]
 fn a_request_that_holds_memory_is_executed_although_the_backlog_has_filled() {
     let backlog = ProduceBacklog::default();
     let mut reading = connection_of(&backlog);

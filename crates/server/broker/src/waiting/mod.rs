@@ -22,7 +22,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use milena_base::{ErrorCode, Prng, TopicIdPartition};
-use milena_config::keys;
 use milena_connection::ProduceBacklog;
 use milena_replica::{AppendFailure, Appended};
 
@@ -55,10 +54,11 @@ impl Waiting {
     pub(crate) fn new(partitions: Arc<Partitions>, mut prng: Prng) -> Waiting {
         let settings = &partitions.view.settings;
         let full_scan_interval = settings.replica_lag_time_max / 4;
-        let config = partitions.view.layers();
-        let replica_fetch_bytes = config.fixed().get(keys::REPLICA_FETCH_MAX_BYTES) as usize;
+        let replica_fetch_bytes = settings
+            .replica_fetch_bytes_max
+            .min(settings.replica_fetch_response_bytes_max);
         Waiting {
-            produce_backlog: ProduceBacklog::new(replica_fetch_bytes),
+            produce_backlog: ProduceBacklog::new(replica_fetch_bytes as usize),
             sessions: FetchSessions::new(
                 settings.fetch_sessions_max,
                 settings.memory_budget.fetch_session_bytes(),

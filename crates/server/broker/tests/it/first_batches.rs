@@ -12,8 +12,7 @@ use crate::test_node::TestNode;
 const TOPIC: &str = "t";
 const PRODUCER: i64 = 7;
 
-/// Sends one record, and returns its offset.
-fn produce(node: &mut TestNode, producer_id: i64, sequence: i32) -> Result<i64, ErrorCode> {
+pub fn request(producer_id: i64, sequence: i32) -> ProduceRequest {
     let mut builder = BatchBuilder::new(Codec::NONE).producer(producer_id, 0, sequence);
     let record = NewRecord {
         timestamp: Timestamp(1_795_440_000_000),
@@ -21,7 +20,7 @@ fn produce(node: &mut TestNode, producer_id: i64, sequence: i32) -> Result<i64, 
         ..Default::default()
     };
     builder.append(record).unwrap();
-    let request = ProduceRequest {
+    ProduceRequest {
         acks: -1,
         timeout_ms: 1000,
         topic_data: vec![TopicProduceData {
@@ -33,9 +32,13 @@ fn produce(node: &mut TestNode, producer_id: i64, sequence: i32) -> Result<i64, 
             ..Default::default()
         }],
         ..Default::default()
-    };
+    }
+}
+
+/// Sends one record, and returns its offset.
+fn produce(node: &mut TestNode, producer_id: i64, sequence: i32) -> Result<i64, ErrorCode> {
     let connection = node.connect();
-    let response = node.request(connection, 10, &request);
+    let response = node.request(connection, 10, &request(producer_id, sequence));
     let partition = &response.responses[0].partition_responses[0];
     match ErrorCode::from_code(partition.error_code).unwrap() {
         ErrorCode::None => Ok(partition.base_offset),
