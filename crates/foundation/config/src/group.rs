@@ -153,6 +153,12 @@ impl GroupSettings {
         Ok(GroupSettings { values })
     }
 
+    /// One of a group's own values, limited to the broker's bounds. Returns `None` if it cannot be parsed.
+    pub fn resolve_int(config: &NodeConfig, key: GroupKey<i32>, text: &str) -> Option<i32> {
+        let value = keys(Scope::Group).get(key.name())?.parse(text).ok()?;
+        Some(key.read(Some(&clamped(config, key.name(), value))))
+    }
+
     pub fn get<T: ValueType>(&self, key: GroupKey<T>) -> T::Borrowed<'_> {
         key.read(self.values.get(key.name()).and_then(Option::as_ref))
     }

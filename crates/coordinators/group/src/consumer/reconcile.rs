@@ -52,12 +52,18 @@ impl Reconciler<'_> {
         })
     }
 
+    /// The subscribed topics among those of the member's assignment and target. In a large group, these are far fewer
+    /// than all its subscriptions.
     fn subscribed_topic_ids(&self, member: &ConsumerMember) -> BTreeSet<Uuid> {
         let names = self.group.subscribed_topics_of(member);
-        names
-            .iter()
-            .filter_map(|name| self.topics.id(name))
-            .collect()
+        let mut ids = BTreeSet::new();
+        ids.extend(member.assigned.keys().chain(self.target.keys()));
+        ids.retain(|id| {
+            self.topics
+                .name(*id)
+                .is_some_and(|name| names.contains(&name))
+        });
+        ids
     }
 
     /// The target is unchanged, but partitions of unsubscribed topics are revoked immediately.

@@ -9,7 +9,7 @@ use std::hash::Hash;
 #[expect(clippy::disallowed_types, reason = "the set is never iterated")]
 pub(super) fn remove_repeats<T, K: Eq + Hash>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
     // Names often have long common prefixes, which make the comparisons of a tree expensive.
-    let mut seen = std::collections::HashSet::new();
+    let mut seen = std::collections::HashSet::with_capacity(entries.len());
     entries.retain(|entry| seen.insert(key(entry)));
 }
 

@@ -206,20 +206,15 @@ impl ImageTopics {
             .get(&ConfigResource::group(group_id));
         let layers = self.view.layers();
         let broker = layers.current();
-        // Resolving all of a group's settings is too expensive for each heartbeat of a group that has none.
-        let settings = if overrides.is_empty() {
-            None
-        } else {
-            Some(self.group_settings(group_id)?)
-        };
-        let get = |(group_key, broker_key): InheritedKey| match &settings {
-            Some(settings) => settings.get(group_key),
-            None => broker.get(broker_key),
+        // Resolving all of a group's settings is too expensive for each heartbeat.
+        let get = |(group_key, broker_key): InheritedKey| match overrides.get(group_key.name()) {
+            Some(text) => GroupSettings::resolve_int(broker, group_key, text),
+            None => Some(broker.get(broker_key)),
         };
         Some(ConsumerGroupSettings {
-            session_timeout_ms: get(timing.session_timeout_ms),
-            heartbeat_interval_ms: get(timing.heartbeat_interval_ms),
-            assignment_interval_ms: get(timing.assignment_interval_ms),
+            session_timeout_ms: get(timing.session_timeout_ms)?,
+            heartbeat_interval_ms: get(timing.heartbeat_interval_ms)?,
+            assignment_interval_ms: get(timing.assignment_interval_ms)?,
         })
     }
 
