@@ -11,7 +11,7 @@ use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
 /// The position of a batch's checksum. The bytes before it are not covered.
-const CHECKSUM_AT: u64 = 17;
+pub const CHECKSUM_AT: u64 = 17;
 
 impl World {
     /// Flips a bit in a closed segment of one of the node's logs. The disk is replaced later.
@@ -42,8 +42,7 @@ impl World {
             .iter()
             .flat_map(|live| live.broker.partitions.all_open());
         for (_, hosted) in all.filter(|(_, hosted)| hosted.partition.reader().is_tiered()) {
-            let dir =
-                target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let dir = target.folder_of(&hosted);
             let first = format!("{:020}.snapshot", hosted.partition.reader().local_start().0);
             for (name, bytes) in target.disk.files(&dir) {
                 if name.ends_with(".snapshot") && name > first && !bytes.is_empty() {
@@ -85,8 +84,7 @@ impl World {
             if !self.has_other_replica(node, id) {
                 continue;
             }
-            let dir = &target.config.log_dirs()[hosted.dir()];
-            let dir = dir.join(hosted.partition.name.to_string());
+            let dir = target.folder_of(&hosted);
             let files = target.disk.files(&dir).into_iter();
             let mut logs: Vec<_> = files.filter(|(name, _)| name.ends_with(".log")).collect();
             logs.pop();

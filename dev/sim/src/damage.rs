@@ -5,12 +5,14 @@
 use std::path::{Path, PathBuf};
 
 use milena_base::{Prng, TopicIdPartition};
-use milena_disk::{Disk, OpenMode, read_all};
+use milena_disk::{Disk, OpenMode};
+use milena_records::batches;
 
+use crate::corruption::CHECKSUM_AT;
 use crate::lifecycle::SECOND_DIR;
 use crate::node::{Corruption, Node};
 use crate::partition_checks::{Check, violation};
-use crate::plan::{Harm, SECOND, Time, Trigger};
+use crate::plan::{Harm, SECOND, Time, Trigger, is_mixed};
 use crate::world::World;
 
 /// A pass begins every half second. The rest allows for a node that is paused, or waits for a controller as it starts.
@@ -27,7 +29,12 @@ pub struct DamagedFile {
     is_segment: bool,
     at: Time,
     is_set_aside: bool,
-    is_repaired: bool,
+    /// The incarnation of its node in which it was repaired in place.
+    repaired_in: Option<u32>,
+    /// Whether it has been replaced or removed, by any means.
+    is_gone: bool,
+    /// The number of changes of its disk when it was last looked at.
+    seen_at: u64,
 }
 
 impl DamagedFile {
@@ -41,7 +48,7 @@ impl DamagedFile {
     }
 
     fn is_in_use(&self, nodes: &[Node]) -> bool {
-        self.is_in(self.folder(), &nodes[self.node])
+        !self.is_gone && self.is_in(self.folder(), &nodes[self.node])
     }
 
     fn kept_folders(&self, node: &Node) -> Vec<PathBuf> {
@@ -54,6 +61,48 @@ impl DamagedFile {
             .collect()
     }
 
+    /// Looks for the end of the damage. A repair must have restored the original. It keeps the damaged file, unless a
+    /// crash interrupts it, and nothing else leaves other bytes of the same length.
+    fn follow(&mut self, node: &Node) -> Check {
+        let mutations = node.disk.mutations();
+        if self.is_gone || std::mem::replace(&mut self.seen_at, mutations) == mutations {
+            return Ok(());
+        }
+        let files = node.disk.files(self.folder());
+        let current = files.iter().find(|(name, _)| self.path.ends_with(name));
+        let is_kept = files
+            .iter()
+            .any(|(name, bytes)| name.contains(".damaged-") && *bytes == self.bytes);
+        match current.map(|(_, bytes)| bytes) {
+            Some(bytes) if *bytes == self.bytes => {}
+            Some(bytes)
+                if !is_kept
+                    && (self.bytes.starts_with(bytes) || bytes.starts_with(&self.bytes)) =>
+            {
+                self.on_truncation_or_append(bytes);
+            }
+            // A crash has interrupted the swap of a repair or a cleaning. The next opening of the log completes it.
+            None if is_kept || files.keys().any(|name| name.ends_with(".swap")) => {}
+            Some(bytes) if *bytes == self.original => {
+                self.is_gone = true;
+                self.repaired_in = Some(node.incarnation);
+            }
+            Some(bytes) if is_kept || bytes.len() == self.bytes.len() => {
+                return violation("repairs-restore-the-bytes", self.describe());
+            }
+            _ => self.is_gone = true,
+        }
+        Ok(())
+    }
+
+    fn on_truncation_or_append(&mut self, current: &[u8]) {
+        self.original.truncate(current.len());
+        self.original
+            .extend_from_slice(&current[self.original.len()..]);
+        self.bytes = current.to_vec();
+        self.is_gone = self.bytes == self.original;
+    }
+
     fn describe(&self) -> String {
         format!("{} on n{}", self.path.display(), self.node + 1)
     }
@@ -63,7 +112,10 @@ impl DamagedFile {
 fn apply(harm: Harm, segment: PathBuf, mut bytes: Vec<u8>, prng: &mut Prng) -> (PathBuf, Vec<u8>) {
     let size = bytes.len();
     match harm {
-        Harm::FlippedBit => bytes[size - 1 - prng.below(7) as usize] ^= 1 << prng.below(8),
+        Harm::FlippedBit => {
+            let position = checksummed_position(&bytes, prng);
+            bytes[position] ^= 1 << prng.below(8);
+        }
         Harm::Zeros => bytes[size / 2..].fill(0),
         // The entry points into the header of the first batch.
         Harm::OffsetIndex => {
@@ -83,10 +135,28 @@ fn apply(harm: Harm, segment: PathBuf, mut bytes: Vec<u8>, prng: &mut Prng) -> (
     (segment, bytes)
 }
 
+fn checksummed_position(segment: &[u8], prng: &mut Prng) -> usize {
+    let mut positions = Vec::new();
+    let mut start = 0;
+    for batch in batches(segment.to_vec().into()).flatten() {
+        let end = start + batch.bytes().len();
+        positions.extend(start + CHECKSUM_AT as usize..end);
+        start = end;
+    }
+    positions[prng.below(positions.len() as u64) as usize]
+}
+
 impl World {
     pub fn damage_file(&mut self, node: usize, topic: &str, harm: Harm, seed: u64) {
+        let target = &self.nodes[node];
+        if target.disk_failed || target.bad_dir_until > 0 || target.may_crash() {
+            return self.note_node(node, "is spared: its disk has another fault");
+        }
         let mut prng = Prng::new(seed);
         let mut segments = self.committed_segments(node, topic);
+        segments.retain(|(.., bytes)| {
+            batches(bytes.clone().into()).all(|it| it.is_ok_and(|it| it.check_crc().is_ok()))
+        });
         prng.shuffle(&mut segments);
         let Some((id, segment, bytes)) = segments.pop() else {
             return self.note_node(node, "has no closed segment");
@@ -107,18 +177,27 @@ impl World {
         file.read_exact_at(&mut bytes, 0).expect("the disk works");
         self.note_node(node, format!("{} is damaged", path.display()));
 
-        self.nodes[node].corruption = Corruption::Corrupt;
+        if is_mixed(topic) {
+            self.partition_checks.mixed.on_damaged_file(id);
+            self.record_damage(format!("{topic}-{}", id.partition), &bytes);
+        } else {
+            self.nodes[node].corruption = Corruption::Corrupt;
+        }
         self.has_corruption = true;
+        let is_segment = matches!(harm, Harm::FlippedBit | Harm::Zeros);
+        self.stats.damaged_segments += u64::from(is_segment);
         self.damaged_files.push(DamagedFile {
             node,
             id,
             path,
             original,
             bytes,
-            is_segment: matches!(harm, Harm::FlippedBit | Harm::Zeros),
+            is_segment,
             at: self.now,
             is_set_aside: false,
-            is_repaired: false,
+            repaired_in: None,
+            is_gone: false,
+            seen_at: 0,
         });
     }
 
@@ -135,8 +214,7 @@ impl World {
             .iter()
             .flat_map(|live| live.broker.partitions.all_open());
         for (id, hosted) in replicas.filter(|(_, hosted)| hosted.partition.name.topic == topic) {
-            let folder =
-                target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let folder = target.folder_of(&hosted);
             let mut files = target.disk.files(&folder);
             let reader = hosted.partition.reader();
             let end = hosted
@@ -161,6 +239,9 @@ impl World {
     /// \[72\]: a log is set aside only while its replica is neither in sync nor eligible. The other checks then verify
     /// the new log from its start.
     pub fn only_excluded_logs_are_replaced(&mut self, node: usize) -> Check {
+        if !self.plan.shape.repairs {
+            return Ok(());
+        }
         let target = &self.nodes[node];
         let files = self.damaged_files.iter_mut();
         for file in files.filter(|file| file.node == node && !file.is_set_aside) {
@@ -198,23 +279,22 @@ impl World {
     /// every event, so that no cleaning can change the file first.
     pub fn repairs_restore_the_bytes(&mut self, node: usize) -> Check {
         let target = &self.nodes[node];
-        let live = target.live.as_ref();
-        if live.is_none_or(|live| live.broker.damage.repaired_segments() == 0) {
-            return Ok(());
-        }
-        let mut files = self.damaged_files.iter_mut();
-        let Some(file) = files.find(|file| file.node == node && file.is_segment) else {
-            let details = format!("{} has repaired a sound segment", target.name());
-            return violation("repairs-restore-the-bytes", details);
-        };
-        if std::mem::replace(&mut file.is_repaired, true) {
-            return Ok(());
+        let mut repaired = 0;
+        let files = self.damaged_files.iter_mut();
+        for file in files.filter(|file| file.node == node && file.is_segment) {
+            let before = file.repaired_in;
+            file.follow(target)?;
+            if file.repaired_in != before {
+                self.stats.repaired_segments += 1;
+                self.partition_checks.mixed.on_repaired_file(file.id);
+            }
+            repaired += u64::from(file.repaired_in == Some(target.incarnation));
         }
 
-        self.stats.repaired_segments += 1;
-        let bytes = read_all(&target.disk, &file.path, u64::MAX);
-        if bytes.ok().flatten().as_ref() != Some(&file.original) {
-            return violation("repairs-restore-the-bytes", file.describe());
+        let live = target.live.as_ref();
+        if live.is_some_and(|live| live.broker.damage.repaired_segments() > repaired) {
+            let details = format!("{} has repaired a sound segment", target.name());
+            return violation("repairs-restore-the-bytes", details);
         }
         Ok(())
     }
@@ -272,11 +352,19 @@ impl World {
                 );
             }
             for replica in live.broker.damage.damaged_replicas() {
-                let is_expected = injected.is_some_and(|file| {
-                    file.id == replica.hosted.partition.id
-                        && !file.is_set_aside
-                        && (file.is_segment || !replica.needs_repair)
-                });
+                // A copy of a damaged replica of a mixed topic can have its holes.
+                let partition = &replica.hosted.partition;
+                let has_source = is_mixed(&partition.name.topic)
+                    && self
+                        .damaged_files
+                        .iter()
+                        .any(|file| file.id == partition.id);
+                let is_expected = has_source
+                    || injected.is_some_and(|file| {
+                        file.id == replica.hosted.partition.id
+                            && !file.is_set_aside
+                            && (file.is_segment || !replica.needs_repair)
+                    });
                 // Every read in a failed directory returns an error, so a finding there is true.
                 let is_unreadable = node.bad_dir_until > 0
                     && node.config.log_dirs()[replica.hosted.dir()].starts_with(SECOND_DIR);
@@ -303,6 +391,13 @@ impl World {
             .iter()
             .find(|file| file.is_in_use(&self.nodes))?;
         Some(format!("{} is still damaged", file.describe()))
+    }
+
+    pub fn unrepaired_segments(&self) -> u64 {
+        let files = self.damaged_files.iter();
+        files
+            .filter(|file| file.is_segment && file.is_in_use(&self.nodes))
+            .count() as u64
     }
 
     /// \[72\]: a repair keeps one folder, which still has the damaged file unless local retention has just removed it.

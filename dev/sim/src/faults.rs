@@ -52,6 +52,7 @@ impl World {
         }
         self.note_node(node, format!("FAULT {:?}", fault.kind));
         self.stats.faults += 1;
+        self.record_fault(node, &fault.kind);
         self.apply_fault(node, fault.kind);
     }
 
@@ -138,6 +139,9 @@ impl World {
         }
         if needs_process(kind) && target.live.is_none() {
             return Some("it is down");
+        }
+        if self.plan.shape.combines_damage() && !self.plan.shape.repairs_in_place {
+            return None; // the first run has applied this fault
         }
         if self.exceeds_levels(kind) {
             return Some("the cluster's feature levels do not protect against it");

@@ -45,6 +45,7 @@ mod power_checks;
 mod producers;
 mod progress;
 pub mod quorum_checks;
+pub mod repair_comparison;
 mod scaling;
 mod serve;
 pub mod shrink;
@@ -130,6 +131,10 @@ fn run_plan(plan: &Plan, transcript: Transcript) -> Outcome {
             Some(failure) => world.check(Err(failure.violation)),
         }
     }
+    // Without damage, the first run has shown that nothing was repaired.
+    if plan.shape.combines_damage() && world.failure.is_none() && !world.damaged_files.is_empty() {
+        compare_without_repair(&mut world);
+    }
     let ended_at = world.now;
     world.note("---", world.stats);
     Outcome {
@@ -139,6 +144,26 @@ fn run_plan(plan: &Plan, transcript: Transcript) -> Outcome {
         ended_at,
         lines: world.transcript.into_lines(),
         reached: take_reached(),
+    }
+}
+
+/// Runs the plan of `world` again, without the repair in place, and continues its transcript.
+fn compare_without_repair(world: &mut World) {
+    world.note("---", "the same plan runs without the repair in place");
+    let plan = world.plan_without_repair();
+    let mut baseline = run_world(&plan, std::mem::take(&mut world.transcript));
+    world.transcript = std::mem::take(&mut baseline.transcript);
+
+    for description in repair_comparison::describe_worse(world, &baseline) {
+        world.note("---", description);
+    }
+    let compared = match baseline.failure.take() {
+        None => repair_comparison::compare(world, &baseline),
+        Some(failure) => Err(failure.violation),
+    };
+    match compared {
+        Ok(outcomes) => world.stats.outcomes = outcomes,
+        Err(violation) => world.check(Err(violation)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Starts, stops and crashes nodes.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_auth::NoKerberos;
@@ -9,6 +9,7 @@ use milena_base::Prng;
 use milena_broker::mailbox::{Action, LifecycleEvent, Outbox};
 use milena_broker::settings::MemoryBudget;
 use milena_broker::start::{HostInfo, start};
+use milena_broker::storage::Hosted;
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
@@ -74,6 +75,7 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             rate: RATE_ONE - shape.skew + prng.below(span),
             wall_offset: 0,
             paused_until: 0,
+            mutations_before_event: 0,
             slow: 1,
             last_exit: ExitKind::Cleanly,
             unrecovered: false,
@@ -222,9 +224,10 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     if shape.repairs {
         settings.push(("log.repair.enable", "true".into()));
     }
-    if shape.repairs_in_place {
-        settings.push(("log.segment.repair.enable", "true".into()));
-    }
+    settings.push((
+        "log.segment.repair.enable",
+        shape.repairs_in_place.to_string(),
+    ));
     if shape.expires_early {
         settings.push(("log.initial.task.delay.ms", "0".into()));
     }
@@ -367,6 +370,10 @@ impl Node {
             config(self.id().0, shape.nodes[self.index], &shape).expect("it was valid with both");
     }
 
+    pub fn folder_of(&self, hosted: &Hosted) -> PathBuf {
+        self.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string())
+    }
+
     /// Whether it has a future replica.
     pub fn is_moving_replica(&self) -> bool {
         let dirs = self.config.log_dirs().iter();
@@ -473,6 +480,10 @@ impl World {
         if target.loses_logs {
             self.partition_checks.mixed.on_disk_loss(node, true);
         }
+        if target.bad_dir_until > self.now {
+            self.record_losses_of_moves(node);
+        }
+        let target = &mut self.nodes[node];
         target.begin_incarnation(self.now);
         let seed = target.seed.wrapping_add(u64::from(target.incarnation));
         let port: Arc<dyn Disk> = Arc::new(target.disk.clone());
@@ -625,10 +636,11 @@ impl World {
     pub fn crashed_at_call(&mut self, node: usize, call: &str) {
         self.note_node(node, format!("dies at {call}"));
         let armed = self.nodes[node].armed.take();
-        match armed {
-            Some((ExitKind::PowerLoss, down)) => self.lose_power(node, down),
-            Some((_, down)) => self.kill(node, down),
-            None => self.kill(node, SECOND),
+        let (exit, down) = armed.unwrap_or((ExitKind::Killed, SECOND));
+        self.record_crash(node, exit, down);
+        match exit {
+            ExitKind::PowerLoss => self.lose_power(node, down),
+            _ => self.kill(node, down),
         }
     }
 

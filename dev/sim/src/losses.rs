@@ -112,8 +112,7 @@ impl World {
             .mixed_replicas()
             .filter(|it| it.rules().check.compacted)
         {
-            let folder =
-                target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let folder = target.folder_of(&hosted);
             let active = format!(
                 "{:020}",
                 hosted.partition.reader().segment_base_of(Offset::MAX).0
@@ -160,6 +159,20 @@ impl World {
         Some(())
     }
 
+    /// If a node starts without its second directory, the copy of a move replaces an only replica that was there, and may
+    /// lack the last records (`docs/operations/replace.md`).
+    pub fn record_losses_of_moves(&mut self, node: usize) {
+        let files = self.nodes[node].disk.files(Path::new(DATA));
+        for (id, topic, partition) in self.partitions() {
+            let folder = format!("{topic}-{}", id.partition);
+            if let Some(end) =
+                end_of_copy(&files, &folder).filter(|_| partition.replicas.len() == 1)
+            {
+                self.partition_checks.mixed.on_replica_loss(node, id, end);
+            }
+        }
+    }
+
     /// Kills a node and removes a checkpoint or replaces it with an older one.
     pub fn lose_checkpoint(
         &mut self,
@@ -185,6 +198,24 @@ impl World {
     }
 }
 
+/// The log end offset of a move's copy among the files of a log directory, if there is one.
+fn end_of_copy(files: &BTreeMap<String, Vec<u8>>, folder: &str) -> Option<i64> {
+    let prefix = format!("{folder}.");
+    let mut copy = files
+        .iter()
+        .filter(|(path, _)| path.starts_with(&prefix) && path.contains("-future/"))
+        .peekable();
+    copy.peek()?;
+    let segments = copy.filter(|(path, _)| path.ends_with(".log"));
+    let copied =
+        segments.flat_map(|(_, bytes)| batches(bytes.clone().into()).map_while(Result::ok));
+    Some(
+        copied
+            .last()
+            .map_or(0, |batch| batch.header().next_offset().0),
+    )
+}
+
 impl Node {
     /// The offset from which the first directory does not replace a replica's records. The copy of a move counts if the
     /// metadata names it for an only replica.
@@ -200,17 +231,7 @@ impl Node {
         if !matches!(partition.directories[..], [only] if properties.contains(&only.to_string())) {
             return Some(0);
         }
-
-        let is_copy = |path: &str| {
-            path.starts_with(folder) && path.contains("-future/") && path.ends_with(".log")
-        };
-        let segments = files.into_iter().filter(|(path, _)| is_copy(path));
-        let copied = segments.flat_map(|(_, bytes)| batches(bytes.into()).map_while(Result::ok));
-        Some(
-            copied
-                .last()
-                .map_or(0, |batch| batch.header().next_offset().0),
-        )
+        Some(end_of_copy(&files, folder).unwrap_or(0))
     }
 
     /// Restores the topics' logs and their checkpoints from the backup.

@@ -12,7 +12,9 @@ use milena_base::Plant;
 use milena_sim::branches::unreached;
 use milena_sim::plan::{Plan, SECOND, Scene};
 use milena_sim::plants::list::plant_named;
+use milena_sim::repair_comparison::Outcomes;
 use milena_sim::shrink::shrink;
+use milena_sim::world::Stats;
 use milena_sim::{Outcome, Transcript, parallel, plants, run};
 
 const HELP: &str = "\
@@ -290,6 +292,7 @@ struct Totals {
     faults: u64,
     acked: u64,
     events: u64,
+    damage: DamageTotals,
     failed: Vec<u64>,
     reached: BTreeSet<&'static str>,
 }
@@ -300,10 +303,16 @@ impl Totals {
         self.faults += outcome.stats.faults;
         self.acked += outcome.stats.acked;
         self.events += outcome.stats.events;
+        self.damage.add(&outcome.stats);
         self.reached.extend(&outcome.reached);
         if outcome.failure.is_some() {
             println!("{}", summary(seed, outcome));
             self.failed.push(seed);
+        }
+        if outcome.stats.outcomes.by_chance.worse > 0 {
+            println!(
+                "seed {seed}: a damaged partition fared worse with the repair, possibly by chance"
+            );
         }
         if let Some(again) = again {
             self.twice += 1;
@@ -327,12 +336,62 @@ impl Totals {
             self.events,
             self.failed.len()
         );
+        self.damage.print();
         match unreached(&self.reached) {
             Ok(branches) if branches.is_empty() => {}
             Ok(branches) => println!("no seed reached:\n  {}", branches.join("\n  ")),
             Err(reason) => {
                 println!("the source can't be read, which names the rare branches: {reason}")
             }
+        }
+    }
+}
+
+#[derive(Default)]
+struct DamageTotals {
+    damaged: u64,
+    repaired: u64,
+    unrepaired: u64,
+    outcomes: Outcomes,
+}
+
+impl DamageTotals {
+    fn add(&mut self, stats: &Stats) {
+        self.damaged += stats.damaged_segments;
+        self.repaired += stats.repaired_segments;
+        self.unrepaired += stats.unrepaired_segments;
+        self.outcomes.strict += stats.outcomes.strict;
+        self.outcomes.by_chance += stats.outcomes.by_chance;
+        self.outcomes.controls += stats.outcomes.controls;
+    }
+
+    fn print(&self) {
+        if self.damaged == 0 {
+            return;
+        }
+        println!(
+            "{} segments were damaged: {} were repaired in place, {} stayed, and the others were deleted or replaced",
+            self.damaged, self.repaired, self.unrepaired
+        );
+        let tallies = [
+            (
+                "damaged partitions that may not fare worse",
+                self.outcomes.strict,
+            ),
+            (
+                "damaged partitions whose fate depends on chance",
+                self.outcomes.by_chance,
+            ),
+            (
+                "undamaged partitions whose fate depends on chance",
+                self.outcomes.controls,
+            ),
+        ];
+        for (kind, tally) in tallies.into_iter().filter(|(_, it)| it.partitions > 0) {
+            println!(
+                "{} {kind}: with the repair, {} fared better and {} worse",
+                tally.partitions, tally.better, tally.worse
+            );
         }
     }
 }

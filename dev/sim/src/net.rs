@@ -82,7 +82,7 @@ impl Conn {
 
 /// The simulated network.
 pub struct Net {
-    prng: Prng,
+    pub prng: Prng,
     delay: Time,
     spikes: u64,
     conns: BTreeMap<ConnId, Conn>,

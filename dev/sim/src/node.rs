@@ -396,6 +396,8 @@ pub struct Node {
     pub rate: u64,
     pub wall_offset: i64,
     pub paused_until: Time,
+    /// [`SimDisk::mutations`] before the current event, in a run that is compared with another one.
+    pub mutations_before_event: u64,
     pub slow: u64,
     pub last_exit: ExitKind,
     /// Whether it has yet to rejoin every ISR after an unclean shutdown.

@@ -9,6 +9,7 @@ pub(crate) mod mixed;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use milena_base::{Digest, Epoch, Offset, TopicIdPartition, Uuid};
@@ -272,7 +273,8 @@ impl PartitionChecks {
 
     /// Checks the tiered partitions of a node.
     pub(crate) fn check_tiers(&mut self, node: &Node, bucket: &Bucket) -> Check {
-        self.tiers.check_node(node, bucket, &self.deleted)
+        self.tiers
+            .check_node(node, bucket, &self.deleted, &self.mixed)
     }
 
     /// Returns the highest local start offset that any replica of the partition has had.
@@ -738,6 +740,42 @@ pub fn walk(
         if offset == before {
             return unreadable(format!("no batch at {offset}"));
         }
+    }
+    Ok(())
+}
+
+/// Like [`walk`]. If `is_damaged`, it omits invalid batches, and the rest of a segment that cannot be read.
+pub fn walk_intact(
+    hosted: &Hosted,
+    is_damaged: bool,
+    mut offsets: Range<Offset>,
+    mut body: impl FnMut(&Batch) -> Check,
+) -> Check {
+    if !is_damaged || offsets.is_empty() {
+        return walk(hosted, offsets.start, offsets.end, body);
+    }
+    let bases = hosted
+        .partition
+        .reader()
+        .segment_sizes()
+        .into_iter()
+        .map(|(base, _)| base);
+    let ends = Vec::from_iter(
+        bases
+            .filter(|base| offsets.contains(base))
+            .chain([offsets.end]),
+    );
+    for end in ends {
+        let walked = walk(hosted, offsets.start, end, |batch| {
+            batch.check_crc().map_or(Ok(()), |()| body(batch))
+        });
+        if walked
+            .as_ref()
+            .is_err_and(|it| it.invariant != "log-is-readable")
+        {
+            return walked;
+        }
+        offsets.start = end;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use crate::clients::admin::topics;
 use crate::node::Corruption;
 use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, Promotion, SECOND, Time};
+use crate::repair_comparison::SETTLES_WITHIN;
 use crate::transaction_checks;
 use crate::world::{Event, Phase, World};
 
@@ -39,6 +40,9 @@ impl World {
         match self.phase {
             Phase::Starting => self.check_started(),
             Phase::Creating => self.check_topics_created(),
+            Phase::Working(_) | Phase::Converging(_) if self.plan.shape.combines_damage() => {
+                self.advance_compared_run()
+            }
             Phase::Working(since) => {
                 if self.now >= since + self.plan.heals_at() && self.has_progressed() {
                     self.heal();
@@ -59,6 +63,24 @@ impl World {
             self.quorum_checks.drop_images_below(min_offset.0);
         }
         self.schedule_at(self.now + CHECK_INTERVAL, Event::Check);
+    }
+
+    /// A run that is compared with another one heals and ends at fixed times.
+    fn advance_compared_run(&mut self) {
+        self.observe_fates(CHECK_INTERVAL);
+        match self.phase {
+            Phase::Working(since) if self.now >= since + self.plan.heals_at() => {
+                self.stop_writers();
+                self.heal();
+                self.phase = Phase::Converging(self.now + SETTLES_WITHIN);
+            }
+            Phase::Converging(until) if self.now >= until => {
+                self.find_losses();
+                self.phase = Phase::Done;
+            }
+            Phase::Converging(_) => self.lift_throttles(),
+            _ => {}
+        }
     }
 
     fn check_started(&mut self) {

@@ -15,8 +15,8 @@ use crate::plan::{MILLI, Time};
 
 /// `controller.quorum.fetch.timeout.ms` of every node.
 pub const FETCH_TIMEOUT: Time = 1500 * MILLI;
-/// How much later than 1.5 fetch timeouts a leader may notice that it is alone: a fetch counts until it is answered,
-/// half a second later, and clocks are slow.
+/// How much later than 1.5 fetch timeouts a leader may notice that it is alone. A fetch may wait in its mailbox, and
+/// clocks are slow.
 const NOTICES_WITHIN: Time = 1000 * MILLI;
 const READ_BYTES: usize = 1 << 20;
 
@@ -289,7 +289,10 @@ impl QuorumChecks {
             .leader_since
             .get(&node.index)
             .map_or(now, |(_, at, _)| *at);
-        let cutoff = now.saturating_sub(FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
+        // The timer restarts whenever enough voters have fetched. If that takes several, the first may be a period older.
+        let needed = voters.majority() - usize::from(voters.ids().any(|id| id == node.id()));
+        let periods = needed.clamp(1, 2) as u64;
+        let cutoff = now.saturating_sub(periods * FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id == n.id());
         let recent = |n: &&Node| {
             let last_seen_at = self.last_seen.get(&(node.index, n.index)).copied();

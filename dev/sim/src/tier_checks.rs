@@ -15,6 +15,7 @@ use milena_tiered::storage::MARKER_DIRECTORY;
 
 use crate::bucket::Bucket;
 use crate::node::{Corruption, Node};
+use crate::partition_checks::mixed::MixedChecks;
 use crate::partition_checks::{Check, violation, walk};
 use crate::plan::{Trigger, UNCLEAN_TOPIC, is_lossy};
 use crate::tiered_log::{Run, Segment, TieredLog};
@@ -43,7 +44,13 @@ pub struct TierChecks {
 
 impl TierChecks {
     /// Checks a node's tiered replicas, and the metadata records that it has newly committed.
-    pub fn check_node(&mut self, node: &Node, bucket: &Bucket, deleted: &BTreeSet<Uuid>) -> Check {
+    pub fn check_node(
+        &mut self,
+        node: &Node,
+        bucket: &Bucket,
+        deleted: &BTreeSet<Uuid>,
+        mixed: &MixedChecks,
+    ) -> Check {
         let Some(live) = &node.live else {
             return Ok(());
         };
@@ -57,7 +64,11 @@ impl TierChecks {
                     name.topic == UNCLEAN_TOPIC || is_lossy(&name.topic),
                 )
             };
-            let result = self.logs.entry(*id).or_insert_with(new).observe(hosted);
+            let result = self
+                .logs
+                .entry(*id)
+                .or_insert_with(new)
+                .observe(hosted, mixed.has_damaged_file(*id));
             if node.corruption != Corruption::Corrupt && !hosted.partition.role().offline {
                 result?;
             }

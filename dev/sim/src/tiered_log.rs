@@ -8,7 +8,7 @@ use milena_broker::storage::Hosted;
 use milena_records::{Batch, BatchHeader, ControlType, Limits};
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::partition_checks::{Check, violation, walk};
+use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::is_mixed;
 
 /// A batch's checksum covers the bytes from here on.
@@ -85,7 +85,7 @@ impl TieredLog {
     }
 
     /// Takes the offsets and the newly committed batches of a replica.
-    pub fn observe(&mut self, hosted: &Hosted) -> Check {
+    pub fn observe(&mut self, hosted: &Hosted, is_damaged: bool) -> Check {
         let (role, offsets) = (hosted.partition.role(), hosted.partition.offsets());
         self.start = self.start.max(offsets.log_start);
         self.stable = self.stable.max(offsets.last_stable);
@@ -109,7 +109,7 @@ impl TieredLog {
             return Ok(());
         };
         let from = from.max(reader.local_start());
-        walk(hosted, from, offsets.high_watermark, |batch| {
+        walk_intact(hosted, is_damaged, from..offsets.high_watermark, |batch| {
             self.add(batch)
         })
     }

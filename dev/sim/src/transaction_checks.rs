@@ -83,7 +83,9 @@ fn logged(hosted: &Hosted) -> Result<(Transactions, RecordVersions), Violation> 
                 continue;
             };
             let before = logged.get(&record.transactional_id);
-            if !may_follow(before.map(|before| before.state), transaction.state) {
+            // A coordinator confirms its leadership by writing a state again, before it refuses an EndTxn.
+            let is_repeated = before == Some(&transaction);
+            if !is_repeated && !may_follow(before.map(|before| before.state), transaction.state) {
                 let name = &hosted.partition.name;
                 let details = format!("{name}: {transaction:?} after {before:?}");
                 return violation("decisions-are-completed-once", details);

@@ -17,10 +17,11 @@ use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
 use crate::node::Node;
 use crate::partition_checks::{Check, PartitionChecks, Violation};
-use crate::plan::{Plan, SECOND, Symptom, Time};
+use crate::plan::{Fault, Plan, SECOND, Symptom, Time};
 use crate::power_checks::PowerChecks;
 use crate::progress::Freeze;
 use crate::quorum_checks::QuorumChecks;
+use crate::repair_comparison::{Fate, Outcomes};
 use crate::scaling::Scaling;
 use crate::sickness::Patient;
 use crate::syncs::SyncStage;
@@ -156,6 +157,10 @@ pub struct Stats {
     pub repairs: u64,
     /// Damaged segments that were repaired in place.
     pub repaired_segments: u64,
+    pub damaged_segments: u64,
+    /// Those of them that were still in use at the end.
+    pub unrepaired_segments: u64,
+    pub outcomes: Outcomes,
     pub elections: u64,
     pub leader_epochs: u64,
     pub images_compared: u64,
@@ -205,6 +210,9 @@ pub struct World {
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_corruption: bool,
     pub damaged_files: Vec<DamagedFile>,
+    /// By the partition's name.
+    pub fates: BTreeMap<String, Fate>,
+    pub applied_faults: Vec<Fault>,
     /// The number of topics that were deleted and recreated.
     pub recreated_topics: usize,
     pub pending_elections: PendingElections,
@@ -254,6 +262,8 @@ impl World {
             triggers: Triggers::default(),
             has_corruption: false,
             damaged_files: Vec::new(),
+            fates: BTreeMap::new(),
+            applied_faults: Vec::new(),
             recreated_topics: 0,
             pending_elections: PendingElections::new(),
             deleted_dirs: DeletedDirs::new(),
@@ -336,6 +346,9 @@ impl World {
                 continue;
             }
             self.digest.word(time);
+            if self.plan.shape.combines_damage() {
+                self.reseed();
+            }
             self.handle(event);
             if self.failure.is_some() || self.phase == Phase::Done {
                 break;
@@ -382,6 +395,7 @@ impl World {
         self.stats.offset_commits = done("member");
         self.stats.shared = done("sharer");
         self.stats.copied = self.partition_checks.copied_records();
+        self.stats.unrepaired_segments = self.unrepaired_segments();
         self.stats.messages = self.net.sent;
         self.stats.elections = self.quorum_checks.elections;
         self.stats.leader_epochs = self.partition_checks.leader_epochs;

@@ -115,7 +115,7 @@ impl MixedWriter {
 impl Actor for MixedWriter {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.wake = cx.now + cx.prng.below(self.pause);
-        self.view.refresh(&self.brokers, cx);
+        self.view.refresh(&self.brokers[..1], cx);
         for (index, (_, id)) in self
             .view
             .partitions_of(&self.topics)
@@ -129,6 +129,8 @@ impl Actor for MixedWriter {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
+            // Random choices could miss the only healthy broker for longer than the progress check waits.
+            self.brokers.rotate_left(1);
             self.view.update(response, cx.now);
             return Ok(());
         }

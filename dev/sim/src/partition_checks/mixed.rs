@@ -6,8 +6,10 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+mod assignments;
 mod content;
 mod history;
+mod losses;
 mod partition;
 
 use std::collections::BTreeMap;
@@ -23,6 +25,7 @@ use crate::partition_checks::{Check, violation};
 use crate::plan::{MixedTopic, SECOND, Setting, Time, is_lossy, is_mixed};
 use content::Content;
 use history::Written;
+pub use losses::{IntactLog, Losses};
 use partition::{MixedPartition, Term};
 
 /// How often a replica's whole log is compared, unless it has a new process, epoch or directory.
@@ -126,6 +129,33 @@ impl MixedChecks {
         }
     }
 
+    pub fn on_damaged_file(&mut self, id: TopicIdPartition) {
+        self.partitions.entry(id).or_default().damaged_files += 1;
+    }
+
+    pub fn on_repaired_file(&mut self, id: TopicIdPartition) {
+        if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.damaged_files -= 1;
+        }
+    }
+
+    pub fn has_damaged_file(&self, id: TopicIdPartition) -> bool {
+        self.partitions
+            .get(&id)
+            .is_some_and(|it| it.damaged_files > 0)
+    }
+
+    pub fn has_permitted_loss(&self, id: TopicIdPartition) -> bool {
+        self.partitions
+            .get(&id)
+            .is_some_and(|it| it.has_permitted_loss)
+    }
+
+    pub fn losses(&self, id: TopicIdPartition, topic: &str, logs: &[IntactLog]) -> Losses {
+        let partition = self.partitions.get(&id);
+        partition.map_or_else(Losses::default, |it| it.losses(logs, &self.rules[topic]))
+    }
+
     pub fn on_index_loss(&mut self, node: usize, id: TopicIdPartition) {
         self.partitions
             .entry(id)
@@ -147,6 +177,7 @@ impl MixedChecks {
                     .partitions
                     .entry(TopicIdPartition::new(topic.id, *index))
                     .or_default();
+                partition.assignments.on_published(node, assigned);
                 partition.published_epoch = partition.published_epoch.max(assigned.leader_epoch);
                 if assigned.leader_recovery_state == LeaderRecoveryState::Recovering {
                     partition
@@ -228,6 +259,9 @@ impl MixedChecks {
 
     /// Compares the whole log of a replica that is in sync.
     pub fn compare(&self, hosted: &Hosted, node: &Node) -> Check {
+        if self.has_damaged_file(hosted.partition.id) {
+            return Ok(());
+        }
         let rules = &self.rules[hosted.partition.name.topic.as_str()];
         let content = Content::read(hosted, node.index, &self.partitions[&hosted.partition.id])?;
         content.map_or(Ok(()), |content| content.check(rules))

@@ -34,6 +34,7 @@ enum Source {
 const SCENES: &[(&str, Source)] = &[
     ("random", Plans(Plan::of_seed)),
     ("combined", Plans(combined::plan)),
+    ("combined-damage", Plans(combined::with_damage)),
     ("mirrors", Plans(Plan::with_mirrors)),
     (
         "damage",

@@ -4,6 +4,9 @@
 //! others out matters as much, because one fault often repairs or hides the effect of another (swarm testing). Bugs
 //! tend to need two steps in close succession, so half of the steps follow an earlier one, at any distance from
 //! microseconds to seconds.
+//!
+//! One seed in eight also damages closed segments. `--scene combined-damage` does that in every seed. Such a plan runs
+//! with and without the repair in place (`repair_comparison.rs`).
 
 mod steps;
 mod topics;
@@ -11,7 +14,7 @@ mod topics;
 use milena_base::Prng;
 
 use super::tiered::one_of;
-use super::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Time, extras, levels, shape, tiered};
+use super::{Kind, MICRO, MILLI, Plan, Roles, SECOND, Shape, Time, extras, levels, shape, tiered};
 pub use steps::Operation;
 pub use topics::{MixedTopic, Setting, is_lossy, is_mixed};
 
@@ -59,6 +62,7 @@ pub struct Combined {
     pub cut_off: Option<usize>,
     /// Whether the frozen faults outlast the controller's wait for a replica.
     pub has_long_outage: bool,
+    pub has_damage: bool,
 }
 
 impl Shape {
@@ -68,6 +72,11 @@ impl Shape {
         node == 0 && combined.is_some_and(|it| it.bootstrap_servers < self.controllers())
     }
 
+    /// Whether this is a combined plan that damages files.
+    pub fn combines_damage(&self) -> bool {
+        self.combined.as_ref().is_some_and(|it| it.has_damage)
+    }
+
     /// The first nodes are the controllers.
     pub fn controllers(&self) -> usize {
         self.nodes.iter().filter(|roles| roles.controller).count()
@@ -75,6 +84,42 @@ impl Shape {
 }
 
 pub(super) fn plan(seed: u64) -> Plan {
+    if seed.is_multiple_of(8) {
+        with_damage(seed)
+    } else {
+        without_damage(seed)
+    }
+}
+
+pub(super) fn with_damage(seed: u64) -> Plan {
+    let mut plan = without_damage(seed);
+    let shape = &mut plan.shape;
+    shape.scans = true;
+    // The repair in place is compared with doing nothing.
+    shape.repairs = false;
+    // The ordinary topics are not damaged, and their clients would double the cost of both runs.
+    shape.producers = 0;
+    shape.transactors = 0;
+    shape.members = 0;
+    shape.classic_members = 0;
+    shape.share_members = 0;
+    let combined = shape.combined.as_mut().expect("the plan is a combined one");
+    combined.has_damage = true;
+
+    let prng = &mut Prng::new(seed ^ 0x6461_6d67);
+    plan.faults
+        .extend(steps::draw_damage(&combined.topics, prng));
+    // These fail the next write. If that is the repair's, the two runs would have different faults.
+    plan.faults
+        .retain(|fault| !matches!(fault.kind, Kind::Io { .. } | Kind::NoSpace { .. }));
+    // The second run has only the time of a fault, which must therefore be later than that of its trigger.
+    for (_, delay) in plan.faults.iter_mut().flat_map(|fault| &mut fault.trigger) {
+        *delay += 1;
+    }
+    plan
+}
+
+fn without_damage(seed: u64) -> Plan {
     let prng = &mut Prng::new(seed ^ 0x636f_6d62);
     let mut shape = cluster(prng);
     let combined = features(&shape, prng);
@@ -159,6 +204,7 @@ fn features(shape: &Shape, prng: &mut Prng) -> Combined {
             .chance(1, 2)
             .then(|| prng.below(shape.nodes.len() as u64) as usize),
         has_long_outage: prng.chance(1, 2),
+        has_damage: false,
     }
 }
 

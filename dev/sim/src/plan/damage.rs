@@ -16,7 +16,7 @@ const ONSET: Time = 10 * SECOND;
 /// What happens to a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// A bit of a record flips.
+    /// A bit that the checksum of any batch covers flips.
     FlippedBit,
     /// The second half of a segment reads as zeros.
     Zeros,

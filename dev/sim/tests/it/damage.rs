@@ -54,3 +54,13 @@ fn a_fast_scan_raises_no_false_alarm() {
         run_scene("scanned", seed);
     }
 }
+
+#[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
+fn combined_plans_repair_damage_without_harm() {
+    let is_compared = |seed| {
+        let report = run_scene("combined-damage", seed);
+        report.repaired_segments > 0 && report.outcomes.strict.better > 0
+    };
+    assert!((1..60).any(is_compared));
+}

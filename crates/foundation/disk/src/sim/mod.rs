@@ -65,6 +65,11 @@ impl SimDisk {
         SimDisk::of(state)
     }
 
+    /// Makes the next random outcomes independent of the earlier calls.
+    pub fn reseed(&self, seed: u64) {
+        self.state().prng = milena_base::Prng::new(seed);
+    }
+
     /// Cuts the power. A random part of the unsynced pages, sizes and names survives, sometimes everything, sometimes
     /// nothing. Of a page, only some sectors may survive.
     pub fn power_cut(&self) {

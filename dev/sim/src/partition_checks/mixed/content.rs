@@ -128,6 +128,7 @@ impl<'a> Content<'a> {
             for record in batch.records.iter().filter(|it| !stored.contains(it)) {
                 let is_removable = record.value.is_none()
                     || self.history.is_obsolete(table, batch, record)
+                    || self.is_decided_obsolete(batch, record)
                     || self.was_obsolete(record);
                 if !(rules.compacts && is_removable) {
                     return self.fail("last-values-stay", format!("lacks {record:?}"));
@@ -152,6 +153,12 @@ impl<'a> Content<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The marker that decides it may since have been truncated, so every history with the batch counts.
+    fn is_decided_obsolete(&self, batch: &Written, record: &Record) -> bool {
+        let mut histories = self.partition.terms.values().map(|term| &term.history);
+        histories.any(|it| it.find(batch).is_some() && it.is_decided_obsolete(batch, record))
     }
 
     /// Whether compaction may have removed a record because of another one that was then lost. No replica fetches it

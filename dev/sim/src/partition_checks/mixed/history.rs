@@ -124,6 +124,17 @@ impl History {
             .is_some_and(|last| last.offset > record.offset)
             || self.outcome(batch) == Some(ControlType::Abort)
     }
+
+    /// Like [`History::is_obsolete`], if markers count before they are committed. A restarted replica treats them so.
+    /// That is safe, because the coordinator writes a lost marker again, with the same decision.
+    pub fn is_decided_obsolete(&self, batch: &Written, record: &Record) -> bool {
+        let decided = History {
+            batches: self.batches.clone(),
+            committed: self.end(),
+        };
+        let table = decided.table_of(self.below(self.committed).iter().map(Rc::as_ref));
+        decided.is_obsolete(&table, batch, record)
+    }
 }
 
 pub type Table = BTreeMap<u64, Record>;

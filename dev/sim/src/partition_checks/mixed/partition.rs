@@ -7,9 +7,10 @@ use milena_base::{Epoch, Offset};
 use milena_broker::storage::Hosted;
 
 use super::TopicRules;
+use super::assignments::Assignments;
 use super::history::{History, Written};
 use crate::node::Node;
-use crate::partition_checks::{Check, violation, walk};
+use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::Time;
 
 /// The leadership of one epoch.
@@ -39,6 +40,12 @@ pub struct MixedPartition {
     pub lost_indexes: BTreeSet<usize>,
     /// Whether a leader has lacked committed records, for a permitted reason.
     pub has_lost_records: bool,
+    /// Whether that reason was another one than a damaged file.
+    pub has_permitted_loss: bool,
+    pub assignments: Assignments,
+    /// The damaged files that were not repaired in place. While there are any, only `repair_comparison.rs` judges the
+    /// partition's content.
+    pub damaged_files: usize,
 }
 
 impl MixedPartition {
@@ -47,9 +54,10 @@ impl MixedPartition {
     }
 
     /// Tombstones and markers are held only until all replicas have had them. A disk that loses one afterwards may not
-    /// get it again (`docs/durability.md`).
+    /// get it again, and neither may a replica that was assigned away and back in its absence (`docs/durability.md`).
     pub fn may_miss_deletions(&self, rules: &TopicRules) -> bool {
-        rules.compacts && rules.expires_tombstones && self.damaged_from.is_some()
+        let may_lack_one = self.damaged_from.is_some() || self.assignments.has_missed_removal;
+        rules.compacts && rules.expires_tombstones && may_lack_one
     }
 
     /// Takes the appends and the high watermark of a leader.
@@ -74,10 +82,15 @@ impl MixedPartition {
         }
 
         let from = Offset(term.history.end()).max(hosted.partition.reader().local_start());
-        walk(hosted, from, offsets.log_end, |batch| {
-            term.history.batches.push(Rc::new(Written::of(batch)));
-            Ok(())
-        })?;
+        walk_intact(
+            hosted,
+            self.damaged_files > 0,
+            from..offsets.log_end,
+            |batch| {
+                term.history.batches.push(Rc::new(Written::of(batch)));
+                Ok(())
+            },
+        )?;
         term.log_start = offsets.log_start.0;
         term.history.committed = term.history.committed.max(offsets.high_watermark.0);
 
@@ -176,7 +189,10 @@ impl MixedPartition {
             .next()
             .is_some();
         let was_damaged = self.damaged_from.is_some_and(|from| from <= lost.last);
-        if was_unclean && rules.allows_unclean || was_damaged && rules.is_lossy {
+        let is_permitted = was_unclean && rules.allows_unclean || was_damaged && rules.is_lossy;
+        self.has_permitted_loss |= is_permitted;
+        // A recovery truncates a log at damage (`docs/operations/damaged-files.md`).
+        if is_permitted || self.damaged_files > 0 {
             return Ok(());
         }
         let name = &hosted.partition.name;

@@ -3,12 +3,12 @@
 use milena_base::Prng;
 
 use super::{MixedTopic, WINDOW, pick};
-use crate::node::{CLEANER, HOUSEKEEPING, MAILBOXES, METADATA, MOVES};
+use crate::node::{CLEANER, HOUSEKEEPING, MAILBOXES, METADATA, MOVES, SCANNER};
 use crate::plan::extras::FILES;
 use crate::plan::tiered::{one_of, store_fault};
 use crate::plan::{
-    Calls, Cut, Fault, Kind, MICRO, MILLI, Peers, SECOND, Shape, Symptom, Target, Time, Trigger,
-    at_call,
+    Calls, Cut, Fault, Harm, Kind, MICRO, MILLI, Peers, SECOND, Shape, Symptom, Target, Time,
+    Trigger, at_call,
 };
 
 /// What an operator does. The details depend on the cluster's state at that time.
@@ -242,6 +242,34 @@ pub(super) fn draw(shape: &Shape, topics: &[MixedTopic], prng: &mut Prng) -> Vec
             selector: prng.next_u64(),
         };
         steps.push(Fault::new(0, Target::Controller, throttle));
+    }
+    steps
+}
+
+/// Damages closed segments, often on several replicas of one partition. Some faults follow the scanner's next write, which
+/// stores a finding, so that they meet the repair.
+pub(super) fn draw_damage(topics: &[MixedTopic], prng: &mut Prng) -> Vec<Fault> {
+    let faults = swarm(&FAULTS, prng);
+    let mut steps = Vec::new();
+    for _ in 0..one_of([1, 2, 4], prng) {
+        let topic = pick(topics, prng).name;
+        let at = 2 * SECOND + prng.below(WINDOW - 2 * SECOND);
+        for _ in 0..one_of([1, 1, 2], prng) {
+            let target = one_of([Target::LeaderOf(topic), Target::FollowerOf(topic)], prng);
+            let damage = Kind::DamageFile {
+                topic,
+                harm: one_of([Harm::FlippedBit, Harm::FlippedBit, Harm::Zeros], prng),
+                selector: prng.next_u64(),
+            };
+            steps.push(Fault::new(at, target, damage));
+        }
+        if prng.chance(1, 2) {
+            let fault = pick(&faults, prng)(duration(prng), prng);
+            steps.push(Fault {
+                trigger: Some((Trigger::Writes(SCANNER), distance(prng))),
+                ..Fault::new(at, Target::Triggered, fault)
+            });
+        }
     }
     steps
 }

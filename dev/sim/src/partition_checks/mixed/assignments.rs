@@ -1,0 +1,46 @@
+//! Notices a broker that continues its old log, because it has not seen that its replica was removed in between.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::Partition;
+
+use crate::node::Node;
+
+#[derive(Debug, Default)]
+pub struct Assignments {
+    /// The nodes that have a log, by broker id.
+    hosts: BTreeMap<i32, Host>,
+    pub has_missed_removal: bool,
+}
+
+#[derive(Debug)]
+struct Host {
+    /// The partition epoch of the node's own metadata.
+    published_epoch: i32,
+    /// A later partition epoch in which it had no replica.
+    removed_in: Option<i32>,
+}
+
+impl Assignments {
+    /// Takes the partition from the metadata that `node` has published.
+    pub fn on_published(&mut self, node: &Node, assigned: &Partition) {
+        let epoch = assigned.partition_epoch;
+        let own = self.hosts.remove(&node.id().0);
+        for (id, host) in &mut self.hosts {
+            if host.published_epoch < epoch && !assigned.replicas.iter().any(|it| it.0 == *id) {
+                host.removed_in.get_or_insert(epoch);
+            }
+        }
+        if !assigned.replicas.contains(&node.id()) {
+            return;
+        }
+
+        let removed_in = own.and_then(|host| host.removed_in);
+        self.has_missed_removal |= removed_in.is_some_and(|removed_in| removed_in < epoch);
+        let host = Host {
+            published_epoch: epoch,
+            removed_in,
+        };
+        self.hosts.insert(node.id().0, host);
+    }
+}

@@ -1,0 +1,284 @@
+//! Compares a combined plan that damages files with the same plan under `log.segment.repair.enable=false`.
+//!
+//! Damage that stays can cost records and availability, so the other checks cannot judge a damaged partition, and such a
+//! run need not converge. Instead, no partition may lose more with the repair than without it. That is meaningful only
+//! if the two runs are otherwise alike. The second run therefore gets the faults of the first one, at the same times and
+//! on the same nodes. Random delays depend on the time of an event, not on the number of earlier ones, and both runs end
+//! at the same time.
+//!
+//! Two kinds of differences remain that depend on chance, in both directions. They are counted and reported, but do not
+//! fail a run:
+//! - Damage that stays changes who leads, and stops reassignments and compaction. Even a repair's few microseconds can
+//!   decide a close election. The runs have then *diverged*, because later faults hit other roles or records.
+//! - If a power failure or an unclean election may lose records, microseconds decide which ones.
+//!
+//! Numbers in brackets refer to INVARIANTS.md.
+
+use std::ops::AddAssign;
+
+use milena_base::{BrokerId, Digest, Prng, TopicIdPartition};
+use milena_metadata::Partition;
+
+use crate::node::ExitKind;
+use crate::partition_checks::mixed::{IntactLog, Losses};
+use crate::partition_checks::{Violation, violation};
+use crate::plan::{Fault, Kind, Plan, SECOND, Target, Time, is_mixed};
+use crate::world::{Phase, World};
+
+/// A run ends this long after its faults have healed.
+pub const SETTLES_WITHIN: Time = 8 * SECOND;
+/// The repair may not add this much to the time in which a partition refuses writes.
+const EXTRA_OUTAGE_LIMIT: Time = SECOND;
+/// The limit for a partition without damage. A shift of microseconds can cost any partition a backoff or a heartbeat.
+const UNDAMAGED_EXTRA_OUTAGE_LIMIT: Time = 2 * SECOND;
+
+/// What has happened to a partition.
+#[derive(Debug, Default)]
+pub struct Fate {
+    /// For how long it could not commit a write.
+    outage: Time,
+    roles: Vec<Roles>,
+    /// The digest of each file that was damaged.
+    damage: Vec<u64>,
+    losses: Losses,
+    /// Whether a fault other than damage has lost records of it, as its settings allow.
+    has_permitted_loss: bool,
+}
+
+#[derive(Debug)]
+struct Roles {
+    since: Time,
+    leader: BrokerId,
+    replicas: Vec<BrokerId>,
+}
+
+impl Roles {
+    fn are_same(&self, other: &Roles) -> bool {
+        self.leader == other.leader && self.replicas == other.replicas
+    }
+}
+
+impl Fate {
+    fn has_diverged_from(&self, other: &Fate) -> bool {
+        let is_alike = |(a, b): (&Roles, &Roles)| {
+            a.are_same(b) && a.since.abs_diff(b.since) < EXTRA_OUTAGE_LIMIT
+        };
+        let has_same_roles = self.roles.len() == other.roles.len()
+            && self.roles.iter().zip(&other.roles).all(is_alike);
+        self.damage != other.damage || !has_same_roles
+    }
+
+    fn has_longer_outage_than(&self, other: &Fate) -> bool {
+        let limit = if self.damage.is_empty() {
+            UNDAMAGED_EXTRA_OUTAGE_LIMIT
+        } else {
+            EXTRA_OUTAGE_LIMIT
+        };
+        self.outage >= other.outage + limit
+    }
+
+    fn is_worse_than(&self, other: &Fate) -> bool {
+        self.has_longer_outage_than(other) || !self.losses.is_subset(&other.losses)
+    }
+}
+
+/// How some partitions have fared with the repair. One that has lost other records is both better and worse.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub partitions: u64,
+    pub better: u64,
+    pub worse: u64,
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Tally) {
+        self.partitions += other.partitions;
+        self.better += other.better;
+        self.worse += other.worse;
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Outcomes {
+    /// The damaged partitions that may not fare worse.
+    pub strict: Tally,
+    /// The damaged partitions whose fate depends on chance.
+    pub by_chance: Tally,
+    /// The undamaged partitions whose fate does. No repair touches them, so they show how much chance alone does.
+    pub controls: Tally,
+}
+
+impl World {
+    /// Derives all random outcomes of the next event from its time.
+    pub fn reseed(&mut self) {
+        let mut prng = Prng::new(Prng::new(self.plan.seed).next_u64() ^ self.now);
+        self.net.prng = prng.fork();
+        for node in &mut self.nodes {
+            node.disk.reseed(prng.next_u64());
+            node.mutations_before_event = node.disk.mutations();
+        }
+        self.prng = prng;
+    }
+
+    /// Notes a fault that is applied now, for the second run. An armed crash is noted when it occurs, because the calls
+    /// of a repair count towards it.
+    pub fn record_fault(&mut self, node: usize, kind: &Kind) {
+        if !matches!(
+            kind,
+            Kind::Kill {
+                at_call: Some(_),
+                ..
+            } | Kind::Power {
+                at_call: Some(_),
+                ..
+            }
+        ) {
+            self.record_fault_at(self.now, node, kind.clone());
+        }
+    }
+
+    /// Notes a crash during the current event. The second run crashes at the same call, or directly afterwards if that
+    /// call was the repair's.
+    pub fn record_crash(&mut self, node: usize, exit: ExitKind, down: Time) {
+        let target = &self.nodes[node];
+        let call = target.disk.mutations() - target.mutations_before_event;
+        for (at, at_call) in [(self.now, Some(call)), (self.now + 1, None)] {
+            let kind = match exit {
+                ExitKind::PowerLoss => Kind::Power { down, at_call },
+                _ => Kind::Kill { down, at_call },
+            };
+            self.record_fault_at(at, node, kind);
+        }
+    }
+
+    fn record_fault_at(&mut self, at: Time, node: usize, kind: Kind) {
+        if let Phase::Working(since) = self.phase {
+            self.applied_faults
+                .push(Fault::new(at - since, Target::Node(node), kind));
+        }
+    }
+
+    pub fn record_damage(&mut self, partition: String, bytes: &[u8]) {
+        let mut digest = Digest::default();
+        digest.bytes(bytes);
+        self.fates
+            .entry(partition)
+            .or_default()
+            .damage
+            .push(digest.value());
+    }
+
+    /// The plan of the second run.
+    pub fn plan_without_repair(&self) -> Plan {
+        let mut plan = self.plan.clone();
+        plan.shape.repairs_in_place = false;
+        plan.faults.clone_from(&self.applied_faults);
+        plan
+    }
+
+    /// Notes the roles of each partition, and adds `interval` to its outage if it cannot commit a write now.
+    pub fn observe_fates(&mut self, interval: Time) {
+        for (id, topic, partition) in self.partitions() {
+            let can_commit = self.can_commit(id, &partition);
+            let fate = self
+                .fates
+                .entry(format!("{topic}-{}", id.partition))
+                .or_default();
+            fate.outage += if can_commit { 0 } else { interval };
+            let roles = Roles {
+                since: self.now,
+                leader: partition.leader,
+                replicas: partition.replicas.clone(),
+            };
+            if partition.has_leader()
+                && !fate.roles.last().is_some_and(|last| last.are_same(&roles))
+            {
+                fate.roles.push(roles);
+            }
+        }
+    }
+
+    fn can_commit(&self, id: TopicIdPartition, partition: &Partition) -> bool {
+        let leader = self.nodes.iter().find(|it| it.id() == partition.leader);
+        let hosted = leader.and_then(|it| it.serving()?.broker.partitions.hosted(id));
+        hosted.is_some_and(|hosted| {
+            let role = hosted.partition.role();
+            let min_isr = partition
+                .replicas
+                .len()
+                .min(hosted.rules().min_isr as usize);
+            role.is_leader && !role.offline && partition.isr.len() >= min_isr
+        })
+    }
+
+    pub fn find_losses(&mut self) {
+        for (id, topic, partition) in self.partitions().into_iter().filter(|it| is_mixed(&it.1)) {
+            let logs = self.nodes.iter().filter_map(|node| {
+                let hosted = node.live.as_ref()?.broker.partitions.hosted(id)?;
+                Some(IntactLog::read(
+                    &hosted,
+                    node,
+                    partition.isr.contains(&node.id()),
+                ))
+            });
+            let found = self
+                .partition_checks
+                .mixed
+                .losses(id, &topic, &Vec::from_iter(logs));
+            let fate = self
+                .fates
+                .entry(format!("{topic}-{}", id.partition))
+                .or_default();
+            fate.losses = found;
+            fate.has_permitted_loss = self.partition_checks.mixed.has_permitted_loss(id);
+        }
+    }
+}
+
+/// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps.
+pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
+    // In a run that has diverged, an operation may have added a partition that the other one lacks.
+    let pairs = || {
+        on.fates
+            .iter()
+            .filter_map(|(name, fate)| Some((name, fate, off.fates.get(name)?)))
+    };
+    let starts = |world: &World| Vec::from_iter(world.nodes.iter().map(|node| node.starts));
+    let has_diverged = starts(on) != starts(off)
+        || pairs().any(|(_, fate, baseline)| fate.has_diverged_from(baseline));
+
+    let mut outcomes = Outcomes::default();
+    for (name, fate, baseline) in pairs() {
+        let is_by_chance =
+            has_diverged || fate.has_permitted_loss && !fate.has_longer_outage_than(baseline);
+        let is_worse = fate.is_worse_than(baseline);
+        if is_worse && !is_by_chance {
+            return violation(
+                "repairs-do-no-harm",
+                format!("{name} has {fate:?} instead of {baseline:?}"),
+            );
+        }
+
+        let tally = match (fate.damage.is_empty(), is_by_chance) {
+            (false, false) => &mut outcomes.strict,
+            (false, true) => &mut outcomes.by_chance,
+            (true, true) => &mut outcomes.controls,
+            (true, false) => continue,
+        };
+        *tally += Tally {
+            partitions: 1,
+            better: baseline.is_worse_than(fate).into(),
+            worse: is_worse.into(),
+        };
+    }
+    Ok(outcomes)
+}
+
+/// Describes each partition that has fared worse with the repair, for the transcript.
+pub fn describe_worse(on: &World, off: &World) -> Vec<String> {
+    let describe = |(name, fate): (&String, &Fate)| {
+        let baseline = off.fates.get(name).filter(|it| fate.is_worse_than(it))?;
+        Some(format!("{name} has {fate:?} instead of {baseline:?}"))
+    };
+    on.fates.iter().filter_map(describe).collect()
+}
