@@ -94,8 +94,7 @@ pub fn copy_some(
     };
     let bytes = slice.read();
     // If the log's disk fails, the copy replaces it without taking over its epochs.
-    let may_be_compacted = true;
-    copy.expect_epochs(from.epochs_for_follower(offset, may_be_compacted));
+    copy.expect_epochs(from.epochs_for_follower(offset));
     if !slice.still_valid() {
         return Ok(0);
     }

@@ -20,13 +20,9 @@ use crate::reader::LogReader;
 const EPOCHS_MAX: usize = 1_000;
 
 impl LogReader {
-    /// The leader epochs that a follower may be unable to learn from the batches at and after `offset`. `is_compacted`
-    /// is the current cleanup policy.
-    pub fn epochs_for_follower(&self, offset: Offset, is_compacted: bool) -> Vec<EpochEntry> {
-        let was_compacted = self.shared.holes.gaps_allowed_to() > Some(offset);
-        if !is_compacted && !was_compacted {
-            return Vec::new();
-        }
+    /// The leader epochs that a follower may be unable to learn from the batches at and after `offset`. Any log
+    /// may have gaps: the cleanup policy can change, and a copy of a compacted log has them within its segments.
+    pub fn epochs_for_follower(&self, offset: Offset) -> Vec<EpochEntry> {
         let epochs = self.shared.epochs.load();
         let entries = epochs.entries();
         let first = entries.partition_point(|entry| entry.start_offset < offset);

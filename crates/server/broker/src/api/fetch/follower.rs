@@ -124,7 +124,7 @@ impl PartitionReader<'_> {
             return Vec::new();
         }
         let log = hosted.partition.reader();
-        let epochs = log.epochs_for_follower(Offset(self.parameters.offset), hosted.is_compacted());
+        let epochs = log.epochs_for_follower(Offset(self.parameters.offset));
         let starts = epochs.into_iter().map(|entry| EpochStart {
             epoch: entry.epoch.0,
             start_offset: entry.start_offset.0,

@@ -37,14 +37,16 @@ fn compacted_leader() -> (LogFixture, Log, Vec<ValidBatch>) {
 fn a_follower_has_the_epochs_of_its_leader_even_after_a_crash() {
     let (_fixture, leader, batches) = compacted_leader();
     let leader = leader.reader();
-    for (batches_per_fetch, is_still_compacted) in [(1, true), (3, true), (2, false)] {
+    for batches_per_fetch in 1..=3 {
         let (fixture, mut follower) = new_log();
         for fetched in batches.chunks(batches_per_fetch) {
-            follower
-                .expect_epochs(leader.epochs_for_follower(follower.log_end(), is_still_compacted));
+            follower.expect_epochs(leader.epochs_for_follower(follower.log_end()));
             follower.append_as_follower(fetched, at(2_000)).unwrap();
         }
         assert_eq!(follower.reader().epochs(), leader.epochs());
+        // The copy has no gap between its segments, and still passes the epochs on.
+        let passed_on = follower.reader().epochs_for_follower(Offset::ZERO);
+        assert_eq!(passed_on, leader.epoch_entries());
 
         drop(follower);
         let (follower, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
@@ -54,7 +56,7 @@ fn a_follower_has_the_epochs_of_its_leader_even_after_a_crash() {
         follower.close_cleanly(at(2_000)).unwrap();
         assert_eq!(fixture.open_new().reader().epochs(), leader.epochs());
     }
-    assert_eq!(leader.epochs_for_follower(leader.log_end(), true), []);
+    assert_eq!(leader.epochs_for_follower(leader.log_end()), []);
 }
 
 #[test]
