@@ -21,7 +21,7 @@ use crate::damage::{Damage, DamageKind};
 use crate::error::Fault;
 use crate::names::{FINDINGS, FileKind};
 use crate::reader::{LogReader, floor};
-use crate::segment::{Segment, Status, remove_files};
+use crate::segment::{Env, Segment, Status, remove_files};
 
 const VERSION: u32 = 1;
 
@@ -132,7 +132,7 @@ impl LogReader {
         let mut stored = self.shared.lock_stored_findings();
         if *stored != current {
             let env = &self.shared.env;
-            env.change_files(|dir| self.shared.write_findings(dir, &current))
+            env.change_files(|dir| write_findings(env, dir, &current))
                 .map_err(|error| env.fault(error))?;
             *stored = current;
         }
@@ -215,38 +215,58 @@ impl Shared {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    fn write_findings(&self, dir: &Path, state: &FileState) -> io::Result<()> {
-        let path = dir.join(FINDINGS);
-        let FileState::Holds(entries) = state else {
-            return remove_files(&*self.env.disk, &[path]);
-        };
-        let file = FindingsFile {
-            version: VERSION,
-            findings: entries.clone(),
-        };
-        replace(&*self.env.disk, &path, &milena_stored_json::to_bytes(&file))
-    }
+fn write_findings(env: &Env, dir: &Path, state: &FileState) -> io::Result<()> {
+    let path = dir.join(FINDINGS);
+    let FileState::Holds(entries) = state else {
+        return remove_files(&*env.disk, &[path]);
+    };
+    let file = FindingsFile {
+        version: VERSION,
+        findings: entries.clone(),
+    };
+    replace(&*env.disk, &path, &milena_stored_json::to_bytes(&file))
+}
 
-    fn read_findings(&self) -> io::Result<Vec<Entry>> {
-        let path = self.env.dir().join(FINDINGS);
-        let bytes = read_all(&*self.env.disk, &path, TEXT_BYTES_MAX)?.unwrap_or_default();
-        let file: FindingsFile = milena_stored_json::parse(&bytes)?;
-        if file.version != VERSION {
-            return Err(io::Error::other(format!(
-                "version {} is unknown",
-                file.version
-            )));
-        }
-        Ok(file.findings)
+fn read_findings(env: &Env) -> io::Result<Vec<Entry>> {
+    let path = env.dir().join(FINDINGS);
+    let bytes = read_all(&*env.disk, &path, TEXT_BYTES_MAX)?.unwrap_or_default();
+    let file: FindingsFile = milena_stored_json::parse(&bytes)?;
+    if file.version != VERSION {
+        return Err(io::Error::other(format!(
+            "version {} is unknown",
+            file.version
+        )));
     }
+    Ok(file.findings)
+}
+
+/// Adds a finding to the file of a log that is being opened. An unreadable file stays, because it makes all segments
+/// suspect.
+pub(super) fn store_before_load(env: &Env, segment: &Segment, damage: &Damage) -> io::Result<()> {
+    let has_file = env
+        .disk
+        .list(&env.dir())?
+        .iter()
+        .any(|entry| entry.name == FINDINGS);
+    let stored = if has_file {
+        read_findings(env)
+    } else {
+        Ok(Vec::new())
+    };
+    let Ok(mut entries) = stored else {
+        return Ok(());
+    };
+    entries.push(Entry::new(segment, damage.kind, &damage.offsets));
+    write_findings(env, &env.dir(), &FileState::Holds(entries))
 }
 
 impl Log {
     /// Reads the file of a log that was just opened.
     pub(super) fn restore_findings(&mut self) {
         let segments = self.shared.segments.load_full();
-        let entries = self.shared.read_findings().unwrap_or_else(|error| {
+        let entries = read_findings(&self.shared.env).unwrap_or_else(|error| {
             let path = self.dir().join(FINDINGS);
             warn!(
                 "Cannot read {}, so all segments of its log are checked: {error}",

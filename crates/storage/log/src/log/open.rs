@@ -23,6 +23,7 @@ mod wide;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex};
@@ -32,12 +33,13 @@ use milena_base::{Instant, Now, Offset, Plant, TopicPartition, Uuid, planted, re
 use milena_disk::{Disk, Generation, is_unreadable, read_all};
 
 use crate::checkpoint::parse_epochs;
+use crate::damage::{Damage, DamageKind};
 use crate::epochs::LeaderEpochs;
 use crate::error::{Fault, unless_full};
 use crate::log::compacted_txns::StoredBatches;
 use crate::log::recover::{Rebuilt, epochs_of, learn_epochs_from, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{HoleRules, Log, Segments, Shared, Tiers, Unflushed, Versions};
+use crate::log::{HoleRules, Log, Segments, Shared, Tiers, Unflushed, Versions, findings};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
@@ -106,6 +108,7 @@ struct LogLoader<'a> {
     recovered: Vec<Offset>,
     /// The last segment that was recovered, if its indexes were rebuilt from the first batch on.
     rebuilt: Option<Offset>,
+    has_findings: bool,
     opened: Opened,
 }
 
@@ -172,6 +175,7 @@ impl LogLoader<'_> {
             producers: None,
             recovered: Vec::new(),
             rebuilt: None,
+            has_findings: listing.has_findings,
             opened: Opened {
                 created,
                 ..Opened::default()
@@ -186,10 +190,11 @@ impl LogLoader<'_> {
         let next = loader.find_end()?;
         let topic_id = loader.topic_id(&listing)?;
         let opened = loader.opened;
+        let has_findings = loader.has_findings;
         let log = loader.finish(partition, next, topic_id)?;
         let mut log = log.into_log(options, now.mono);
         log.restore_kept_tails(listing.kept_tails);
-        if listing.has_findings {
+        if has_findings {
             log.restore_findings();
         }
         Ok((log, opened))
@@ -365,6 +370,10 @@ impl LogLoader<'_> {
     /// it `is_unflushed`, because the next recovery then rebuilds them too.
     fn recover_at(&mut self, index: usize, is_unflushed: bool) -> io::Result<u64> {
         let segment = Arc::clone(&self.segments[index]);
+        // To accept a loss, an operator removes the gap marker.
+        let is_cut_a_loss = !is_unflushed && self.gaps_allowed_to.is_some();
+        let next = self.segments.get(index + 1).filter(|_| is_cut_a_loss);
+        let durable_end = next.map_or(segment.base(), |next| next.base());
         let (from, mut producers) = match self.producers_within(index)? {
             Some(producers) => (producers.end(), producers),
             None => (segment.base(), self.producers_at(index)?),
@@ -376,9 +385,16 @@ impl LogLoader<'_> {
         };
         let epochs_before = rebuilt.epochs.clone();
         let splitter = Splitter::new(&self.env, &self.segments[index..], self.hints);
-        let recovery = recover_segment(&segment, from, self.options, &mut rebuilt, |batch| {
-            splitter.split_before(batch)
+        let mut hole = None;
+        let recovery = recover_segment(&segment, from, self.options, &mut rebuilt, |end, wide| {
+            wide.map_or(Ok(()), |batch| splitter.split_before(&batch))?;
+            hole = store_hole(&self.env, &segment, end..durable_end)?;
+            Ok(())
         })?;
+        if let Some(hole) = hole {
+            segment.report(&hole);
+            self.has_findings = true;
+        }
         self.epochs_dirty |= self.epochs != epochs_before;
         let are_indexes_written = !segment.has_unwritten_indexes();
         if !are_indexes_written && !is_unflushed {
@@ -645,6 +661,18 @@ impl LogLoader<'_> {
         unless_full(self.snapshots.take(&self.env, &producers))?;
         Ok(producers)
     }
+}
+
+/// Stores that the rebuild of an index is about to cut these offsets from a closed segment. Once the gap marker is above
+/// them, their gap would otherwise look like compaction, and new replicas would copy it.
+fn store_hole(env: &Env, segment: &Segment, offsets: Range<Offset>) -> io::Result<Option<Damage>> {
+    if offsets.is_empty() {
+        return Ok(None);
+    }
+    reached("the rebuild of an index cuts a closed segment");
+    let hole = segment.damage(DamageKind::MissingRecords, offsets);
+    unless_full(findings::store_before_load(env, segment, &hole))?;
+    Ok(Some(hole))
 }
 
 /// A loaded log without its options.

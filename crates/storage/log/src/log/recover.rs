@@ -72,10 +72,10 @@ pub(crate) fn recover_segment(
     from: Offset,
     options: &LogOptions,
     rebuilt: &mut Rebuilt<'_>,
-    on_overflow: impl FnOnce(&BatchView) -> io::Result<()>,
+    before_cut: impl FnOnce(Offset, Option<BatchView>) -> io::Result<()>,
 ) -> io::Result<Recovered> {
     let interval = options.index_interval_bytes;
-    segment.recover(from, interval, on_overflow, |segment, batch| {
+    segment.recover(from, interval, before_cut, |segment, batch| {
         rebuilt.note_epoch(batch);
         if batch.last_offset < from {
             return Ok(());

@@ -356,15 +356,15 @@ impl Segment {
 
     /// Checks the batches and rebuilds the indexes from them. The file is truncated after the last valid batch.
     /// Everything below `from` is durable, with its indexes. So the check begins shortly before `from`, and the index
-    /// entries up to there stay. `visit` gets each valid batch. `on_overflow` gets a batch whose offsets the indexes
-    /// cannot hold, and prevents the truncation if it returns an error.
+    /// entries up to there stay. `visit` gets each valid batch. `before_cut` prevents the truncation if it returns an
+    /// error. It gets the offset after the last valid batch, and the next batch if the indexes cannot hold its offsets.
     ///
     /// If the disk is full, the last entries stay in memory, and later batches get none. That only slows searches.
     pub(crate) fn recover(
         &self,
         from: Offset,
         index_interval_bytes: u32,
-        on_overflow: impl FnOnce(&BatchView) -> io::Result<()>,
+        before_cut: impl FnOnce(Offset, Option<BatchView>) -> io::Result<()>,
         mut visit: impl FnMut(&Segment, &BatchView) -> io::Result<()>,
     ) -> io::Result<Recovered> {
         let file = self.log_file()?;
@@ -378,6 +378,7 @@ impl Segment {
         let mut end = start.position;
         let mut indexed_at = start.indexed_at;
         let mut logged_at = start.position;
+        let mut overflow = None;
         while let Step::Batch(batch) = scan.step()? {
             let in_order =
                 batch.base_offset >= next || batch.magic < 2 && batch.last_offset >= next;
@@ -385,7 +386,7 @@ impl Segment {
                 break;
             }
             let Some(relative_offset) = self.relative(batch.last_offset) else {
-                on_overflow(&batch)?;
+                overflow = Some(batch);
                 break;
             };
             visit(self, &batch)?;
@@ -416,10 +417,11 @@ impl Segment {
                 info!(log = %self.path(FileKind::Log).display(), "checked {checked} of {total} MiB");
             }
         }
-        self.set_end(next, end);
         if u64::from(end) < length {
+            before_cut(next, overflow)?;
             file.set_len(u64::from(end))?;
         }
+        self.set_end(next, end);
         unless_full(self.seal())?;
         self.mark_indexes_written();
         self.clear_findings();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_base::{Epoch, Now, Offset, Timestamp, TopicPartition};
 use milena_disk::{Disk, OsDisk, SimDisk};
 use milena_log::{
-    AppendError, AppendOrigin, Log, LogAppended, LogOptions, LogReader, OpenHints, Opened,
+    AppendError, AppendOrigin, Fault, Log, LogAppended, LogOptions, LogReader, OpenHints, Opened,
 };
 use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch};
 use milena_records::{batches, marker_batch};
@@ -63,6 +63,10 @@ impl LogFixture {
     }
 
     pub fn open(&self, hints: OpenHints) -> (Log, Opened) {
+        self.try_open(hints).expect("the log opens")
+    }
+
+    pub fn try_open(&self, hints: OpenHints) -> Result<(Log, Opened), Fault> {
         let disk = Arc::clone(&self.disk);
         Log::open(
             disk,
@@ -72,7 +76,6 @@ impl LogFixture {
             hints,
             at(1_000),
         )
-        .expect("the log opens")
     }
 
     /// An empty log in another directory, for a test that needs some log.

@@ -47,6 +47,27 @@ fn a_cut_at_any_position_is_a_hole_until_the_operator_accepts_it() {
 }
 
 #[test]
+fn the_rebuild_of_an_index_does_not_hide_damage_below_the_gap_marker() {
+    for call in 1..60 {
+        let stopped = Stopped::new();
+        let marker = |upto| stopped.path(FileKind::TxnIndex, i64::MAX - upto);
+        stopped.0.disk.rename(&marker(0), &marker(20)).unwrap();
+        stopped.edit(FileKind::Log, 10, |file| file[2 * batch_bytes() - 1] ^= 1);
+        stopped.remove(FileKind::OffsetIndex, 10);
+
+        stopped.1.crash_at(call);
+        drop(stopped.0.try_open(OpenHints::NEW));
+        stopped.1.disarm();
+        stopped.1.kill();
+
+        // If the crash has prevented the cut, the scan finds the damaged batch.
+        let found = findings(&stopped.open().reader(), 50);
+        let offsets = found.last().map(|damage| summary(damage).1);
+        assert_eq!(offsets, Some(12..20), "call {call}");
+    }
+}
+
+#[test]
 fn compaction_does_not_hide_a_missing_segment() {
     let mut stopped = Stopped::new();
     stopped.0.options.cleanup.compact = true;
