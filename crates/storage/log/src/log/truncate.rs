@@ -8,6 +8,7 @@ use crate::error::Fault;
 use crate::log::kept_tails::RemovedRecords;
 use crate::log::{Log, Segments};
 use crate::producers::ProducerState;
+use crate::reader::floor;
 use crate::segment::{Appender, Segment};
 
 impl Log {
@@ -59,13 +60,20 @@ impl Log {
         result.map(|()| true)
     }
 
-    /// The offset to which [`Log::truncate_to`] really truncates. The producer state below the local start offset is
-    /// unknown, so a truncation to there empties the log, and the follower starts from remote storage again. A log
-    /// without local records has just done so, and would only get the same segment again.
+    /// The offset to which [`Log::truncate_to`] really truncates.
+    ///
+    /// - The producer state below the local start offset is unknown, so a truncation to there empties the log, and the
+    ///   follower starts from remote storage again. A log without local records has just done so, and would only get the
+    ///   same segment again.
+    /// - A recovered segment ends at its last batch. If compaction has removed later ones, a truncation to their offsets
+    ///   ends there too.
     pub fn truncation_target(&self, offset: Offset) -> Offset {
         let local_start = self.shared.local_start();
         if offset < local_start && local_start < self.log_end() {
             offset.min(self.log_start())
+        } else if offset < self.log_end() {
+            let segments = self.shared.segments.load();
+            offset.min(segments[floor(&segments, offset)].next_offset())
         } else {
             offset
         }

@@ -656,6 +656,26 @@ fn records_after_a_truncation_are_cleaned_once() {
 }
 
 #[test]
+fn a_truncation_beyond_a_recovered_segments_last_batch_announces_the_real_end() {
+    let (fixture, mut log) = new_log();
+    // These values keep the segments from being merged.
+    let large = "x".repeat(1_200);
+    for key in ["k", "l"] {
+        put(&mut log, &[(key, &large)]);
+        put(&mut log, &[("a", "1")]);
+        put(&mut log, &[("a", "2")]);
+        roll(&mut log);
+    }
+    clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
+    drop(log);
+    let (mut log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
+
+    let target = log.truncation_target(Offset(2));
+    log.truncate_to(Offset(2), at(3_000)).expect("it is cut");
+    assert_eq!((target, log.log_end()), (Offset(1), Offset(1)));
+}
+
+#[test]
 fn a_cleaning_does_not_copy_damaged_batches() {
     let (fixture, mut log) = new_log();
     put(&mut log, &[("a", "some value")]);
