@@ -128,7 +128,8 @@ impl MixedPartition {
     /// A leader continues the history that has its last batch. After unclean elections, that can be any earlier one.
     fn begin_term(&mut self, hosted: &Hosted, node: &Node) {
         let role = hosted.partition.role();
-        let last = role.epoch_start - 1;
+        let start = first_own_offset(hosted);
+        let last = start - 1;
         let last_epoch = hosted.partition.reader().epoch_for(last);
         let newest_first = |upto: Epoch| {
             self.terms
@@ -147,9 +148,7 @@ impl MixedPartition {
 
         let term = Term {
             node: node.index,
-            history: parent
-                .map(|it| it.prefix(role.epoch_start.0))
-                .unwrap_or_default(),
+            history: parent.map(|it| it.prefix(start.0)).unwrap_or_default(),
             log_start: 0,
             is_interrupted: false,
             short_at: None,
@@ -201,6 +200,14 @@ impl MixedPartition {
             format!("{name}: epoch {later} lacks {lost:?}, which epoch {earlier} committed"),
         )
     }
+}
+
+/// Where a leader's own batches begin. If its log was empty, it writes markers for the lost offsets before it serves.
+fn first_own_offset(hosted: &Hosted) -> Offset {
+    let role = hosted.partition.role();
+    let latest = hosted.partition.reader().epochs().latest();
+    let own = latest.filter(|entry| entry.epoch == role.leader_epoch);
+    own.map_or(role.epoch_start, |it| it.start_offset.min(role.epoch_start))
 }
 
 fn is_below_min_isr(hosted: &Hosted, leader: &Node, nodes: &[Node]) -> bool {
