@@ -463,7 +463,12 @@ impl Actor for Transactor {
         } else if self.in_flight == Some(tag) {
             self.in_flight = None;
             let step = *self.steps.front().expect("it was asked for a step");
-            let code = self.handle_response(step, response)?;
+            // As in Kafka, a coordinator returns its old offsets until it learns of its successor (`docs/durability.md`).
+            let is_stale = step == Step::FetchOffset
+                && self
+                    .coordinators
+                    .is_group_deposed(&self.name, cx.partition_checks);
+            let code = self.handle_response(step, response.filter(|_| !is_stale))?;
             self.advance(step, code, cx);
         }
         self.send_next(cx);
