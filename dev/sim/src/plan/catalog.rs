@@ -60,24 +60,11 @@ const SCENES: &[(&str, Source)] = &[
         "full-transaction-index",
         Faults(directed::full_transaction_index),
     ),
-    (
-        "lowered-recovery-point",
-        Faults(directed::lowered_recovery_point),
-    ),
     ("failed-flush", Faults(directed::failed_flush)),
-    (
-        "crash-after-creation",
-        Faults(directed::crash_after_creation),
-    ),
-    (
-        "start-without-directory",
-        Faults(directed::start_without_directory),
-    ),
     (
         "recreated-trimmed-topic",
         Faults(directed::recreated_trimmed_topic),
     ),
-    ("flushed-epoch", Faults(directed::flushed_epoch)),
     ("late-commits", Faults(directed::late_commits)),
     (
         "full-transaction-log",

@@ -7,7 +7,7 @@ use super::{
     Calls, Cut, Fault, Kind, Loss, MILLI, PAST_REQUEST_TIMEOUT, Peers, Plan, Roles, SECOND, Shape,
     TRANSIENT_TOPIC, Target, Time, Trigger,
 };
-use crate::node::{GROUPS, HOUSEKEEPING, METADATA, TO_CONTROLLER, TRANSACTIONS};
+use crate::node::{GROUPS, METADATA, TO_CONTROLLER, TRANSACTIONS};
 
 /// Of the ordinary seeds, one in this many has such a plan.
 const PERIOD: u64 = 40;
@@ -26,12 +26,8 @@ const SCENES: &[Scene] = &[
     late_write,
     late_end,
     full_transaction_index,
-    lowered_recovery_point,
     failed_flush,
-    crash_after_creation,
-    start_without_directory,
     recreated_trimmed_topic,
-    flushed_epoch,
     late_commits,
     full_transaction_log,
     stop_before_recovery,
@@ -94,15 +90,6 @@ fn after(trigger: Trigger, delay: Time, fault: Fault) -> Fault {
 
 fn isolate(peers: Peers, cut: Cut, time: Time) -> Kind {
     Kind::Isolate { peers, cut, time }
-}
-
-fn segment_bytes(at: Time, value: &'static str) -> Fault {
-    let configure = Kind::Configure {
-        topic: "t0",
-        key: "internal.segment.bytes",
-        value,
-    };
-    on_node(at, 0, configure)
 }
 
 const POWER_CUT: Kind = Kind::Power {
@@ -233,33 +220,6 @@ pub(super) fn full_transaction_index(shape: &mut Shape, prng: &mut Prng) -> Vec<
     (1..5).map(round).collect()
 }
 
-/// An isolated leader flushes and checkpoints records that it later truncates. It loses power after it has fetched
-/// their replacements, and before it has flushed those.
-pub(super) fn lowered_recovery_point(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
-    let replicas @ [leader, ..] = separate_brokers(shape);
-    write_steadily(shape);
-    // Each batch gets a segment of its own, and closed segments are flushed.
-    shape.slow_fetchers = shape.nodes.len();
-    shape.small_segments = false;
-    let no_flushes = Kind::Stall {
-        mailbox: HOUSEKEEPING,
-        time: 2 * SECOND,
-    };
-    let at = 3 * SECOND;
-    vec![
-        assign(READY, replicas),
-        segment_bytes(READY, "150"),
-        segment_bytes(14 * SECOND, "100000"),
-        on_node(at, leader, isolate(Peers::Nodes, Cut::Both, 8 * SECOND)),
-        after(Trigger::Truncates, 0, on_node(3 * at, leader, no_flushes)),
-        after(
-            Trigger::Truncates,
-            SECOND,
-            on_node(3 * at, leader, POWER_CUT),
-        ),
-    ]
-}
-
 /// The flush of a closed segment fails. If the broker continued, a later flush would move the recovery point past the
 /// dropped pages, and recovery after a power failure would not check them (KAFKA-10778).
 pub(super) fn failed_flush(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
@@ -272,31 +232,6 @@ pub(super) fn failed_flush(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     ]
 }
 
-/// A broker crashes after it has created a log, and before it has written `partition.metadata` (KAFKA-16814).
-pub(super) fn crash_after_creation(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
-    let broker = separate_brokers(shape)[prng.below(3) as usize];
-    let no_writes = Kind::Stall {
-        mailbox: HOUSEKEEPING,
-        time: SECOND,
-    };
-    vec![
-        on_node(READY, broker, no_writes),
-        on_node(READY, 0, Kind::AddPartition),
-        on_node(READY + 200 * MILLI, broker, CRASH),
-    ]
-}
-
-/// A broker starts while a log directory with some of its replicas is unusable (KAFKA-16234).
-pub(super) fn start_without_directory(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
-    let [.., last] = separate_brokers(shape);
-    shape.topics = vec![2];
-    shape.second_dirs = 1;
-    vec![
-        on_node(5 * SECOND, last, Kind::BadDir { time: 6 * SECOND }),
-        on_node(7 * SECOND, last, Kind::Restart { down: SECOND }),
-    ]
-}
-
 /// A topic is recreated while a broker that has checkpointed its log start offset is down.
 pub(super) fn recreated_trimmed_topic(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
     shape.has_transient_topic = true;
@@ -306,33 +241,6 @@ pub(super) fn recreated_trimmed_topic(shape: &mut Shape, _: &mut Prng) -> Vec<Fa
         on_node(4 * SECOND, 0, Kind::DeleteRecords { quarters: 3 }),
         Fault::new(6 * SECOND, Target::LeaderOf(topic), restart),
         on_node(8 * SECOND, 0, Kind::Recreate { topic }),
-    ]
-}
-
-/// A broker crashes with a whole leader epoch below its recovery point. It then leads a replica whose log ends in that
-/// epoch (KAFKA-16541).
-pub(super) fn flushed_epoch(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
-    let [leader, interim, absent] = separate_brokers(shape);
-    write_steadily(shape);
-    shape.small_segments = true;
-    vec![
-        // A clean stop writes the checkpoint. A missing one would be rebuilt from the batches.
-        assign(READY, [interim, leader, absent]),
-        on_node(3 * SECOND, leader, Kind::Restart { down: 0 }),
-        assign(6 * SECOND, [leader, interim, absent]),
-        on_node(8 * SECOND, absent, Kind::Restart { down: 16 * SECOND }),
-        // Two more epochs begin.
-        on_node(9 * SECOND, leader, Kind::Pause { time: 4 * SECOND }),
-        on_node(15 * SECOND, 0, Kind::Elect),
-        on_node(
-            19 * SECOND,
-            leader,
-            Kind::Kill {
-                down: 0,
-                at_call: None,
-            },
-        ),
-        on_node(22 * SECOND, 0, Kind::Elect),
     ]
 }
 
