@@ -8,16 +8,11 @@ Figures = dict[str, float]
 TIE = 0.95
 # The known shortfalls, by scene and figure, with the lowest ratio to Apache Kafka that is expected. A lower one fails.
 EXPECTED_RATIOS = {
-    # These vary between runs, because the commits or the consumers compete with the measured load.
-    ("flood-commits", "rate"): 0.85,
-    ("flood-commits", "recovery"): 0.85,
+    # This varies between runs, because the consumers compete with the measured load.
     ("rebuild-busy", "rate"): 0.85,
     # Replicas that leave the ISR move to the second fetcher, which transfers some bytes again.
     ("flood-acks-1", "recovery"): 0.9,
-    # The cause is unknown, and these limits rest on one run.
-    ("flood-short-timeouts", "rate"): 0.85,
-    ("flood-short-timeouts", "recovery"): 0.85,
-    # Requests time out and are sent again. Apache Kafka's own runs differ almost as much.
+    # Requests time out and are sent again. The sizes of the sockets' buffers decide how many.
     ("flood-100", "rate"): 0.9,
     ("flood-100", "recovery"): 0.9,
     ("flood-100", "duplicates"): 0.35,
@@ -26,7 +21,6 @@ EXPECTED_RATIOS = {
 EXPECTED_WITHOUT_LIMIT = {
     # The unreplicated records exceed two replica fetches, so followers do not catch up until the flood ends.
     ("flood-100", "removed"),
-    ("flood-100-one-partition", "removed"),
 }
 
 
