@@ -406,12 +406,29 @@ impl Log {
     pub fn start_after_remote(&mut self, state: &RemoteState, now: Now) -> Result<(), Fault> {
         self.check_writable()?;
         reached("a log starts after the records in remote storage");
-        let result = self.replace_by_remote(state, now);
+        let mut entries = state.producers.clone();
+        if planted(Plant::RemoteStartWithoutState) {
+            entries.clear();
+        }
+        let expiration_ms = self.options.producer_id_expiration_ms;
+        let producers = ProducerState::from_snapshot(entries, state.end, now.wall, expiration_ms);
+        self.check_space_for_state(&producers)?;
+
+        let result = self.replace_by_remote(state, producers, now);
         if result.is_err() {
             self.broken
                 .get_or_insert_with(|| "starting from remote storage failed".into());
         }
         result
+    }
+
+    /// Writes the kinds of files that the new log needs, so that a full disk refuses them while the old log is whole.
+    /// After a crash, recovery removes the snapshot.
+    fn check_space_for_state(&mut self, producers: &ProducerState) -> Result<(), Fault> {
+        self.epochs_version.change();
+        self.write_epochs()?;
+        let written = self.snapshots.write(&self.shared.env, producers);
+        self.guard(written)
     }
 
     /// Truncates a log without local records. It started after a remote segment whose end an unclean election has
@@ -442,7 +459,12 @@ impl Log {
 
     /// The new segment is created last. After a crash before that, the log opens as a prefix of the old one or as an
     /// empty one, without the epochs and the snapshot beyond its end.
-    fn replace_by_remote(&mut self, state: &RemoteState, now: Now) -> Result<(), Fault> {
+    fn replace_by_remote(
+        &mut self,
+        state: &RemoteState,
+        producers: ProducerState,
+        now: Now,
+    ) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let end = state.end;
         let earliest = state.epochs.earliest().map_or(end, |e| e.start_offset);
@@ -455,12 +477,7 @@ impl Log {
             true
         });
         self.write_epochs()?;
-        let mut entries = state.producers.clone();
-        if planted(Plant::RemoteStartWithoutState) {
-            entries.clear();
-        }
-        let expiration_ms = self.options.producer_id_expiration_ms;
-        self.producers = ProducerState::from_snapshot(entries, end, now.wall, expiration_ms);
+        self.producers = producers;
         let written = self.snapshots.write(&shared.env, &self.producers);
         self.guard(written.and_then(|()| shared.unflushed.snapshots.sync(&shared.env, end)))?;
         shared.unflushed.dir.mark_changed();

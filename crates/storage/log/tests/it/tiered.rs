@@ -399,6 +399,27 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
     panic!("the start never completed");
 }
 
+#[test]
+fn a_start_from_remote_storage_can_be_repeated_after_the_disk_was_full() {
+    let state = state_after(
+        &mut filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered())),
+        10,
+    );
+    for file in ["leader-epoch-checkpoint", ".snapshot"] {
+        let disk = SimDisk::new(2);
+        let mut log = LogFixture::simulated(&disk, tiered()).open_new();
+        append(&mut log, producer_batch(7, 0, 0, 1, true));
+
+        disk.fail(Op::Write, file, ErrorKind::StorageFull, 1);
+        let fault = log.start_after_remote(&state, at(1_000)).unwrap_err();
+        assert!(fault.is_transient(), "{fault}");
+        assert_eq!(offsets(&log), [0, 0, 1]);
+
+        log.start_after_remote(&state, at(1_000)).unwrap();
+        assert_eq!(offsets(&log), [0, 20, 20]);
+    }
+}
+
 /// Restarts a log at offset 100, with a crash at this step. Returns whether the restart was complete before that.
 fn check_restart_with_crash(prepare: fn(&LogFixture) -> Log, step: u64) -> bool {
     let disk = SimDisk::new(step);
