@@ -25,12 +25,17 @@ impl Assignments {
     /// Takes the partition from the metadata that `node` has published.
     pub fn on_published(&mut self, node: &Node, assigned: &Partition) {
         let epoch = assigned.partition_epoch;
-        let own = self.hosts.remove(&node.id().0);
         for (id, host) in &mut self.hosts {
             if host.published_epoch < epoch && !assigned.replicas.iter().any(|it| it.0 == *id) {
                 host.removed_in.get_or_insert(epoch);
             }
         }
+
+        // A starting broker compares its logs with the metadata only when it has registered and caught up.
+        if node.serving().is_none() {
+            return;
+        }
+        let own = self.hosts.remove(&node.id().0);
         if !assigned.replicas.contains(&node.id()) {
             return;
         }
