@@ -62,7 +62,7 @@ impl<'a> Content<'a> {
         let table = self.history.table();
         self.has_only_written_records()?;
         self.has_all_records(rules, &table)?;
-        self.has_same_epochs()?;
+        self.has_same_epochs(rules)?;
         if self.partition.may_miss_deletions(rules) {
             return Ok(());
         }
@@ -138,14 +138,16 @@ impl<'a> Content<'a> {
         Ok(())
     }
 
-    /// [74]: the replica knows the epoch of each offset, by which others would truncate their logs if it led.
-    fn has_same_epochs(&self) -> Check {
+    /// [74]: the replica knows the epoch of each offset, by which others would truncate their logs if it led. It has
+    /// forgotten those of deleted records that a crash has brought back (`docs/durability.md`).
+    fn has_same_epochs(&self, rules: &TopicRules) -> Check {
         let epochs = self.hosted.partition.reader().epochs();
+        let is_forgotten = |offset| rules.compacts && offset < self.partition.highest_log_start;
         for batch in self
             .history
             .batches
             .iter()
-            .filter(|it| self.offsets.contains(&it.last))
+            .filter(|it| self.offsets.contains(&it.last) && !is_forgotten(it.last))
         {
             let found = epochs.epoch_for(Offset(batch.last));
             if found.is_some_and(|epoch| epoch != batch.epoch) {

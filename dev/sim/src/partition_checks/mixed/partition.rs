@@ -36,6 +36,8 @@ pub struct MixedPartition {
     pub unclean_epochs: BTreeSet<Epoch>,
     /// The lowest offset from which a disk may have lost records of this partition.
     pub damaged_from: Option<i64>,
+    /// The highest log start offset of any leader.
+    pub highest_log_start: i64,
     /// The nodes that have lost transaction indexes.
     pub lost_indexes: BTreeSet<usize>,
     /// Whether a leader has lacked committed records, for a permitted reason.
@@ -92,6 +94,7 @@ impl MixedPartition {
             },
         )?;
         term.log_start = offsets.log_start.0;
+        self.highest_log_start = self.highest_log_start.max(term.log_start);
         term.history.committed = term.history.committed.max(offsets.high_watermark.0);
 
         let was_short =
