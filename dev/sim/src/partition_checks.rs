@@ -272,9 +272,9 @@ impl PartitionChecks {
     }
 
     /// Checks the tiered partitions of a node.
-    pub(crate) fn check_tiers(&mut self, node: &Node, bucket: &Bucket) -> Check {
+    pub(crate) fn check_tiers(&mut self, node: &Node, nodes: &[Node], bucket: &Bucket) -> Check {
         self.tiers
-            .check_node(node, bucket, &self.deleted, &self.mixed)
+            .check_node(node, nodes, bucket, &self.deleted, &self.mixed)
     }
 
     /// Returns the highest local start offset that any replica of the partition has had.

@@ -111,9 +111,10 @@ impl World {
         }
         let checked = self.partition_checks.check_node(target, nodes, self.now);
         let checked = match &self.bucket {
-            Some(bucket) => {
-                checked.and_then(|()| self.partition_checks.check_tiers(target, bucket))
-            }
+            Some(bucket) => checked.and_then(|()| {
+                self.partition_checks
+                    .check_tiers(target, &self.nodes, bucket)
+            }),
             None => checked,
         };
         let checked =

@@ -40,6 +40,15 @@ pub struct TierChecks {
     checked: BTreeMap<(usize, TopicIdPartition), Checked>,
     /// The steps since the last call of `take_steps`, each with its node.
     steps: Vec<(Trigger, usize)>,
+    overtaken: Vec<OvertakenUpload>,
+}
+
+/// An unfinished upload whose deletion another broker has begun while the uploader was running.
+#[derive(Debug)]
+struct OvertakenUpload {
+    keys: [String; 3],
+    node: usize,
+    incarnation: u32,
 }
 
 impl TierChecks {
@@ -47,6 +56,7 @@ impl TierChecks {
     pub fn check_node(
         &mut self,
         node: &Node,
+        nodes: &[Node],
         bucket: &Bucket,
         deleted: &BTreeSet<Uuid>,
         mixed: &MixedChecks,
@@ -76,6 +86,7 @@ impl TierChecks {
         for (id, hosted) in &all {
             if hosted.partition.name.topic == TOPIC {
                 for record in self.newly_committed(*id, hosted) {
+                    self.overtaken.extend(self.overtaken_by(&record, nodes));
                     self.apply(record, bucket, deleted)?;
                 }
             }
@@ -101,6 +112,34 @@ impl TierChecks {
             Ok(())
         });
         records
+    }
+
+    fn overtaken_by(&self, record: &MetadataRecord, nodes: &[Node]) -> Option<OvertakenUpload> {
+        let MetadataRecord::Update(update) = record else {
+            return None;
+        };
+        let segment = self
+            .logs
+            .get(&record.partition())?
+            .segments
+            .get(&update.id.id)?;
+        let uploader = nodes.iter().find(|it| it.id() == segment.metadata.broker)?;
+        let is_overtaken = (segment.metadata.state, update.state) == (CopyStarted, DeleteStarted)
+            && update.broker != uploader.id()
+            && uploader.live.is_some();
+        is_overtaken.then(|| OvertakenUpload {
+            keys: segment.keys(),
+            node: uploader.index,
+            incarnation: uploader.incarnation,
+        })
+    }
+
+    /// Only the uploader knows of an object that it writes after the deletion. If it stops before it has removed that
+    /// object, the object remains (`docs/reference/tiered-storage.md`).
+    fn may_be_orphaned(&self, key: &String, nodes: &[Node]) -> bool {
+        self.overtaken
+            .iter()
+            .any(|it| it.keys.contains(key) && nodes[it.node].incarnation != it.incarnation)
     }
 
     fn apply(
@@ -295,6 +334,12 @@ impl World {
         let objects = objects.filter(|key| !key.starts_with(MARKER_DIRECTORY));
         let stored = objects.chain(parts.iter().cloned());
         let mut orphans = stored
+            .filter(|key| {
+                !self
+                    .partition_checks
+                    .tiers
+                    .may_be_orphaned(key, &self.nodes)
+            })
             .filter(|key| !recorded.contains(key) || parts.contains(key) && finished.contains(key));
         orphans.next().map(|key| format!("{key} is an orphan"))
     }
