@@ -27,6 +27,14 @@ enum Fault {
 }
 
 const FAULTS: [Fault; 4] = [Fault::Kill, Fault::Pause, Fault::Restart, Fault::ShortPause];
+const PAUSES: [Fault; 2] = [Fault::Pause, Fault::ShortPause];
+
+/// Whether a fault may end a node's process.
+#[derive(Clone, Copy, Debug)]
+pub enum Restarts {
+    Allowed,
+    Forbidden,
+}
 
 /// The node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,15 +55,18 @@ pub struct Faults {
 
 impl Faults {
     /// Injects one fault and waits for the node to return. Two times in three, it also waits for its replicas to be in
-    /// sync. A rolling restart precedes each rotation of the kinds.
-    pub fn inject(&mut self, prng: &mut Prng, nodes: &mut Cluster, stream: &Stream) {
-        if self.kinds.is_empty() {
-            restart_all(nodes, stream);
-            self.rolling_restarts += 1;
-            self.kinds = FAULTS.to_vec();
-            prng.shuffle(&mut self.kinds);
-        }
-        let fault = self.kinds.pop().expect("there are some");
+    /// sync.
+    pub fn inject(
+        &mut self,
+        restarts: Restarts,
+        prng: &mut Prng,
+        nodes: &mut Cluster,
+        stream: &Stream,
+    ) {
+        let fault = match restarts {
+            Restarts::Allowed => self.next_in_rotation(prng, nodes, stream),
+            Restarts::Forbidden => PAUSES[prng.below(PAUSES.len() as u64) as usize],
+        };
         let targets = [Target::Leader, Target::Controller, Target::Follower];
         let target = targets[prng.below(3) as usize];
         let id = node_of(target, &nodes.client());
@@ -67,6 +78,17 @@ impl Faults {
         if prng.chance(2, 3) {
             await_in_sync(nodes);
         }
+    }
+
+    /// A rolling restart precedes each rotation of the kinds.
+    fn next_in_rotation(&mut self, prng: &mut Prng, nodes: &mut Cluster, stream: &Stream) -> Fault {
+        if self.kinds.is_empty() {
+            restart_all(nodes, stream);
+            self.rolling_restarts += 1;
+            self.kinds = FAULTS.to_vec();
+            prng.shuffle(&mut self.kinds);
+        }
+        self.kinds.pop().expect("there are some")
     }
 
     pub fn summary(&self) -> String {

@@ -22,7 +22,7 @@ use milena_protocol::{ListGroupsRequest, ListTransactionsRequest};
 use crate::replication::cluster::Client;
 use crate::transactional::eventually;
 use drift::Window;
-use faults::Faults;
+use faults::{Faults, Restarts};
 use nodes::Nodes;
 use stream::Stream;
 use usage::Sample;
@@ -152,7 +152,7 @@ fn load(nodes: &mut Nodes, duration: Duration, table: &mut table::Table) -> BTre
             .iter()
             .map(|workload| scope.spawn(move || repeat(client, workload, is_stopped)));
         let threads: Vec<_> = threads.collect();
-        // A restart resets what has drifted, so a run has either faults or that check.
+        // A fault changes the latency and the nodes' shares of the load, so a run has either faults or that check.
         let early = match nodes {
             Nodes::One { .. } => check_drift(nodes, duration, stream),
             Nodes::Three(_) => inject_faults(nodes, duration, stream),
@@ -198,21 +198,26 @@ fn check_drift(nodes: &Nodes, duration: Duration, stream: &Stream) -> BTreeMap<i
     BTreeMap::from([(1, windows[windows.len() / 2].usage)])
 }
 
+/// Only the first half restarts nodes. A new process has not yet reached its usual size, and has lost what its
+/// predecessor had leaked, so both samples must come from the same warm processes.
 fn inject_faults(nodes: &mut Nodes, duration: Duration, stream: &Stream) -> BTreeMap<i32, Sample> {
     let mut prng = Prng::new(env_number("MILENA_SOAK_SEED", 1));
     let mut faults = Faults::default();
-    let mut run_half = |nodes: &mut Nodes| {
+    let mut run_half = |nodes: &mut Nodes, restarts: Restarts| {
         let end = Instant::now() + duration / 2;
         while let Nodes::Three(cluster) = nodes
             && Instant::now() < end
         {
             thread::sleep(FAULT_EVERY.min(end - Instant::now()));
-            faults.inject(&mut prng, cluster, stream);
+            faults.inject(restarts, &mut prng, cluster, stream);
         }
     };
-    run_half(nodes);
+
+    run_half(nodes, Restarts::Allowed);
+    // The state grows until its oldest entries expire.
+    thread::sleep(EXPIRY);
     let early = Sample::of_all(nodes);
-    run_half(nodes);
+    run_half(nodes, Restarts::Forbidden);
     println!("soak: {}", faults.summary());
     early
 }
