@@ -18,7 +18,7 @@ use crate::node::{Corruption, Node};
 use crate::partition_checks::mixed::MixedChecks;
 use crate::partition_checks::{Check, violation, walk};
 use crate::plan::{Trigger, UNCLEAN_TOPIC, is_lossy};
-use crate::tiered_log::{Run, Segment, TieredLog, may_follow_gap};
+use crate::tiered_log::{Run, Segment, TieredLog};
 use crate::world::World;
 
 /// The state of a replica when its remote part was last checked.
@@ -262,7 +262,8 @@ fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -
         let (epoch, first, last) = (header.leader_epoch(), next, header.last_offset());
         // A log that starts within a batch may have lost that batch before it was checked.
         let is_committed = log.find(&batch, epoch).is_some() || first < log.start;
-        let is_consecutive = header.base_offset() == first || may_follow_gap(header);
+        // Of the lost offsets, only the first and the last get a marker (`docs/internals/backup.md`).
+        let is_consecutive = header.base_offset() == first || header.is_closing_marker();
         if !is_consecutive && first >= log.start || !is_committed {
             return incomplete(format!("the batch at {next} was not committed"));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{Digest, Epoch, Offset, Uuid};
 use milena_broker::storage::Hosted;
-use milena_records::{Batch, BatchHeader, CLOSING_PRODUCER_ID, ControlType, Limits};
+use milena_records::{Batch, BatchHeader, ControlType, Limits};
 use milena_tiered::{SegmentMetadata, SegmentState};
 
 use crate::partition_checks::{Check, violation, walk_intact};
@@ -13,11 +13,6 @@ use crate::plan::is_mixed;
 
 /// A batch's checksum covers the bytes from here on.
 const CHECKED_FROM: usize = 21;
-
-/// Whether this is a marker for lost offsets. Only the first and the last of them get one (`docs/internals/backup.md`).
-pub fn may_follow_gap(header: &BatchHeader) -> bool {
-    header.is_control() && header.producer_id() == CLOSING_PRODUCER_ID
-}
 
 /// A batch that was below a high watermark.
 #[derive(Debug)]

@@ -4,9 +4,7 @@ use bytes::{Bytes, BytesMut};
 use milena_base::{Offset, Plant, Timestamp, planted};
 use milena_protocol::Records;
 use milena_protocol::fetch_response::PartitionData;
-use milena_records::{
-    AbortedFilter, BatchError, CLOSING_PRODUCER_ID, batches, closing_marker, write_mirrored,
-};
+use milena_records::{AbortedFilter, BatchError, batches, closing_marker, write_mirrored};
 
 /// Batches that are ready to be appended.
 #[derive(Clone, Debug)]
@@ -79,7 +77,7 @@ pub(super) fn committed_chunk(
             break;
         }
         end = header.next_offset().0;
-        if header.is_control() && header.producer_id() == CLOSING_PRODUCER_ID {
+        if header.is_closing_marker() {
             closing_markers.push(header.base_offset().0);
         }
         newest = Some(header.max_timestamp()).filter(|timestamp| timestamp.0 >= 0);

@@ -231,6 +231,11 @@ impl BatchHeader {
         self.attributes() & CONTROL != 0
     }
 
+    /// Whether this is a [`closing_marker`](crate::closing_marker), which stands for records that are missing.
+    pub fn is_closing_marker(&self) -> bool {
+        self.is_control() && self.producer_id() == crate::mirrored::CLOSING_PRODUCER_ID
+    }
+
     /// The time at which compaction can remove the tombstones and markers of the batch (KIP-534); `None` if it is not
     /// set yet.
     pub fn delete_horizon(&self) -> Option<Timestamp> {

@@ -49,7 +49,7 @@ pub use header::{
     BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC_END, NO_SEQUENCE, TimestampType,
     decrement_sequence, increment_sequence, sequence_distance,
 };
-pub use mirrored::{CLOSING_PRODUCER_ID, begin_at, check_mirrored, closing_marker, write_mirrored};
+pub use mirrored::{begin_at, check_mirrored, closing_marker, write_mirrored};
 pub use old::{OldMessage, OldMessages, encode_messages};
 pub use prefix::BatchPrefix;
 pub use record::{Header, Limits, Record, RecordError, Records};

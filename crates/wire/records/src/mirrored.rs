@@ -24,7 +24,7 @@ const REBUILT_BYTES_MAX: usize = 1 << 30;
 /// The same for a broker, which holds the partition's lock meanwhile.
 const REBASED_BYTES_MAX: usize = 16 << 20;
 /// Far above the ids that a cluster allocates, so that the marker ends no producer's transaction.
-pub const CLOSING_PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaMR");
+pub(crate) const CLOSING_PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaMR");
 
 /// Checks the batches of a mirror for one partition. They must be complete, in order, and begin at `from` or later.
 pub fn check_mirrored(records: Bytes, from: Offset) -> Result<Vec<ValidBatch>, Rejected> {

@@ -13,7 +13,7 @@ use super::reader::{Aborted, FETCH_VERSION, Reader};
 use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Time};
-use crate::tiered_log::{TieredLog, may_follow_gap};
+use crate::tiered_log::TieredLog;
 
 /// A consumer that has one fetch of one partition in flight.
 pub struct Rereader {
@@ -100,7 +100,8 @@ impl Rereader {
             let header = batch.header();
             let mismatch =
                 |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
-            let skips_offsets = header.base_offset() > Offset(*position) && !may_follow_gap(header);
+            let skips_offsets =
+                header.base_offset() > Offset(*position) && !header.is_closing_marker();
             if skips_offsets || header.last_offset() < Offset(*position) {
                 return mismatch(format!("{} was read at {position}", header.base_offset()));
             }

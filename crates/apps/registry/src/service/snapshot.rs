@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use milena_base::Uuid;
-use milena_records::{Batch, CLOSING_PRODUCER_ID, Limits, increment_sequence};
+use milena_records::{Batch, Limits, increment_sequence};
 use serde::{Deserialize, Serialize};
 
 use super::topic::PRODUCER_ID;
@@ -141,7 +141,7 @@ impl Snapshot {
             .try_for_each(|read| read.map(drop));
         verified.map_err(|error| error.to_string())?;
         self.skip_lost_ids(header.leader_epoch().0);
-        if header.is_control() && header.producer_id() == CLOSING_PRODUCER_ID {
+        if header.is_closing_marker() {
             // A leader writes this marker in place of records that it has lost.
             self.state.skip_ids(RECOVERY_IDS);
         }
