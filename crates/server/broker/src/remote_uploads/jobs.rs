@@ -44,8 +44,6 @@ use crate::events::tiering::TieringEvent;
 
 /// A partition returns to the end of the queue after this many deletions.
 const SEGMENTS_PER_DELETION_MAX: usize = 32;
-/// Further failed uploads are deleted once a later upload has replaced them.
-const ABANDONED_UPLOADS_MAX: usize = 10_000;
 /// A record that has not been read back after this long is written again.
 const REWRITE_AFTER: Duration = Duration::from_secs(10);
 
@@ -153,13 +151,14 @@ impl RemoteLogManager {
         while self.storage.gate().may_delete()
             && let Some(may_retry) = self.check_free_slot(false, self.options.deletions_max)
         {
-            let may_delete_abandoned = !self.abandoned_uploads.is_empty()
-                && now.mono >= self.abandoned_upload_backoff.until;
+            let may_delete_abandoned = self.abandoned_uploads.has_deletions()
+                && now.mono >= self.abandoned_uploads.backoff.until;
             if !(may_delete_abandoned && self.prng.chance(1, 2))
                 && let Some(id) = self.deletion_queue.dequeue(may_retry, &mut self.prng)
             {
                 self.start_deletion(id, now);
-            } else if may_delete_abandoned && let Some(segment) = self.abandoned_uploads.pop_front()
+            } else if may_delete_abandoned
+                && let Some(segment) = self.abandoned_uploads.next_deletion()
             {
                 self.add_job(JobKind::DeleteAbandoned, vec![segment], None, now);
             } else {
@@ -360,11 +359,6 @@ impl RemoteLogManager {
         })
     }
 
-    fn state_of(&self, segment: &SegmentMetadata) -> Option<SegmentState> {
-        let log = self.metadata_topic.log(segment.id.partition)?;
-        Some(log.get(segment.start_offset, segment.id.id)?.state)
-    }
-
     fn is_deletion_delayed(&self, segment: &SegmentMetadata, now: Now) -> bool {
         let log = self.metadata_topic.log(segment.id.partition);
         let entry = log.and_then(|log| log.get(segment.start_offset, segment.id.id));
@@ -379,7 +373,7 @@ impl RemoteLogManager {
     /// Whether the segment has reached or passed this state. An unknown segment counts as deleted, because the replay
     /// forgets a segment at `DeleteFinished`.
     fn is_recorded(&self, segment: &SegmentMetadata, state: SegmentState) -> bool {
-        match self.state_of(segment) {
+        match self.metadata_topic.state_of(segment) {
             Some(found) => found >= state,
             None => state != CopyStarted,
         }
@@ -387,7 +381,8 @@ impl RemoteLogManager {
 
     /// Advances the jobs that wait for the metadata topic: each continues, is aborted, or writes its records.
     pub(super) fn poll_jobs(&mut self, now: Now, out: &mut Outbox) {
-        self.poll_unconfirmed_uploads();
+        self.abandoned_uploads
+            .resolve_unconfirmed(|segment| self.metadata_topic.state_of(segment));
         for job_id in Vec::from_iter(self.jobs.keys().copied()) {
             let job = &self.jobs[&job_id];
             let JobPhase::WritingMetadata {
@@ -520,11 +515,13 @@ impl RemoteLogManager {
                 }
                 out.post(self.deletion_task(job_id, job.segments.clone()));
             }
-            (CopyFinished, _) if self.state_of(&job.segments[0]) == Some(CopyFinished) => {
+            (CopyFinished, _)
+                if self.metadata_topic.state_of(&job.segments[0]) == Some(CopyFinished) =>
+            {
                 return self.on_copy_finished(&job);
             }
             // Leadership moved, or another broker has deleted the segment and may have missed its objects.
-            (CopyStarted | CopyFinished, _) => return self.abandon_uploads(job.segments),
+            (CopyStarted | CopyFinished, _) => return self.abandoned_uploads.add(job.segments),
             (DeleteFinished, _) => return self.on_delete_finished(&job, now),
         }
 
@@ -597,7 +594,7 @@ impl RemoteLogManager {
         if !self.may_continue(&job) {
             // In Apache Kafka's reader, a late record would displace the segments of the next leader.
             reached("an upload ends after its leader has resigned");
-            return self.abandon_uploads(job.segments);
+            return self.abandoned_uploads.add(job.segments);
         }
 
         let error = match result {
@@ -631,7 +628,7 @@ impl RemoteLogManager {
             .lock()
             .record_traffic(&id.topic, |traffic| traffic.copy_errors += 1);
         self.retry_later(&job, now);
-        self.abandon_uploads(job.segments);
+        self.abandoned_uploads.add(job.segments);
     }
 
     /// Counts the upload, and queues the partition again, because it may have more segments.
@@ -695,11 +692,13 @@ impl RemoteLogManager {
 
         // The partition's leader repeats a deletion that has a record.
         if job.kind == JobKind::DeleteAbandoned
-            && remaining.iter().any(|it| self.state_of(it).is_none())
+            && remaining
+                .iter()
+                .any(|it| self.metadata_topic.state_of(it).is_none())
         {
             self.retry_abandoned(remaining, now);
-        } else if self.abandoned_uploads.is_empty() {
-            self.abandoned_upload_backoff = Backoff::default();
+        } else if !self.abandoned_uploads.has_deletions() {
+            self.abandoned_uploads.backoff = Backoff::default();
         }
 
         if count > 0 {
@@ -724,12 +723,6 @@ impl RemoteLogManager {
         }
     }
 
-    /// Queues uploads for deletion. Their last record was never written or had no effect, so no replica relies on them.
-    fn abandon_uploads(&mut self, segments: Vec<SegmentMetadata>) {
-        self.abandoned_uploads.extend(segments);
-        self.abandoned_uploads.truncate(ABANDONED_UPLOADS_MAX);
-    }
-
     /// Removes a job that has not completed.
     fn give_up_job(&mut self, job_id: u64) -> Option<Job> {
         let job = self.jobs.remove(&job_id)?;
@@ -738,29 +731,15 @@ impl RemoteLogManager {
             ..
         } = job.phase
         {
-            self.unconfirmed_uploads.extend_from_slice(&job.segments);
-            self.unconfirmed_uploads.truncate(ABANDONED_UPLOADS_MAX);
+            self.abandoned_uploads.add_unconfirmed(&job.segments);
         }
         Some(job)
     }
 
-    fn poll_unconfirmed_uploads(&mut self) {
-        for segment in std::mem::take(&mut self.unconfirmed_uploads) {
-            match self.state_of(&segment) {
-                Some(CopyStarted) => self.unconfirmed_uploads.push(segment),
-                Some(CopyFinished) => {}
-                _ => {
-                    reached("an upload is deleted while its last record is unconfirmed");
-                    self.abandon_uploads(vec![segment]);
-                }
-            }
-        }
-    }
-
     fn retry_abandoned(&mut self, segments: Vec<SegmentMetadata>, now: Now) {
-        let backoff = &mut self.abandoned_upload_backoff;
+        let backoff = &mut self.abandoned_uploads.backoff;
         backoff.record_failure(self.options.retry, &mut self.prng, now.mono);
-        self.abandon_uploads(segments);
+        self.abandoned_uploads.add(segments);
     }
 
     /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains,
@@ -793,7 +772,6 @@ impl RemoteLogManager {
     /// Abandons all jobs, because the replayed metadata can no longer show whether their records were written.
     pub(super) fn cancel_jobs(&mut self) {
         self.abandoned_uploads.clear();
-        self.unconfirmed_uploads.clear();
         self.jobs.retain(|_, job| {
             let is_running = !matches!(job.phase, JobPhase::WritingMetadata { .. });
             job.phase = JobPhase::Cancelled;

@@ -48,7 +48,8 @@
 //!
 //! - `topic/` replays and writes the metadata topic.
 //! - `tracking` follows each partition's role and configuration, and inspects it.
-//! - `jobs` takes an upload or a deletion through its records and its work in the store.
+//! - `jobs` takes an upload or a deletion through its records and its work in the store. `abandoned` keeps the
+//!   uploads that have not finished.
 //! - `store` checks that the store is the cluster's, and `adoption` creates its marker.
 //! - `deleted` remembers the deletions of topics until they are recorded.
 //! - `empty_logs` continues a log that its leader has lost, and `shorter_logs` one that has lost its end.
@@ -56,6 +57,7 @@
 //! - `rebuild` records segments again whose records were lost.
 //! - `backup` connects the backup writer, `health` reports failures, and `options` has the configuration.
 
+mod abandoned;
 mod adoption;
 pub(crate) mod backup;
 mod deleted;
@@ -70,14 +72,14 @@ mod store;
 mod topic;
 mod tracking;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Prng, TopicIdPartition};
 use milena_quota::Rate;
-use milena_tiered::{RemoteStorage, SegmentMetadata};
+use milena_tiered::RemoteStorage;
 
 use crate::broker::Broker;
 use crate::counters::tiering::{TieringActivity, TieringStats};
@@ -87,13 +89,14 @@ use crate::events::tiering::TieringEvent;
 use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
+use abandoned::AbandonedUploads;
 use deleted::PendingDeletions;
 use empty_logs::EmptyLogs;
 use health::HealthReporter;
 use jobs::{Job, JobQueue};
 use loss_reports::LossCheckpoint;
 pub(crate) use options::check;
-use options::{Backoff, TieringOptions, TopicOptions};
+use options::{TieringOptions, TopicOptions};
 use rebuild::Rebuilds;
 use shorter_logs::ShorterLogs;
 use store::StoreCheck;
@@ -202,11 +205,7 @@ struct RemoteLogManager {
     last_job_id: u64,
     upload_queue: JobQueue,
     deletion_queue: JobQueue,
-    /// Uploads of this process that will never be recorded as finished.
-    abandoned_uploads: VecDeque<SegmentMetadata>,
-    /// Complete uploads whose last record may or may not have been written.
-    unconfirmed_uploads: Vec<SegmentMetadata>,
-    abandoned_upload_backoff: Backoff,
+    abandoned_uploads: AbandonedUploads,
     copy_rate: Rate,
     throttled_until: Instant,
     health: HealthReporter,
@@ -245,9 +244,7 @@ impl RemoteLogManager {
             last_job_id: 0,
             upload_queue: JobQueue::default(),
             deletion_queue: JobQueue::default(),
-            abandoned_uploads: VecDeque::new(),
-            unconfirmed_uploads: Vec::new(),
-            abandoned_upload_backoff: Backoff::default(),
+            abandoned_uploads: AbandonedUploads::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
             health: HealthReporter::new(broker.view.clone()),
@@ -335,7 +332,7 @@ impl RemoteLogManager {
         // Sleep until the earliest timer. Times that have passed belong to work that waits for an event.
         let wake_times = [
             self.store_check.next_check_at,
-            self.abandoned_upload_backoff.until,
+            self.abandoned_uploads.backoff.until,
             self.throttled_until,
             self.loss_checkpoint.due_at,
         ];

@@ -4,7 +4,7 @@
 //! earlier version or Apache Kafka's controller may have done so. The older records are then in another shard.
 
 use milena_base::TopicIdPartition;
-use milena_tiered::{RemoteLog, SegmentMetadata};
+use milena_tiered::{RemoteLog, SegmentMetadata, SegmentState};
 
 use super::MetadataTopic;
 
@@ -16,6 +16,11 @@ impl MetadataTopic {
                 .log(partition)
         };
         self.cross_shard_logs.get(&partition).or_else(primary_log)
+    }
+
+    pub fn state_of(&self, segment: &SegmentMetadata) -> Option<SegmentState> {
+        let log = self.log(segment.id.partition)?;
+        Some(log.get(segment.start_offset, segment.id.id)?.state)
     }
 
     /// The shards that have records of a partition.
