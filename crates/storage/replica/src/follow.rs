@@ -63,7 +63,7 @@ impl Partition {
         let offsets = (leader_high_watermark, leader_log_start);
         let mut high_watermark_moved = false;
         if leader_log_start == fetched_from {
-            self.drop_unverified_transactions(&mut inner, leader_epoch, now)?;
+            self.drop_unverified_records(&mut inner, leader_epoch, now)?;
             // The leader has deleted all records that this log holds, and its first batch may begin before its log
             // start offset. This log must have the same start offset before it can accept that batch.
             high_watermark_moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
@@ -97,11 +97,12 @@ impl Partition {
         })
     }
 
-    /// Empties a log whose records the leader has all deleted, if it could otherwise keep a transaction open forever.
+    /// Empties a log whose records the leader has all deleted, if they may differ from the leader's.
     ///
     /// The leader has also forgotten the epochs of those records, so it reports no divergence among them. Above the high
-    /// watermark, this log may have an earlier leader's records in place of a marker.
-    fn drop_unverified_transactions(
+    /// watermark, this log may have an earlier leader's records. A crash that lowers the log start offset would bring
+    /// them back, and a transaction whose marker they displace would stay open forever.
+    fn drop_unverified_records(
         &self,
         inner: &mut Inner,
         leader_epoch: Epoch,
@@ -111,12 +112,8 @@ impl Partition {
         let end = log.log_end();
         let may_differ =
             self.high_watermark() < end && log.reader().latest_epoch() < Some(leader_epoch);
-        if may_differ
-            && log
-                .active_producers()
-                .any(|it| it.txn_first_offset.is_some())
-        {
-            reached("a follower drops a transaction whose records the leader has deleted");
+        if may_differ {
+            reached("a follower drops unverified records that the leader has deleted");
             log.truncate_fully_and_start_at(end, now)?;
         }
         Ok(())

@@ -102,3 +102,23 @@ fn a_follower_keeps_no_transaction_whose_marker_a_later_leader_may_have_deleted(
         assert_eq!(partition.last_stable() == end, stays_open);
     }
 }
+
+#[test]
+fn a_follower_removes_unverified_records_that_a_later_leader_has_deleted() {
+    let zero = Offset::ZERO;
+    let end = Offset(2);
+    let partition = partition_on(&SimDisk::new(1), LogOptions::default());
+    partition.follow(&assignment(2, 1));
+    let mut batch = records(2, START).build();
+    batch.stamp(zero, Epoch(1), None);
+    partition
+        .append_as_follower(Epoch(1), zero, &[batch], zero, zero, now())
+        .unwrap();
+
+    partition.follow(&assignment(2, 2));
+    partition
+        .append_as_follower(Epoch(2), end, &[], end, end, now())
+        .unwrap();
+    assert_eq!(partition.reader().size_bytes(), 0);
+    assert_eq!(partition.offsets().log_start, end);
+}
