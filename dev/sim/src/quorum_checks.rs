@@ -344,6 +344,15 @@ pub fn is_offline(image: &Image, partition: &Partition, replica: BrokerId) -> bo
     location.is_some_and(|(broker, directory)| !broker.has_online_dir(directory))
 }
 
+/// Whether a reassignment was cancelled without an original replica in sync, so that the first one became the ISR.
+fn is_unclean_cancellation(old: &Partition, new: &Partition) -> bool {
+    let is_cancelled = old
+        .adding_replicas
+        .iter()
+        .any(|id| !new.replicas.contains(id));
+    is_cancelled && !new.has_leader() && new.isr[..] == new.replicas[..1]
+}
+
 /// [80] and [81]: one batch of metadata adds no offline replica to an ISR, and changes no ELR without a reason.
 fn check_batch(before: &Image, after: &Image) -> Check {
     for topic in after.topics.iter() {
@@ -353,7 +362,7 @@ fn check_batch(before: &Image, after: &Image) -> Check {
             };
             let details = || format!("{}-{index}: {new:?} after {old:?}", topic.name);
             let mut added = new.isr.iter().filter(|id| !old.isr.contains(id));
-            if added.any(|id| is_offline(after, new, *id)) {
+            if added.any(|id| is_offline(after, new, *id)) && !is_unclean_cancellation(old, new) {
                 return violation("in-sync-are-online", details());
             }
 
