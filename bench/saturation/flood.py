@@ -12,6 +12,8 @@ from .clients import Background
 from .goals import THROUGHPUT, TIE, Figures, Goal
 from .nodes import LimitedCluster
 from .producers import (
+    CONNECT_ASSIGNMENT,
+    CONNECT_TOPIC,
     PARTITIONS,
     TIMEOUT_S,
     VALUE,
@@ -120,6 +122,7 @@ def prepare_disks(cluster: LimitedCluster) -> None:
 
 
 def warm_up(cluster: LimitedCluster) -> None:
+    cluster.create_topic(CONNECT_TOPIC, CONNECT_ASSIGNMENT)
     cluster.create_topic("warm-up", BALANCED)
     producers = Producers(cluster, "warm-up", 6, {"batch.num.messages": 1, "max.in.flight": 5})
     producers.send_up_to(10_000, VALUE)

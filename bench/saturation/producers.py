@@ -24,6 +24,9 @@ VALUE = b"v" * 20_000
 PARTITIONS = 12
 TIMEOUT_S = 400
 BURST_S = 10
+# Each of the three brokers leads one partition of this topic.
+CONNECT_TOPIC = "connect"
+CONNECT_ASSIGNMENT = ["1:2:3", "2:3:1", "3:1:2"]
 
 Config = dict[str, object]
 
@@ -59,6 +62,17 @@ class Producers:
         require_delivery(error, message)
         self.acknowledged += 1
 
+    def connect(self) -> None:
+        """Connects to all brokers while the links are idle.
+
+        TCP sizes a connection's buffer by its first round trips. If those met the flood, the server that answers the
+        first producers sooner would give the others smaller buffers, and so another load.
+        """
+        for producer in self.all:
+            for partition in range(len(CONNECT_ASSIGNMENT)):
+                producer.produce(CONNECT_TOPIC, b"x", partition=partition, on_delivery=require_delivery)
+        self.flush()
+
     def send_up_to(self, total: float, value: bytes) -> None:
         while self.sent < total:
             turn, index = divmod(self.sent, len(self.all))
@@ -79,6 +93,7 @@ def librdkafka(config: Config, count: int = 6, steady_mb: float = 2) -> Callable
     def produce(load: Load) -> int:
         steady_rate = steady_mb * 1e6 / len(load.value)
         producers = Producers(load.cluster, load.topic, count, config, load.partitions)
+        producers.connect()
         load.begin()
         began = time.monotonic()
 
