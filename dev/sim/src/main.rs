@@ -114,6 +114,10 @@ impl Options {
 }
 
 fn main() -> ExitCode {
+    if std::env::args().any(|argument| argument == "--help") {
+        print!("{HELP}");
+        return ExitCode::SUCCESS;
+    }
     let options = match options(std::env::args().skip(1)) {
         Ok(options) => options,
         Err(reason) => {
@@ -149,12 +153,13 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             let value = arguments
                 .next()
                 .ok_or(format!("{argument} needs a value"))?;
-            Ok::<_, String>((value.parse::<u64>(), value))
+            let invalid = |_| format!("{argument} needs a whole number, not {value}");
+            Ok::<_, String>((value.parse::<u64>().map_err(invalid), value))
         };
         match argument.as_str() {
-            "--seed" => options.seed = Some(number()?.0.map_err(|e| e.to_string())?),
-            "--twice" => options.twice = number()?.0.map_err(|e| e.to_string())?,
-            "--jobs" => options.jobs = number()?.0.map_err(|e| e.to_string())? as usize,
+            "--seed" => options.seed = Some(number()?.0?),
+            "--twice" => options.twice = number()?.0?,
+            "--jobs" => options.jobs = number()?.0? as usize,
             "--tiered" => options.is_tiered_only = true,
             "--backups" => options.generator = Some(Plan::with_backups),
             "--mirrors" => options.generator = Some(Plan::with_mirrors),
@@ -167,7 +172,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--shrink" => options.shrink = true,
             "--plants" => options.plants.extend(plants_of(&number()?.1)?),
             "--plant" => options.plant = Some(plant_named(&number()?.1)?),
-            "--minutes" => options.minutes = Some(number()?.0.map_err(|e| e.to_string())?),
+            "--minutes" => options.minutes = Some(number()?.0?),
             "--seeds" => options.seeds = Some(range(&number()?.1)?),
             other => return Err(format!("{other} is not known")),
         }
