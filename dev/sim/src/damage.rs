@@ -26,6 +26,8 @@ pub struct DamagedFile {
     /// Its content before and after the damage.
     original: Vec<u8>,
     bytes: Vec<u8>,
+    /// The whole original, if a recovery has cut the file at the damage. A repair can still restore that.
+    uncut: Option<Vec<u8>>,
     is_segment: bool,
     at: Time,
     is_set_aside: bool,
@@ -65,7 +67,8 @@ impl DamagedFile {
     /// crash interrupts it, and nothing else leaves other bytes of the same length.
     fn follow(&mut self, node: &Node) -> Check {
         let mutations = node.disk.mutations();
-        if self.is_gone || std::mem::replace(&mut self.seen_at, mutations) == mutations {
+        let is_settled = self.is_gone && self.uncut.is_none();
+        if is_settled || std::mem::replace(&mut self.seen_at, mutations) == mutations {
             return Ok(());
         }
         let files = node.disk.files(self.folder());
@@ -74,6 +77,12 @@ impl DamagedFile {
             .iter()
             .any(|(name, bytes)| name.contains(".damaged-") && *bytes == self.bytes);
         match current.map(|(_, bytes)| bytes) {
+            Some(bytes) if is_kept && self.uncut.as_ref() == Some(bytes) => {
+                self.uncut = None;
+                self.is_gone = true;
+                self.repaired_in = Some(node.incarnation);
+            }
+            _ if self.is_gone => {}
             Some(bytes) if *bytes == self.bytes => {}
             Some(bytes)
                 if !is_kept
@@ -96,6 +105,9 @@ impl DamagedFile {
     }
 
     fn on_truncation_or_append(&mut self, current: &[u8]) {
+        if current.len() < self.original.len() && self.original.starts_with(current) {
+            self.uncut = Some(self.original.clone());
+        }
         self.original.truncate(current.len());
         self.original
             .extend_from_slice(&current[self.original.len()..]);
@@ -192,6 +204,7 @@ impl World {
             path,
             original,
             bytes,
+            uncut: None,
             is_segment,
             at: self.now,
             is_set_aside: false,
@@ -318,7 +331,8 @@ impl World {
                 continue;
             }
             let node = &self.nodes[file.node];
-            let is_due = self.now > file.at.max(node.booted_at) + FOUND_WITHIN;
+            let is_due =
+                self.now > file.at.max(node.booted_at).max(node.scanner_rests_until) + FOUND_WITHIN;
             if is_due
                 && node
                     .live

@@ -75,6 +75,7 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             rate: RATE_ONE - shape.skew + prng.below(span),
             wall_offset: 0,
             paused_until: 0,
+            scanner_rests_until: 0,
             mutations_before_event: 0,
             slow: 1,
             last_exit: ExitKind::Cleanly,

@@ -396,6 +396,8 @@ pub struct Node {
     pub rate: u64,
     pub wall_offset: i64,
     pub paused_until: Time,
+    /// The latest end of the scanner's pause after a read that a fault has prolonged.
+    pub scanner_rests_until: Time,
     /// [`SimDisk::mutations`] before the current event, in a run that is compared with another one.
     pub mutations_before_event: u64,
     pub slow: u64,
@@ -440,6 +442,11 @@ impl Node {
         self.live
             .as_ref()
             .filter(|live| live.unfenced && !live.has_left)
+    }
+
+    /// After a read, the scanner pauses for four times its duration (`docs/internals/damage-scan.md`).
+    pub fn prolong_scanner_read(&mut self, now: Time, time: Time) {
+        self.scanner_rests_until = self.scanner_rests_until.max(now) + 5 * time;
     }
 
     pub fn mixed_replicas(&self) -> impl Iterator<Item = Arc<Hosted>> {
