@@ -15,7 +15,7 @@ use milena_metadata::{ConfigResource, Image, LeaderRecoveryState, Partition};
 use crate::node::{Live, Node};
 use crate::partition_checks::{MIN_IN_SYNC, violation};
 use crate::plan::{SECOND, Time, is_mixed};
-use crate::quorum_checks::is_offline;
+use crate::quorum_checks::{allows_unclean_elections, is_offline};
 use crate::world::World;
 
 /// This includes the rest of the faults that end by themselves, such as a pause.
@@ -206,9 +206,7 @@ impl World {
             return Some("has an online replica without a log");
         }
 
-        let setting = |key| image.configs.value(&ConfigResource::topic(topic), key);
-        let allows_unclean =
-            setting("unclean.leader.election.enable").is_some_and(|it| it.as_str() == "true");
+        let allows_unclean = allows_unclean_elections(image, topic);
         if !partition.has_leader() {
             return can_elect(partition, &available, allows_unclean).then_some("has no leader");
         }
@@ -223,7 +221,10 @@ impl World {
             return Some("is not led");
         };
 
-        let min_isr = setting("min.insync.replicas").and_then(|it| it.parse().ok());
+        let min_isr = image
+            .configs
+            .value(&ConfigResource::topic(topic), "min.insync.replicas");
+        let min_isr = min_isr.and_then(|it| it.parse().ok());
         let min_isr = min_isr.unwrap_or(MIN_IN_SYNC).min(partition.replicas.len());
         if available.len() < min_isr {
             return None;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Digest, Offset};
-use milena_metadata::{Image, Partition};
+use milena_metadata::{ConfigResource, Image, Partition};
 use milena_raft::{Raft, VoterSet, walk};
 
 use crate::node::Node;
@@ -15,6 +15,8 @@ use crate::plan::{MILLI, Time};
 
 /// `controller.quorum.fetch.timeout.ms` of every node.
 pub const FETCH_TIMEOUT: Time = 1500 * MILLI;
+/// `controller.quorum.request.timeout.ms`.
+const REQUEST_TIMEOUT: Time = 1500 * MILLI;
 /// How much later than 1.5 fetch timeouts a leader may notice that it is alone. A fetch may wait in its mailbox, and
 /// clocks are slow.
 const NOTICES_WITHIN: Time = 1000 * MILLI;
@@ -292,7 +294,9 @@ impl QuorumChecks {
         // The timer restarts whenever enough voters have fetched. If that takes several, the first may be a period older.
         let needed = voters.majority() - usize::from(voters.ids().any(|id| id == node.id()));
         let periods = needed.clamp(1, 2) as u64;
-        let cutoff = now.saturating_sub(periods * FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
+        // All timeouts grow by the same factor after several failed elections.
+        let backoff = live.quorum().raft().request_timeout().as_nanos() as Time / REQUEST_TIMEOUT;
+        let cutoff = now.saturating_sub(periods * backoff * FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id == n.id());
         let recent = |n: &&Node| {
             let last_seen_at = self.last_seen.get(&(node.index, n.index)).copied();
@@ -345,12 +349,21 @@ pub fn is_offline(image: &Image, partition: &Partition, replica: BrokerId) -> bo
 }
 
 /// Whether a reassignment was cancelled without an original replica in sync, so that the first one became the ISR.
-fn is_unclean_cancellation(old: &Partition, new: &Partition) -> bool {
-    let is_cancelled = old
-        .adding_replicas
-        .iter()
-        .any(|id| !new.replicas.contains(id));
-    is_cancelled && !new.has_leader() && new.isr[..] == new.replicas[..1]
+fn is_unclean_cancellation(image: &Image, topic: &str, old: &Partition, new: &Partition) -> bool {
+    let is_removed = |id: &BrokerId| !new.replicas.contains(id);
+    allows_unclean_elections(image, topic)
+        && old.adding_replicas.iter().any(is_removed)
+        && old.isr.iter().all(is_removed)
+        && !new.has_leader()
+        && new.isr[..] == new.replicas[..1]
+}
+
+pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
+    let value = image.configs.value(
+        &ConfigResource::topic(topic),
+        "unclean.leader.election.enable",
+    );
+    value.is_some_and(|it| it.as_str() == "true")
 }
 
 /// [80] and [81]: one batch of metadata adds no offline replica to an ISR, and changes no ELR without a reason.
@@ -362,7 +375,9 @@ fn check_batch(before: &Image, after: &Image) -> Check {
             };
             let details = || format!("{}-{index}: {new:?} after {old:?}", topic.name);
             let mut added = new.isr.iter().filter(|id| !old.isr.contains(id));
-            if added.any(|id| is_offline(after, new, *id)) && !is_unclean_cancellation(old, new) {
+            if added.any(|id| is_offline(after, new, *id))
+                && !is_unclean_cancellation(after, &topic.name, old, new)
+            {
                 return violation("in-sync-are-online", details());
             }
 
