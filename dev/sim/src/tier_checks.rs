@@ -46,7 +46,8 @@ pub struct TierChecks {
 /// An unfinished upload whose deletion another broker has begun while the uploader was running.
 #[derive(Debug)]
 struct OvertakenUpload {
-    keys: [String; 3],
+    /// The objects that it had not written by then.
+    keys: Vec<String>,
     node: usize,
     incarnation: u32,
 }
@@ -86,7 +87,8 @@ impl TierChecks {
         for (id, hosted) in &all {
             if hosted.partition.name.topic == TOPIC {
                 for record in self.newly_committed(*id, hosted) {
-                    self.overtaken.extend(self.overtaken_by(&record, nodes));
+                    self.overtaken
+                        .extend(self.overtaken_by(&record, nodes, bucket));
                     self.apply(record, bucket, deleted)?;
                 }
             }
@@ -114,7 +116,12 @@ impl TierChecks {
         records
     }
 
-    fn overtaken_by(&self, record: &MetadataRecord, nodes: &[Node]) -> Option<OvertakenUpload> {
+    fn overtaken_by(
+        &self,
+        record: &MetadataRecord,
+        nodes: &[Node],
+        bucket: &Bucket,
+    ) -> Option<OvertakenUpload> {
         let MetadataRecord::Update(update) = record else {
             return None;
         };
@@ -127,8 +134,9 @@ impl TierChecks {
         let is_overtaken = (segment.metadata.state, update.state) == (CopyStarted, DeleteStarted)
             && update.broker != uploader.id()
             && uploader.live.is_some();
+        let is_missing = |key: &String| !bucket.store.objects().contains_key(key);
         is_overtaken.then(|| OvertakenUpload {
-            keys: segment.keys(),
+            keys: segment.keys().into_iter().filter(is_missing).collect(),
             node: uploader.index,
             incarnation: uploader.incarnation,
         })
@@ -276,8 +284,8 @@ fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -
     Ok(())
 }
 
-/// [58]: a finished segment is deleted only if it is below the log start, if other segments have its records, if an
-/// unclean election has discarded all of them, or if the deletion of its topic is recorded.
+/// [58]: a finished segment is deleted only if the deletion of its topic is recorded, or if each of its records is below
+/// the log start, is in another segment, or was discarded by an unclean election.
 fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
     log.deletions += 1;
     let is_redundant =
@@ -285,7 +293,8 @@ fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
     if log.is_deletion_recorded || segment.runs.iter().all(is_redundant) {
         return Ok(());
     }
-    if log.is_unclean && segment.runs.iter().all(|run| log.is_discarded(run)) {
+    let is_needless = |run: &Run| is_redundant(run) || log.is_discarded(run);
+    if log.is_unclean && segment.runs.iter().all(is_needless) {
         log.discarded_to = log.discarded_to.max(segment.metadata.end_offset + 1);
         return Ok(());
     }
@@ -314,9 +323,18 @@ impl World {
             &self.bucket.as_ref()?.store,
             &self.partition_checks.tiers.logs,
         );
+        let parts = store.incomplete_uploads();
+        let objects = store.objects().into_keys();
+        let objects = objects.filter(|key| !key.starts_with(MARKER_DIRECTORY));
+        let stored = BTreeSet::from_iter(objects.chain(parts.iter().cloned()));
         for (id, log) in logs {
             let outstanding = if self.partition_checks.is_deleted(id.topic_id) {
-                let remaining = log.segments.values().next();
+                // The first record of an upload can arrive after its topic's deletion. It then gets no objects, and stays.
+                let has_begun = |it: &&Segment| {
+                    it.metadata.state != CopyStarted
+                        || it.keys().iter().any(|key| stored.contains(key))
+                };
+                let remaining = log.segments.values().find(has_begun);
                 remaining.map(|remaining| {
                     format!("its topic is deleted, but {:?} remains", remaining.metadata)
                 })
@@ -330,11 +348,8 @@ impl World {
         let segments = logs.values().flat_map(|log| log.segments.values());
         let recorded: BTreeSet<String> = segments.flat_map(Segment::keys).collect();
         let finished = self.partition_checks.tiers.finished_keys();
-        let parts = store.incomplete_uploads();
-        let objects = store.objects().into_keys();
-        let objects = objects.filter(|key| !key.starts_with(MARKER_DIRECTORY));
-        let stored = objects.chain(parts.iter().cloned());
         let mut orphans = stored
+            .into_iter()
             .filter(|key| {
                 !self
                     .partition_checks
