@@ -268,6 +268,13 @@ impl World {
                 self.partition_checks.mixed.compare(&hosted, node)?;
             }
         }
+        for sent in self
+            .clients
+            .iter()
+            .flat_map(|it| it.actor.mixed_transactions())
+        {
+            self.partition_checks.mixed.check_transaction(sent)?;
+        }
         self.no_replica_revives_a_key()?;
         self.damaged_logs_are_kept()?;
         let ops = self.clients.iter().flat_map(|c| c.actor.history());

@@ -40,6 +40,7 @@ use milena_protocol::{MetadataRequest, MetadataResponse, Request};
 use milena_testkit::history::Op;
 
 use crate::link::ClientLink;
+use crate::partition_checks::mixed::SentTransaction;
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, SECOND, Time};
 
@@ -132,6 +133,10 @@ pub trait Actor {
 
     /// Its operations, for the history checker.
     fn history(&self) -> &[Op] {
+        &[]
+    }
+
+    fn mixed_transactions(&self) -> &[SentTransaction] {
         &[]
     }
 }

@@ -15,6 +15,7 @@ use super::coordinators::{Coordinators, GROUP, TRANSACTION};
 use super::mixed_writer::with_key;
 use super::requests;
 use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
+use crate::partition_checks::mixed::SentTransaction;
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Shape, Time, is_mixed};
 
@@ -81,6 +82,8 @@ pub struct Transactor {
     /// One that may have been committed.
     uncertain: Option<i64>,
     ops: Vec<Op>,
+    /// These take the place of the history for mixed topics.
+    mixed_transactions: Vec<SentTransaction>,
     remaining: u64,
     next_value: u64,
     done: u64,
@@ -117,6 +120,7 @@ impl Transactor {
             committed: -1,
             uncertain: None,
             ops: Vec::new(),
+            mixed_transactions: Vec::new(),
             remaining: if shape.has_fast_transactions {
                 transactions * FAST_FACTOR
             } else {
@@ -155,15 +159,7 @@ impl Transactor {
             });
             *sequence += count as i32;
         }
-        let writes = self.writes.iter();
-        let sent = writes.flat_map(|write| requests::history_steps(write, None));
-        self.ops.push(Op {
-            process: self.process,
-            started_at: cx.now,
-            ended_at: cx.now,
-            outcome: Outcome::Failed,
-            steps: sent.collect(),
-        });
+        self.record_begin(cx.now);
         let explicit = |step| (!self.implicit).then_some(step);
         let steps = explicit(Step::AddPartitions).into_iter();
         let steps = steps.chain((0..self.writes.len()).map(Step::Write));
@@ -250,7 +246,29 @@ impl Transactor {
         }
     }
 
+    fn record_begin(&mut self, now: Time) {
+        let writes = self.writes.iter();
+        if self.is_mixed {
+            self.mixed_transactions.push(SentTransaction {
+                writes: writes.map(|it| (it.target, it.values.clone())).collect(),
+                outcome: Outcome::Failed,
+            });
+            return;
+        }
+        let sent = writes.flat_map(|write| requests::history_steps(write, None));
+        self.ops.push(Op {
+            process: self.process,
+            started_at: now,
+            ended_at: now,
+            outcome: Outcome::Failed,
+            steps: sent.collect(),
+        });
+    }
+
     fn record_outcome(&mut self, outcome: Outcome, now: Time) {
+        if let Some(transaction) = self.mixed_transactions.last_mut() {
+            transaction.outcome = outcome;
+        }
         if let Some(op) = self.ops.last_mut() {
             op.outcome = outcome;
             op.ended_at = now;
@@ -494,6 +512,10 @@ impl Actor for Transactor {
     }
 
     fn history(&self) -> &[Op] {
-        if self.is_mixed { &[] } else { &self.ops }
+        &self.ops
+    }
+
+    fn mixed_transactions(&self) -> &[SentTransaction] {
+        &self.mixed_transactions
     }
 }

@@ -11,6 +11,7 @@ mod content;
 mod history;
 mod losses;
 mod partition;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,7 @@ use content::Content;
 use history::Written;
 pub use losses::{IntactLog, Losses};
 use partition::{MixedPartition, Term};
+pub use transactions::SentTransaction;
 
 /// How often a replica's whole log is compared, unless it has a new process, epoch or directory.
 const COMPARISON_INTERVAL: Time = SECOND;
@@ -38,6 +40,12 @@ const TOMBSTONE_ONE_IN: u64 = 4;
 pub fn key_and_value(record: u64) -> (u64, Option<u64>) {
     let is_tombstone = (record >> KEY_BITS).is_multiple_of(TOMBSTONE_ONE_IN);
     (record % (1 << KEY_BITS), (!is_tombstone).then_some(record))
+}
+
+/// Whether a batch consists of the records that these numbers describe.
+fn has_records(batch: &Written, records: &[u64]) -> bool {
+    let stored = batch.records.iter().map(|it| (it.key, it.value));
+    stored.eq(records.iter().copied().map(key_and_value))
 }
 
 /// A request in flight.
@@ -86,7 +94,8 @@ struct Compared {
     /// The high watermark and the size.
     extent: (Offset, u64),
     at: Time,
-    /// Unlike the others, this is updated after every event.
+    /// Unlike the others, these two are updated after every event.
+    log_start: Offset,
     log_end: Offset,
 }
 
@@ -117,7 +126,10 @@ impl MixedChecks {
     pub fn on_disk_loss(&mut self, node: usize, is_total: bool) {
         for ((host, id), (topic, _)) in &self.replicas {
             if *host == node && (is_total || !self.rules[topic].is_flushed) {
-                self.partitions.entry(*id).or_default().record_damage(0);
+                self.partitions
+                    .entry(*id)
+                    .or_default()
+                    .record_damage(node, 0);
             }
         }
     }
@@ -125,7 +137,10 @@ impl MixedChecks {
     /// Records that a node has lost the records of one partition from this offset on.
     pub fn on_replica_loss(&mut self, node: usize, id: TopicIdPartition, from: i64) {
         if self.replicas.contains_key(&(node, id)) {
-            self.partitions.entry(id).or_default().record_damage(from);
+            self.partitions
+                .entry(id)
+                .or_default()
+                .record_damage(node, from);
         }
     }
 
@@ -177,7 +192,9 @@ impl MixedChecks {
                     .partitions
                     .entry(TopicIdPartition::new(topic.id, *index))
                     .or_default();
-                partition.assignments.on_published(node, assigned);
+                if partition.assignments.on_published(node, assigned) {
+                    partition.nodes_with_gaps.insert(node.index);
+                }
                 partition.published_epoch = partition.published_epoch.max(assigned.leader_epoch);
                 if assigned.leader_recovery_state == LeaderRecoveryState::Recovering {
                     partition
@@ -207,6 +224,11 @@ impl MixedChecks {
             .replicas
             .entry((node.index, id))
             .or_insert_with(new_replica);
+
+        let previous_start = std::mem::replace(&mut compared.log_start, offsets.log_start);
+        if offsets.log_start < previous_start {
+            partition.revived_to = partition.revived_to.max(previous_start.0);
+        }
 
         let is_serving = node.serving().is_some() && !role.offline;
         if role.is_leader && is_serving {
@@ -248,6 +270,7 @@ impl MixedChecks {
                 place,
                 extent,
                 at: now,
+                log_start: offsets.log_start,
                 log_end: offsets.log_end,
             },
         );
@@ -287,7 +310,10 @@ impl MixedChecks {
     /// Whether a marker may be lost, so that its transaction stays open until an operator aborts it.
     pub fn may_hang(&self, id: TopicIdPartition, topic: &str) -> bool {
         let partition = self.partitions.get(&id);
-        partition.is_some_and(|it| it.has_lost_records || it.may_miss_deletions(&self.rules[topic]))
+        partition.is_some_and(|it| {
+            let may_miss_marker = |node: &usize| it.may_miss_deletions(*node, &self.rules[topic]);
+            it.has_lost_records || it.nodes_with_gaps.iter().any(may_miss_marker)
+        })
     }
 
     /// The terms in which the receiver of a write has appended it, with the batch.
@@ -309,10 +335,7 @@ impl MixedChecks {
                     .rev()
                     .map(move |batch| (term, &**batch))
             });
-        batches.filter(|(_, batch)| {
-            let stored = batch.records.iter().map(|it| (it.key, it.value));
-            stored.eq(write.records.iter().copied().map(key_and_value))
-        })
+        batches.filter(|(_, batch)| has_records(batch, &write.records))
     }
 
     /// \[8\]: an acknowledged write is at its offset, and with `acks=all` it is committed.

@@ -10,7 +10,6 @@ use crate::node::Node;
 pub struct Assignments {
     /// The nodes that have a log, by broker id.
     hosts: BTreeMap<i32, Host>,
-    pub has_missed_removal: bool,
 }
 
 #[derive(Debug)]
@@ -22,8 +21,8 @@ struct Host {
 }
 
 impl Assignments {
-    /// Takes the partition from the metadata that `node` has published.
-    pub fn on_published(&mut self, node: &Node, assigned: &Partition) {
+    /// Takes the partition from the metadata that `node` has published. Returns whether it has missed its removal.
+    pub fn on_published(&mut self, node: &Node, assigned: &Partition) -> bool {
         let epoch = assigned.partition_epoch;
         for (id, host) in &mut self.hosts {
             if host.published_epoch < epoch && !assigned.replicas.iter().any(|it| it.0 == *id) {
@@ -33,19 +32,19 @@ impl Assignments {
 
         // A starting broker compares its logs with the metadata only when it has registered and caught up.
         if node.serving().is_none() {
-            return;
+            return false;
         }
         let own = self.hosts.remove(&node.id().0);
         if !assigned.replicas.contains(&node.id()) {
-            return;
+            return false;
         }
 
         let removed_in = own.and_then(|host| host.removed_in);
-        self.has_missed_removal |= removed_in.is_some_and(|removed_in| removed_in < epoch);
         let host = Host {
             published_epoch: epoch,
             removed_in,
         };
         self.hosts.insert(node.id().0, host);
+        removed_in.is_some_and(|removed_in| removed_in < epoch)
     }
 }

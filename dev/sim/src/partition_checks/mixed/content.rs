@@ -63,7 +63,7 @@ impl<'a> Content<'a> {
         self.has_only_written_records()?;
         self.has_all_records(rules, &table)?;
         self.has_same_epochs(rules)?;
-        if self.partition.may_miss_deletions(rules) {
+        if self.partition.may_miss_deletions(self.node, rules) {
             return Ok(());
         }
         self.revives_no_key(&table)?;
@@ -142,7 +142,7 @@ impl<'a> Content<'a> {
     /// forgotten those of deleted records that a crash has brought back (`docs/durability.md`).
     fn has_same_epochs(&self, rules: &TopicRules) -> Check {
         let epochs = self.hosted.partition.reader().epochs();
-        let is_forgotten = |offset| rules.compacts && offset < self.partition.highest_log_start;
+        let is_forgotten = |offset| rules.compacts && offset < self.partition.revived_to;
         for batch in self
             .history
             .batches

@@ -36,8 +36,12 @@ pub struct MixedPartition {
     pub unclean_epochs: BTreeSet<Epoch>,
     /// The lowest offset from which a disk may have lost records of this partition.
     pub damaged_from: Option<i64>,
-    /// The highest log start offset of any leader.
-    pub highest_log_start: i64,
+    /// The nodes whose disks may have lost records, or that have continued a log after its removal.
+    pub nodes_with_gaps: BTreeSet<usize>,
+    /// Whether one of those has led since, so that the others may have copied its log.
+    has_spread_gaps: bool,
+    /// The highest log start offset that a replica has lowered again.
+    pub revived_to: i64,
     /// The nodes that have lost transaction indexes.
     pub lost_indexes: BTreeSet<usize>,
     /// Whether a leader has lacked committed records, for a permitted reason.
@@ -51,14 +55,15 @@ pub struct MixedPartition {
 }
 
 impl MixedPartition {
-    pub fn record_damage(&mut self, from: i64) {
+    pub fn record_damage(&mut self, node: usize, from: i64) {
+        self.nodes_with_gaps.insert(node);
         self.damaged_from = Some(self.damaged_from.map_or(from, |known| known.min(from)));
     }
 
     /// Tombstones and markers are held only until all replicas have had them. A disk that loses one afterwards may not
     /// get it again, and neither may a replica that was assigned away and back in its absence (`docs/durability.md`).
-    pub fn may_miss_deletions(&self, rules: &TopicRules) -> bool {
-        let may_lack_one = self.damaged_from.is_some() || self.assignments.has_missed_removal;
+    pub fn may_miss_deletions(&self, node: usize, rules: &TopicRules) -> bool {
+        let may_lack_one = self.has_spread_gaps || self.nodes_with_gaps.contains(&node);
         rules.compacts && rules.expires_tombstones && may_lack_one
     }
 
@@ -94,7 +99,7 @@ impl MixedPartition {
             },
         )?;
         term.log_start = offsets.log_start.0;
-        self.highest_log_start = self.highest_log_start.max(term.log_start);
+        self.has_spread_gaps |= self.nodes_with_gaps.contains(&node.index);
         term.history.committed = term.history.committed.max(offsets.high_watermark.0);
 
         let was_short =
