@@ -12,14 +12,11 @@ EXPECTED_RATIOS = {
     ("rebuild-busy", "rate"): 0.85,
     # Replicas that leave the ISR move to the second fetcher, which transfers some bytes again.
     ("flood-acks-1", "recovery"): 0.9,
-    # Requests time out and are sent again. The sizes of the sockets' buffers decide how many.
-    ("flood-100", "rate"): 0.9,
-    ("flood-100", "recovery"): 0.9,
-    ("flood-100", "duplicates"): 0.35,
 }
 # The known shortfalls that have no ratio, because Apache Kafka's figure can be zero. They are reported, and never fail.
 EXPECTED_WITHOUT_LIMIT = {
-    # The unreplicated records exceed two replica fetches, so followers do not catch up until the flood ends.
+    # The unreplicated records exceed two replica fetches, so followers do not catch up until the flood ends. With
+    # either server, up to two of them leave an ISR, depending on the run.
     ("flood-100", "removed"),
 }
 
