@@ -18,6 +18,11 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      # The memory of a process grows with each seed, so the hour has six of them.
       - run: |
-          now=$(date +%s)
-          cargo xtask sim --scene combined --seeds "${now}000000..${now}999999" --minutes 60 --jobs "$(nproc)"
+          status=0
+          for _ in 1 2 3 4 5 6; do
+            now=$(date +%s)
+            cargo xtask sim --scene combined --seeds "${now}000000..${now}999999" --minutes 10 --jobs "$(nproc)" || status=1
+          done
+          exit "$status"
