@@ -164,7 +164,14 @@ impl Controller {
             return ErrorCode::NotLeaderOrFollower;
         }
 
-        let change = self.change(key, partition, |c| c.set_directory(broker, directory));
+        // An election judges by the previous directory, so it could choose the replica that this takes offline.
+        let registration = self.state.broker(broker);
+        let is_online = registration.is_some_and(|b| b.has_online_dir(directory));
+        let is_excluded = !is_online && !partition.has_leader();
+        let is_live = |id: BrokerId| self.state.is_active(id) && !(is_excluded && id == broker);
+        let change = self.change_among(key, partition, &is_live, |c| {
+            c.set_directory(broker, directory)
+        });
         if let Some((record, version)) = change {
             let is_only_replica = !partition.has_leader() && partition.replicas.len() == 1;
             let moved = is_only_replica.then(|| partition.merge(&record));

@@ -52,7 +52,7 @@ impl Controller {
 
     /// Like [`Controller::change`], but `is_live` decides which brokers are available. The metadata does not yet show a
     /// broker's change of state that is part of the same decision.
-    fn change_among(
+    pub(crate) fn change_among(
         &self,
         key: TopicIdPartition,
         partition: &Partition,
