@@ -65,17 +65,15 @@ impl World {
 
     /// Partitions of the workload's topics.
     pub fn partitions(&self) -> Vec<(TopicIdPartition, String, Arc<Partition>)> {
-        let Some(image) = self.newest_image() else {
-            return Vec::new();
-        };
-        let mut all = Vec::new();
-        for topic in image.topics.by_name() {
-            for (number, partition) in &topic.partitions {
-                let id = TopicIdPartition::new(topic.id, *number);
-                all.push((id, topic.name.to_string(), partition.clone()));
-            }
-        }
-        all
+        self.newest_image()
+            .map_or_else(Vec::new, |image| partitions_of(&image))
+    }
+
+    /// Like [`World::partitions`], also if the nodes that have the newest metadata are down.
+    pub fn latest_partitions(&self) -> Vec<(TopicIdPartition, String, Arc<Partition>)> {
+        self.quorum_checks
+            .latest_image()
+            .map_or_else(Vec::new, partitions_of)
     }
 
     fn resolve_target(&self, pick: Target) -> Option<usize> {
@@ -526,6 +524,17 @@ impl World {
             }
         }
     }
+}
+
+fn partitions_of(image: &Image) -> Vec<(TopicIdPartition, String, Arc<Partition>)> {
+    let mut all = Vec::new();
+    for topic in image.topics.by_name() {
+        for (number, partition) in &topic.partitions {
+            let id = TopicIdPartition::new(topic.id, *number);
+            all.push((id, topic.name.to_string(), partition.clone()));
+        }
+    }
+    all
 }
 
 /// Whether a fault applies only to a running node.

@@ -145,7 +145,7 @@ impl World {
             self.kill(node, SECOND);
         }
 
-        for (id, topic, partition) in self.partitions() {
+        for (id, topic, partition) in self.latest_partitions() {
             let folder = format!("{topic}-{}", id.partition);
             if let Some(from) = self.nodes[node].lost_with_second_dir(&folder, &partition) {
                 self.partition_checks.mixed.on_replica_loss(node, id, from);
@@ -163,7 +163,7 @@ impl World {
     /// lack the last records (`docs/operations/replace.md`).
     pub fn record_losses_of_moves(&mut self, node: usize) {
         let files = self.nodes[node].disk.files(Path::new(DATA));
-        for (id, topic, partition) in self.partitions() {
+        for (id, topic, partition) in self.latest_partitions() {
             let folder = format!("{topic}-{}", id.partition);
             if let Some(end) =
                 end_of_copy(&files, &folder).filter(|_| partition.replicas.len() == 1)

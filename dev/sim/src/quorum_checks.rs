@@ -318,6 +318,11 @@ impl QuorumChecks {
         }
     }
 
+    /// The newest metadata that any node has published, even if all such nodes are down.
+    pub fn latest_image(&self) -> Option<&Image> {
+        self.images.values().next_back()
+    }
+
     /// Drops old images, which only lagging nodes need.
     pub fn drop_images_below(&mut self, offset: i64) {
         self.images = self.images.split_off(&offset);
