@@ -172,6 +172,9 @@ impl World {
             if node.serving().is_none() {
                 return Some(format!("n{} does not serve", node.id()));
             }
+            if node.bad_dir_until > self.now {
+                return Some(format!("{} still has a failed disk", node.name()));
+            }
         }
         for client in &self.clients {
             if let Some(description) = client.actor.unfinished(&self.partition_checks) {

@@ -142,6 +142,10 @@ impl TieredLog {
         end.unwrap_or_default()
     }
 
+    pub fn is_deposed(&self, leader: Epoch) -> bool {
+        self.leaders.keys().any(|epoch| *epoch > leader)
+    }
+
     /// The headers of the committed batches that begin below `end`.
     pub fn headers_below(&self, end: Offset) -> impl Iterator<Item = &BatchHeader> {
         let below = self.batches.range(..(end, Epoch(i32::MIN)));

@@ -79,9 +79,11 @@ impl Rereader {
         let Some(position) = self.reader.positions.get_mut(&id) else {
             return Ok(());
         };
+        // Unlike a real consumer, this one seeks to offsets that only a successor of its leader may have.
+        let is_in_range = *position >= log.start.0 && !log.is_unclean && !log.is_deposed(leader);
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
-            Some(ErrorCode::OffsetOutOfRange) if *position >= log.start.0 && !log.is_unclean => {
+            Some(ErrorCode::OffsetOutOfRange) if is_in_range => {
                 return violation("reads-go-on", format!("{position} of {}", log.name));
             }
             _ => {

@@ -189,6 +189,11 @@ impl MixedPartition {
             return Ok(());
         };
 
+        // Below a leader's log, no truncation can remove the branch of an earlier loss. Those records are deleted.
+        if self.has_lost_records && predecessor.committed <= self.terms[&earlier].log_start {
+            return Ok(());
+        }
+
         self.has_lost_records = true;
         let was_unclean = self
             .unclean_epochs

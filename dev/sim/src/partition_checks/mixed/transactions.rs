@@ -39,16 +39,18 @@ impl MixedChecks {
         )
     }
 
-    /// Returns `None` if the batch has no value that identifies it, or if its partition may have lost it or its marker.
+    /// Returns `None` if the batch has no value that identifies it, if its partition may have lost it, or if its
+    /// marker is still due. The check of convergence reports a transaction that hangs.
     fn committed_copies(&self, id: TopicIdPartition, records: &[u64]) -> Option<usize> {
         records.iter().find_map(|it| key_and_value(*it).1)?;
         let partition = self.partitions.get(&id).filter(|it| !it.has_lost_records)?;
         let history = &partition.terms.last_key_value()?.1.history;
-        let copies = history.batches.iter().filter(|batch| {
-            batch.transaction.is_some()
-                && has_records(batch, records)
-                && history.outcome(batch) == Some(ControlType::Commit)
-        });
-        Some(copies.count())
+        let copies = history
+            .batches
+            .iter()
+            .filter(|batch| batch.transaction.is_some() && has_records(batch, records));
+        copies
+            .map(|batch| Some(usize::from(history.outcome(batch)? == ControlType::Commit)))
+            .sum()
     }
 }
