@@ -196,6 +196,10 @@ impl Session {
     pub fn upsert(&mut self, key: FetchKey, parameters: FetchParameters) {
         if let Some(index) = self.indexes.get(&key) {
             let entry = &mut self.partitions[*index];
+            // A follower drops a response from its previous leader epoch, and an idle partition would send no other.
+            if entry.parameters.current_leader_epoch != parameters.current_leader_epoch {
+                entry.sent_offsets = NOTHING_SENT;
+            }
             entry.parameters = parameters;
             // A follower ignores the high watermark of some responses, such as one that makes it truncate.
             let sent = &mut entry.sent_offsets.high_watermark;

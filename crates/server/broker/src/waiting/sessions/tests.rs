@@ -224,6 +224,21 @@ fn a_new_high_watermark_wakes_no_follower_but_is_in_its_next_response() {
 }
 
 #[test]
+fn a_session_sends_the_offsets_again_in_a_new_leader_epoch() {
+    let sessions = sessions();
+    let fetch = |session, session_epoch, leader_epoch| {
+        let mut request = request(session, session_epoch, &[0]);
+        request.topics[0].partitions[0].current_leader_epoch = leader_epoch;
+        let context = sessions.open(&request, 13, owner(), Instant(0)).unwrap();
+        let sent = sent_partitions(&context, simulate_read(&sessions, &context, 5));
+        (context.session_id(), sent)
+    };
+    let (session, _) = fetch(0, 0, 3);
+    assert!(fetch(session, 1, 3).1.is_empty());
+    assert_eq!(fetch(session, 2, 4).1, [0]);
+}
+
+#[test]
 fn a_session_in_use_is_not_evicted_and_an_evicted_one_is_not_found() {
     let sessions = sessions();
     let fetch = |id, epoch, ms| {
