@@ -101,7 +101,8 @@ impl Partition {
     ///
     /// The leader has also forgotten the epochs of those records, so it reports no divergence among them. Above the high
     /// watermark, this log may have an earlier leader's records. A crash that lowers the log start offset would bring
-    /// them back, and a transaction whose marker they displace would stay open forever.
+    /// them back, and a transaction whose marker they displace would stay open forever. The state of their producers may
+    /// be wrong too, and goes with them.
     fn drop_unverified_records(
         &self,
         inner: &mut Inner,

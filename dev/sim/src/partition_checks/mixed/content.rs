@@ -34,8 +34,8 @@ impl<'a> Content<'a> {
         };
         let mut from = hosted.partition.reader().local_start().0;
         if partition.has_lost_records {
-            // Below the leader's log, no truncation can remove another branch.
-            from = from.max(term.log_start);
+            // Below the leader's log, no truncation can remove another branch, and a crash can bring that back.
+            from = from.max(term.log_start).max(partition.revived_to);
         }
         let upto = hosted
             .partition
