@@ -63,6 +63,8 @@ pub struct TieredLog {
     pub is_unclean: bool,
     batches: BTreeMap<(Offset, Epoch), Committed>,
     leaders: BTreeMap<Epoch, LeaderLog>,
+    /// The highest leader epoch of any replica.
+    latest_epoch: Option<Epoch>,
     /// The highest log start offset of any replica.
     pub start: Offset,
     /// The highest last stable offset of any replica.
@@ -96,6 +98,7 @@ impl TieredLog {
                 format!("{}: {offsets:?}", self.name),
             );
         }
+        self.latest_epoch = self.latest_epoch.max(Some(role.leader_epoch));
         let reader = hosted.partition.reader();
         let from = if !self.is_unclean {
             self.end()
@@ -143,7 +146,7 @@ impl TieredLog {
     }
 
     pub fn is_deposed(&self, leader: Epoch) -> bool {
-        self.leaders.keys().any(|epoch| *epoch > leader)
+        self.latest_epoch > Some(leader)
     }
 
     /// The headers of the committed batches that begin below `end`.
