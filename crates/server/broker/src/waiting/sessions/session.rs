@@ -347,11 +347,10 @@ impl Session {
         };
 
         let is_changed = entry.sent_offsets.differs_from(data);
+        // After an error or a divergence, the fetcher has not adopted the high watermark, so it counts as a change again.
+        let is_adopted = data.error_code == 0 && data.diverging_epoch.end_offset < 0;
         entry.sent_offsets = SentOffsets {
-            high_watermark: match data.error_code {
-                0 => data.high_watermark,
-                _ => -1, // so that recovery from the error counts as a change
-            },
+            high_watermark: if is_adopted { data.high_watermark } else { -1 },
             log_start: data.log_start_offset,
         };
 

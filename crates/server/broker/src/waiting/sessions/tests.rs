@@ -239,6 +239,23 @@ fn a_session_sends_the_offsets_again_in_a_new_leader_epoch() {
 }
 
 #[test]
+fn a_session_sends_the_high_watermark_again_after_a_divergence() {
+    let sessions = sessions();
+    let open = |session, epoch| {
+        let context = sessions.open(&request(session, epoch, &[0]), 13, owner(), Instant(0));
+        context.unwrap()
+    };
+    let first = open(0, 0);
+    let mut results = simulate_read(&sessions, &first, 5);
+    results[0].data.diverging_epoch.end_offset = 5;
+    sent_partitions(&first, results);
+
+    let second = open(first.session_id(), 1);
+    let results = simulate_read(&sessions, &second, 5);
+    assert_eq!(sent_partitions(&second, results), [0]);
+}
+
+#[test]
 fn a_session_in_use_is_not_evicted_and_an_evicted_one_is_not_found() {
     let sessions = sessions();
     let fetch = |id, epoch, ms| {
