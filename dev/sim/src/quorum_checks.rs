@@ -130,6 +130,10 @@ impl QuorumChecks {
                 format!("n{} and n{} in epoch {epoch}", other + 1, node.id()),
             );
         }
+        // A delayed vote can elect a leader of a past epoch. It lacks its successors' records, and can commit none.
+        if self.leaders.keys().any(|other| *other > epoch) {
+            return Ok(());
+        }
         let end = raft.log().end_offset();
         if end.0 < self.committed {
             return violation(
