@@ -9,6 +9,7 @@ use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 
 use milena_base::{Now, Offset, Plant, planted, reached};
+use milena_log::names::DirectoryKind;
 use milena_log::{Closed, Fault, Log, LogDir, Unsynced};
 use tracing::warn;
 
@@ -102,6 +103,21 @@ fn check_fully_written(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault
     ))
 }
 
+/// Fails if the copy of a move was not opened since a crash. With a marker, the next start would trust its files.
+fn check_copies_recovered(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
+    if dir.was_clean() || dir.futures().next().is_none() {
+        return Ok(());
+    }
+    let folders = dir.partitions()?;
+    let copies = folders.iter().filter(|it| it.kind == DirectoryKind::Future);
+    let closed = rows.iter().filter(|row| row.hosted.dir() != row.dir);
+    if copies.count() <= closed.count() {
+        return Ok(());
+    }
+    let reason = "the copy of a move has not been recovered since the last crash";
+    Err(Fault::new(dir.path(), Error::other(reason)))
+}
+
 impl Partitions {
     /// Closes one directory after the other; see [`Partitions::close_dir`].
     pub fn close(&self, now: Now) {
@@ -130,7 +146,8 @@ impl Partitions {
         let written = closed.and_then(|rows| {
             self.write_checkpoints(index, &rows)?;
             record_starts(&dir.log_dir, &rows);
-            check_fully_written(&dir.log_dir, &rows)
+            check_fully_written(&dir.log_dir, &rows)?;
+            check_copies_recovered(&dir.log_dir, &rows)
         });
         if self.is_incomplete_copy_eligible() {
             return warn!(

@@ -1,11 +1,12 @@
 //! One of several log directories fails or is removed while a replica is moved or created.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{BrokerId, ErrorCode, Offset};
-use milena_broker::mailbox::Action;
+use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicPartition};
+use milena_broker::mailbox::{Action, MovesEvent};
+use milena_broker::storage::DirIndex;
 use milena_disk::{Disk, Op, SimDisk};
 
 use crate::hung_directories::{DIRS, move_replica};
@@ -60,6 +61,12 @@ fn folders(disk: &SimDisk, suffix: &str) -> usize {
     matching.count()
 }
 
+fn copy_path(disk: &SimDisk) -> PathBuf {
+    let entries = disk.list(Path::new(TARGET)).unwrap();
+    let copy = entries.iter().find(|it| it.name.ends_with("-future"));
+    Path::new(TARGET).join(&copy.unwrap().name)
+}
+
 /// Starts a move that its throttle stops after one step. With small records, the copy has then caught up, and the
 /// metadata names its directory.
 fn stalled_move(disk: &SimDisk, replicas: &[i32], record_bytes: usize) -> TestNode {
@@ -108,6 +115,57 @@ fn the_copy_of_a_replica_that_was_removed_meanwhile_is_set_aside() {
 
     let _node = restart(node, &disk, &[TARGET]);
     assert_eq!(folders(&disk, "-future"), 0);
+    assert_eq!(folders(&disk, "-stray"), 1);
+}
+
+/// Restarts after a crash with a failed source, so that the copy is not opened.
+fn start_with_unopened_copy(disk: &SimDisk) -> TestNode {
+    let mut node = stalled_move(disk, &[1, OTHER_BROKER], 100);
+    fail_source(&mut node, disk);
+    drop(node);
+    disk.kill();
+    disk.heal();
+    for op in [Op::Open, Op::Lock] {
+        disk.fail(op, &format!("{SOURCE}/.lock"), ErrorKind::Other, u32::MAX);
+    }
+    let node = start_with_dirs(disk, &[SOURCE, TARGET]);
+    assert_eq!(folders(disk, "-future"), 1);
+    node
+}
+
+#[test]
+fn a_copy_that_was_not_recovered_prevents_a_clean_shutdown_marker() {
+    for is_copy_removed in [false, true] {
+        let disk = SimDisk::new(1);
+        let node = start_with_unopened_copy(&disk);
+        if is_copy_removed {
+            disk.remove_dir_all(&copy_path(&disk)).unwrap();
+        }
+        node.parts.broker.partitions.close(Now::from_millis(0, 0));
+        assert_eq!(
+            folders(&disk, ".kafka_cleanshutdown"),
+            usize::from(is_copy_removed)
+        );
+    }
+}
+
+#[test]
+fn a_found_copy_is_set_aside_if_its_replica_is_removed_before_the_move_resumes() {
+    let disk = SimDisk::new(1);
+    let mut node = start_with_unopened_copy(&disk);
+    let request = milena_protocol::DeleteTopicsRequest {
+        topic_names: vec![TOPIC.into()],
+        timeout_ms: 5000,
+        ..Default::default()
+    };
+    send(&mut node, 4, &request);
+    assert_eq!(folders(&disk, "-future"), 1);
+
+    node.post(MovesEvent::FutureReplicaFound {
+        name: TopicPartition::new(TOPIC, 0),
+        dir: DirIndex(1),
+        path: copy_path(&disk),
+    });
     assert_eq!(folders(&disk, "-stray"), 1);
 }
 

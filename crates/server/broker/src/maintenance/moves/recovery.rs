@@ -31,7 +31,7 @@ impl Moves {
         let topic = partitions.view.topic_id(&name.topic);
         let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
         let Some((id, hosted)) = id.and_then(|id| Some((id, partitions.hosted(id)?))) else {
-            return; // its replica's directory is offline
+            return self.set_aside_if_unassigned(id, name, dir, out);
         };
 
         let hints = partitions.dirs.get(dir).log_dir.hints(name);
@@ -85,6 +85,33 @@ impl Moves {
         match log.rename_dir(&deleted_path) {
             Ok(()) => self.schedule_dir_removal(dir, deleted_path, log, now, out),
             Err(fault) => partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Handles a copy without a log. It stays if its replica's directory is offline, but that replica may also have been
+    /// removed since the copy was found.
+    fn set_aside_if_unassigned(
+        &mut self,
+        id: Option<TopicIdPartition>,
+        name: &TopicPartition,
+        dir: DirIndex,
+        out: &mut Outbox,
+    ) {
+        let view = &self.partitions.view;
+        let image = view.image();
+        let assigned = id.and_then(|id| image.topics.partition(id.topic_id, id.partition));
+        if assigned.is_some_and(|it| it.replicas.contains(&view.node())) {
+            return;
+        }
+
+        let log_dir = &self.partitions.dirs.get(dir).log_dir;
+        match log_dir.set_future_aside(name, Uuid::random(&mut self.prng)) {
+            Ok(Some(stray)) => warn!(
+                "{} was set aside: its replica has left this broker",
+                stray.display()
+            ),
+            Ok(None) => {}
+            Err(fault) => self.partitions.on_fault(fault, out),
         }
     }
 
