@@ -388,6 +388,7 @@ impl FetchSessions {
         now: Instant,
     ) -> FetchContext {
         let mut session = Session::new(uses_topic_ids, now, now + self.full_scan_interval);
+        session.is_follower = owner.is_follower;
         for (key, parameters) in listed_partitions(request, uses_topic_ids) {
             session.upsert(key, parameters);
         }

@@ -159,6 +159,8 @@ pub(super) struct Session {
     /// When a fetch next reads all partitions.
     pub full_scan_at: Instant,
     pub uses_topic_ids: bool,
+    /// A follower gets the high watermark again if it has not adopted it. A consumer gets Kafka's responses.
+    pub is_follower: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub auth_state: Option<FetchAuthState>,
     /// The number of changes that would have woken a parked fetch.
@@ -181,6 +183,7 @@ impl Session {
             last_used_at: now,
             full_scan_at,
             uses_topic_ids,
+            is_follower: false,
             auth_state: None,
             wake_count: 0,
             partitions: Vec::new(),
@@ -197,7 +200,9 @@ impl Session {
         if let Some(index) = self.indexes.get(&key) {
             let entry = &mut self.partitions[*index];
             // A follower drops a response from its previous leader epoch, and an idle partition would send no other.
-            if entry.parameters.current_leader_epoch != parameters.current_leader_epoch {
+            if self.is_follower
+                && entry.parameters.current_leader_epoch != parameters.current_leader_epoch
+            {
                 entry.sent_offsets = NOTHING_SENT;
             }
             entry.parameters = parameters;
@@ -348,7 +353,8 @@ impl Session {
 
         let is_changed = entry.sent_offsets.differs_from(data);
         // After an error or a divergence, the fetcher has not adopted the high watermark, so it counts as a change again.
-        let is_adopted = data.error_code == 0 && data.diverging_epoch.end_offset < 0;
+        let must_truncate = self.is_follower && data.diverging_epoch.end_offset >= 0;
+        let is_adopted = data.error_code == 0 && !must_truncate;
         entry.sent_offsets = SentOffsets {
             high_watermark: if is_adopted { data.high_watermark } else { -1 },
             log_start: data.log_start_offset,

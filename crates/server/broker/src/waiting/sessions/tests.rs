@@ -35,6 +35,13 @@ fn owner() -> SessionOwner<'static> {
     }
 }
 
+fn follower() -> SessionOwner<'static> {
+    SessionOwner {
+        is_follower: true,
+        ..owner()
+    }
+}
+
 fn first_page(context: &FetchContext) -> Vec<RequestedPartition> {
     context
         .next_page(&mut PageCursor::default(), false)
@@ -224,12 +231,12 @@ fn a_new_high_watermark_wakes_no_follower_but_is_in_its_next_response() {
 }
 
 #[test]
-fn a_session_sends_the_offsets_again_in_a_new_leader_epoch() {
+fn a_followers_session_sends_the_offsets_again_in_a_new_leader_epoch() {
     let sessions = sessions();
     let fetch = |session, session_epoch, leader_epoch| {
         let mut request = request(session, session_epoch, &[0]);
         request.topics[0].partitions[0].current_leader_epoch = leader_epoch;
-        let context = sessions.open(&request, 13, owner(), Instant(0)).unwrap();
+        let context = sessions.open(&request, 13, follower(), Instant(0)).unwrap();
         let sent = sent_partitions(&context, simulate_read(&sessions, &context, 5));
         (context.session_id(), sent)
     };
@@ -239,10 +246,10 @@ fn a_session_sends_the_offsets_again_in_a_new_leader_epoch() {
 }
 
 #[test]
-fn a_session_sends_the_high_watermark_again_after_a_divergence() {
+fn a_followers_session_sends_the_high_watermark_again_after_a_divergence() {
     let sessions = sessions();
     let open = |session, epoch| {
-        let context = sessions.open(&request(session, epoch, &[0]), 13, owner(), Instant(0));
+        let context = sessions.open(&request(session, epoch, &[0]), 13, follower(), Instant(0));
         context.unwrap()
     };
     let first = open(0, 0);
