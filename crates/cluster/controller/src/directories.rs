@@ -126,7 +126,7 @@ impl Controller {
             let mut partitions = Vec::new();
             for partition in &topic.partitions {
                 let key = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                let result = self.assign_replica(broker, key, requested.id, records);
+                let result = self.assign_replica(broker, key, requested.id, is_online, records);
                 // `result` is an error code, so "none" means success.
                 if result.is_none() && !is_online {
                     offline.insert(key);
@@ -152,6 +152,7 @@ impl Controller {
         broker: BrokerId,
         key: TopicIdPartition,
         directory: Uuid,
+        is_online: bool,
         records: &mut RecordList,
     ) -> ErrorCode {
         if self.state.topic(key.topic_id).is_none() {
@@ -165,8 +166,6 @@ impl Controller {
         }
 
         // An election judges by the previous directory, so it could choose the replica that this takes offline.
-        let registration = self.state.broker(broker);
-        let is_online = registration.is_some_and(|b| b.has_online_dir(directory));
         let is_excluded = !is_online && !partition.has_leader();
         let is_live = |id: BrokerId| self.state.is_active(id) && !(is_excluded && id == broker);
         let change = self.change_among(key, partition, &is_live, |c| {
