@@ -1,5 +1,6 @@
 //! Limits the time that a tool takes to finish its work after a stop signal.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
 pub use milena_signals::StopSignals;
@@ -14,15 +15,21 @@ const INSTALLED: &str = "signal handlers can be installed";
 /// Starts to handle the stop signals. If the tool then cannot finish, because a broker or the reader of its output does
 /// not respond, the process exits after a timeout or on a second signal.
 pub fn listen_with_timeout() -> StopSignals {
-    let signals = StopSignals::register().expect(INSTALLED);
     output::outlive_terminal();
+    let (sender, receiver) = mpsc::channel();
     // The tool's own thread may be blocked in a write.
-    std::thread::spawn(|| milena_client::run(exit_if_stop_stalls()));
-    signals
+    std::thread::spawn(move || {
+        milena_client::run(async {
+            // Both listen before the tool continues, or a signal could stop the tool without starting the timeout.
+            let own = StopSignals::register().expect(INSTALLED);
+            let _ = sender.send(StopSignals::register().expect(INSTALLED));
+            exit_if_stop_stalls(own).await;
+        });
+    });
+    receiver.recv().expect(INSTALLED)
 }
 
-async fn exit_if_stop_stalls() {
-    let mut signals = StopSignals::register().expect(INSTALLED);
+async fn exit_if_stop_stalls(mut signals: StopSignals) {
     let number = signals.next().await;
     let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next_deliberate()).await;
 

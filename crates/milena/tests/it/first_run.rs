@@ -66,6 +66,10 @@ impl Process {
         })
     }
 
+    pub fn has_exited(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_some()
+    }
+
     pub fn status(&mut self) -> Option<i32> {
         until("the exit", || self.child.try_wait().unwrap()).code()
     }

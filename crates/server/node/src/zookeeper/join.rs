@@ -2,7 +2,7 @@
 
 use std::future::Ready;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use milena_base::{Instant, Prng};
@@ -37,10 +37,16 @@ const CONNECT_STEP: Duration = Duration::from_millis(500);
 /// A node that is stopped while it waits for its cluster exits with 0, as a running one does.
 fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
+    let (on_registered, registered) = mpsc::channel();
     let listen = async move {
-        let Ok(mut signals) = StopSignals::register() else {
-            return;
+        let mut signals = match StopSignals::register() {
+            Ok(signals) => signals,
+            Err(error) => {
+                let _ = on_registered.send(Err(error));
+                return;
+            }
         };
+        let _ = on_registered.send(Ok(()));
         tokio::select! {
             // If both are ready, the signal may have arrived before the node listened, and only this task has it.
             biased;
@@ -51,6 +57,8 @@ fn exit_on_signals() -> std::io::Result<SignalGuard> {
         std::process::exit(0);
     };
     thread::spawn_runtime("signals", Vec::<Ready<()>>::new(), listen)?;
+    // The node would otherwise begin to join while a signal still kills it, or is lost.
+    registered.recv().map_err(std::io::Error::other)??;
     Ok(sender)
 }
 
