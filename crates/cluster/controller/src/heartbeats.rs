@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::{BrokerId, Instant};
+use milena_base::{BrokerId, Instant, Offset};
 use milena_metadata::Image;
 
 /// The state of a broker, which its heartbeats change.
@@ -190,6 +190,12 @@ impl Heartbeats {
                 known.shutdown_offset = -1;
             }
         }
+    }
+
+    /// Whether the broker's last heartbeat shows that it has applied the record at this offset.
+    pub fn has_applied(&self, broker: BrokerId, offset: Offset) -> bool {
+        let known = self.brokers.get(&broker);
+        known.is_some_and(|known| known.metadata_offset >= offset.0)
     }
 
     pub fn remove(&mut self, broker: BrokerId) {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
-use milena_metadata::{Broker, ConfigResource, Image, Partition, ReplayError, Topic};
+use milena_metadata::{Broker, ConfigResource, ELR_VERSION, Image, Partition, ReplayError, Topic};
 use milena_protocol::{AccessControlEntryRecord, MetadataRecord, Str};
 
 use crate::index::Index;
@@ -21,6 +21,9 @@ pub(crate) struct ControllerState {
     pub index: Index,
     /// The offset of each broker's registration record. The broker must catch up to it before it can be unfenced.
     pub registered_at: BTreeMap<BrokerId, i64>,
+    /// The offset of the last record that may have changed a minimum of in-sync replicas, or enabled the ELR. An image
+    /// does not have it, so after an election, this is the end of the log.
+    pub min_isr_changed_at: Offset,
     /// The offset of the next record.
     pub next_offset: Offset,
 }
@@ -33,6 +36,7 @@ impl ControllerState {
         ControllerState {
             index: Index::from_image(&image),
             registered_at: brokers.map(|b| (b.id, b.epoch)).collect(),
+            min_isr_changed_at: next_offset - 1,
             image,
             next_offset,
         }
@@ -46,11 +50,22 @@ impl ControllerState {
             R::Topic(r) => self.index.add_topic(&r.name),
             R::RegisterBroker(r) => _ = self.registered_at.insert(BrokerId(r.broker_id), offset.0),
             R::UnregisterBroker(r) => _ = self.registered_at.remove(&BrokerId(r.broker_id)),
+            // Enabling the ELR removes the minimums of individual brokers, in records before this one.
+            R::FeatureLevel(r) if r.name == ELR_VERSION => self.min_isr_changed_at = offset,
+            R::ClearElr(r) if !self.is_being_created(&r.topic_name) => {
+                self.min_isr_changed_at = offset;
+            }
             _ => {}
         }
         self.reindex(before);
         self.next_offset = offset + 1;
         Ok(())
+    }
+
+    /// The configs of a new topic precede its partitions, so no leader can miss them.
+    fn is_being_created(&self, topic: &str) -> bool {
+        let topic = self.image.topics.named(topic);
+        topic.is_some_and(|topic| topic.partitions.is_empty())
     }
 
     /// The parts of the image that the record will change, as they are now.

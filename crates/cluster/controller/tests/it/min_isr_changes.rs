@@ -1,4 +1,5 @@
-//! A change of `min.insync.replicas` erases the eligible replicas and the last leader, also during an outage.
+//! A change of `min.insync.replicas` erases the eligible replicas and the last leader, also during an outage. It
+//! also reaches the leaders later than the controller.
 
 use milena_base::Uuid;
 use milena_metadata::MetadataVersion;
@@ -118,4 +119,49 @@ fn an_unchanged_value_keeps_the_eligible_replicas() {
     }
     script.run_line("heartbeat 2");
     assert_eq!(script.leaders("t")[0], 2);
+}
+
+#[test]
+fn a_leader_that_may_have_missed_a_raised_minimum_makes_no_replica_eligible() {
+    for event in ["tick 1s", "resign; elect"] {
+        let mut script = Script::new();
+        script.run_line("elect");
+        for id in 1..=3 {
+            script.run_all(&format!("register {id} dirs=D{id}; heartbeat {id}"));
+        }
+        script.run_all("create t assign=1:2:3; heartbeat 1");
+        let stale = format!("heartbeat 1 offset={}", script.harness.end.0 - 1);
+        script.run_line("alter-configs topic:t min.insync.replicas=2");
+        script.run_all(event);
+        script.run_line(&stale);
+
+        let output = script.run_line("alter-partition t-0 isr=1,2");
+        assert!(output.contains(r#""isr":[1,2]"#), "{event}: {output}");
+        let output = script.run_line("alter-partition t-0 isr=1");
+        assert!(
+            output.contains("OPERATION_NOT_ATTEMPTED"),
+            "{event}: {output}"
+        );
+        assert!(!output.contains("PARTITION_CHANGE"), "{event}: {output}");
+        let output = script.run_all("heartbeat 1; alter-partition t-0 isr=1");
+        assert!(
+            output.contains(r#""eligibleLeaderReplicas":[2]"#),
+            "{event}: {output}"
+        );
+    }
+}
+
+#[test]
+fn the_minimum_of_a_new_topic_delays_no_leader() {
+    let mut script = Script::new();
+    script.run_all("elect; alter-configs broker: min.insync.replicas=2");
+    for id in 1..=2 {
+        script.run_all(&format!("register {id} dirs=D{id}; heartbeat {id}"));
+    }
+    script.run_all("create t assign=1:2; heartbeat 1; create u assign=1:2 min.insync.replicas=1");
+    let output = script.run_line("alter-partition t-0 isr=1");
+    assert!(
+        output.contains(r#""eligibleLeaderReplicas":[2]"#),
+        "{output}"
+    );
 }
