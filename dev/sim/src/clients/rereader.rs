@@ -7,7 +7,7 @@ use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
 use milena_broker::peers::RawResponse;
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records};
-use milena_records::{Batch, batches};
+use milena_records::{Batch, BatchHeader, batches};
 
 use super::reader::{Aborted, FETCH_VERSION, Reader};
 use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
@@ -22,6 +22,8 @@ pub struct Rereader {
     reader: Reader,
     /// The partition and the leader epoch of the fetch in flight.
     in_flight: Option<(TopicIdPartition, Epoch)>,
+    /// The batches that were read before their marker was committed, and whether the response called them aborted.
+    unconfirmed: Vec<(TopicIdPartition, BatchHeader, bool)>,
     is_healed: bool,
     wake: Time,
 }
@@ -37,6 +39,7 @@ impl Rereader {
                 ..Reader::default()
             },
             in_flight: None,
+            unconfirmed: Vec::new(),
             is_healed: false,
             wake: 0,
         }
@@ -111,11 +114,29 @@ impl Rereader {
                 return mismatch(format!("the batch at {position} was not committed"));
             }
             let is_aborted = aborted.is_aborted(&batch);
-            if self.reader.committed && log.is_aborted(header) != Some(is_aborted) {
-                return mismatch(format!("the batch at {position} has aborted={is_aborted}"));
+            if self.reader.committed {
+                self.unconfirmed.push((id, *header, is_aborted));
             }
             *position = header.next_offset().0;
             self.reader.read += 1;
+        }
+        self.check_outcomes(cx.partition_checks)
+    }
+
+    /// Compares the reads with the committed markers. A restarted leader may serve a transaction whose marker is not yet
+    /// replicated (`docs/durability.md`), so such a read is judged later.
+    fn check_outcomes(&mut self, checks: &PartitionChecks) -> Check {
+        for (id, header, is_aborted) in std::mem::take(&mut self.unconfirmed) {
+            let log = &checks.tiers.logs[&id];
+            match log.is_aborted(&header) {
+                None => self.unconfirmed.push((id, header, is_aborted)),
+                Some(outcome) if outcome == is_aborted => {}
+                Some(_) => {
+                    let (name, offset) = (&log.name, header.base_offset());
+                    let details = format!("{name}: the batch at {offset} has aborted={is_aborted}");
+                    return violation("remote-reads-agree", details);
+                }
+            }
         }
         Ok(())
     }
