@@ -11,7 +11,7 @@ use milena_raft::{Raft, VoterSet, walk};
 
 use crate::node::Node;
 use crate::partition_checks::{Check, violation};
-use crate::plan::{MILLI, Time};
+use crate::plan::{MILLI, Time, is_mixed};
 
 /// `controller.quorum.fetch.timeout.ms` of every node.
 pub const FETCH_TIMEOUT: Time = 1500 * MILLI;
@@ -367,15 +367,28 @@ fn is_unclean_cancellation(image: &Image, topic: &str, old: &Partition, new: &Pa
         && new.isr[..] == new.replicas[..1]
 }
 
-pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
+fn unclean_setting<'a>(image: &'a Image, topic: &str) -> Option<&'a str> {
     let value = image.configs.value(
         &ConfigResource::topic(topic),
         "unclean.leader.election.enable",
     );
-    value.is_some_and(|it| it.as_str() == "true")
+    value.map(|it| it.as_str())
 }
 
-/// [80] and [81]: one batch of metadata adds no offline replica to an ISR, and changes no ELR without a reason.
+pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
+    unclean_setting(image, topic) == Some("true")
+}
+
+/// Whether a leader was elected without a replica that may have been the last one.
+fn skips_possible_last_leader(before: &Image, old: &Partition, new: &Partition) -> bool {
+    let is_unknown = old.isr.is_empty() && old.elr.is_empty() && old.last_known_elr.is_empty();
+    let is_fenced = |id: &BrokerId| before.cluster.broker(*id).is_none_or(|it| it.fenced);
+    let mut others = new.replicas.iter().filter(|id| **id != new.leader);
+    is_unknown && new.has_leader() && others.any(is_fenced)
+}
+
+/// [80], [81] and [86]: one batch of metadata adds no offline replica to an ISR, changes no ELR without a reason, and
+/// elects no leader too early.
 fn check_batch(before: &Image, after: &Image) -> Check {
     for topic in after.topics.iter() {
         for (index, new) in &topic.partitions {
@@ -399,6 +412,13 @@ fn check_batch(before: &Image, after: &Image) -> Check {
                 && before.cluster == after.cluster
             {
                 return violation("eligible-replicas-stay", details());
+            }
+
+            // An operator forces elections only in the mixed topics that have this setting.
+            let is_never_forced =
+                is_mixed(&topic.name) && unclean_setting(after, &topic.name).is_none();
+            if is_never_forced && skips_possible_last_leader(before, old, new) {
+                return violation("elections-await-replicas", details());
             }
         }
     }
