@@ -44,7 +44,7 @@ use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
 use crate::producers::ProducerState;
-use crate::segment::{Appender, Env, Segment, remove_files, rename_to_deleted};
+use crate::segment::{Appender, Env, Segment, rename_to_deleted};
 use files::Listing;
 use wide::Splitter;
 
@@ -374,7 +374,13 @@ impl LogLoader<'_> {
         let is_cut_a_loss = !is_unflushed && self.gaps_allowed_to.is_some();
         let next = self.segments.get(index + 1).filter(|_| is_cut_a_loss);
         let durable_end = next.map_or(segment.base(), |next| next.base());
-        let (from, mut producers) = match self.producers_within(index)? {
+        let within = if is_unflushed {
+            self.producers_within(index)?
+        } else {
+            segment.begin_rebuild()?;
+            None
+        };
+        let (from, mut producers) = match within {
             Some(producers) => (producers.end(), producers),
             None => (segment.base(), self.producers_at(index)?),
         };
@@ -397,13 +403,12 @@ impl LogLoader<'_> {
         }
         self.epochs_dirty |= self.epochs != epochs_before;
         let are_indexes_written = !segment.has_unwritten_indexes();
-        if !are_indexes_written && !is_unflushed {
-            // The next start would trust incomplete indexes, but it rebuilds missing ones.
-            let indexes = [FileKind::OffsetIndex, FileKind::TimeIndex];
-            remove_files(&*self.env.disk, &indexes.map(|kind| segment.path(kind)))?;
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        if from == segment.base() && self.hints.recovery_point > from {
+        if !is_unflushed {
+            if !are_indexes_written {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            segment.finish_rebuild()?;
+        } else if from == segment.base() && self.hints.recovery_point > from {
             // The recovery point also means that the indexes below it are durable. The new snapshot would make the next
             // recovery rely on that, so the indexes are synced first.
             segment.sync()?;
@@ -430,10 +435,14 @@ impl LogLoader<'_> {
         let point = self.hints.recovery_point;
         let snapshot = self.snapshots.newest(point);
         let is_within = snapshot.is_some_and(|at| at > base.max(self.hints.log_start));
-        if !is_within || self.hints.clean || self.producers.is_some() {
+        if !is_within {
             return Ok(None);
         }
-        if self.unindexed.contains(&base) || !self.segments[index].are_indexes_readable(u64::MAX)? {
+        let follows_rebuild = self.producers.is_some();
+        if follows_rebuild
+            || self.unindexed.contains(&base)
+            || !self.segments[index].are_indexes_readable(u64::MAX)?
+        {
             // If this recovery is interrupted, the next one must not use a half-written index. Without the snapshot, it
             // begins at the start of the segment.
             let start = self.start();

@@ -16,7 +16,7 @@ use super::{Log, Segments};
 use crate::damage::DamageKind;
 use crate::error::Fault;
 use crate::names::FileKind;
-use crate::segment::{Env, FileLens, Segment, deleted_name, suffixed};
+use crate::segment::{Env, FileLens, Segment, staged_name};
 use crate::verify::RebuiltIndex;
 
 /// A durable index under a temporary name, which is removed with this value.
@@ -49,12 +49,8 @@ impl StagedIndex {
         Ok(staged)
     }
 
-    /// After a crash, every release of Milena and Apache Kafka removes a file with such a name.
     fn path_in(&self, dir: &Path) -> PathBuf {
-        deleted_name(&suffixed(
-            &self.kind.file().path(dir, self.base),
-            ".rebuilt",
-        ))
+        staged_name(&self.kind.file().path(dir, self.base))
     }
 }
 

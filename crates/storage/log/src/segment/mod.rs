@@ -6,6 +6,7 @@ mod date;
 mod env;
 mod indexed;
 mod offset_index;
+mod rebuild;
 mod recent;
 pub(crate) mod scan;
 mod search;
@@ -31,6 +32,7 @@ use date::DateCheck;
 pub(crate) use env::Env;
 use offset_index::OffsetIndex;
 pub use offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry, parse_offset_index};
+pub(crate) use rebuild::staged_name;
 use recent::RecentBatches;
 use scan::{Scan, SmallWindow};
 use time_index::TimeIndex;
@@ -56,6 +58,8 @@ pub(crate) struct Segment {
     is_planned: AtomicBool,
     /// Whether this is the output of a cleaning, whose files have the suffix `.cleaned`.
     is_cleaned: AtomicBool,
+    /// Whether the offset index has a temporary name ([`rebuild`]).
+    is_rebuilding: AtomicBool,
     /// Whether the log file is longer than its batches (`preallocate`). The rest is zeros, until the segment is closed.
     is_preallocated: AtomicBool,
     /// The next offset relative to `base` in the upper half, the size of the log file in the lower half. In one word,
@@ -98,6 +102,7 @@ impl Segment {
             base,
             is_planned: AtomicBool::new(false),
             is_cleaned: AtomicBool::new(false),
+            is_rebuilding: AtomicBool::new(false),
             is_preallocated: AtomicBool::new(false),
             end: AtomicU64::new(0),
             recent: RecentBatches::default(),
@@ -312,6 +317,8 @@ impl Segment {
         let path = kind.path(dir, self.base);
         if self.is_cleaned.load(Ordering::Acquire) {
             suffixed(&path, CLEANED)
+        } else if kind == FileKind::OffsetIndex && self.is_rebuilding.load(Ordering::Acquire) {
+            staged_name(&path)
         } else {
             path
         }

@@ -4,6 +4,7 @@ mod checks;
 mod dates;
 mod epochs;
 mod holes;
+mod rebuilds;
 mod repairs;
 mod starts;
 mod verifier;
