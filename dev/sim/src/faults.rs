@@ -13,7 +13,9 @@ use milena_metadata::{Image, Partition};
 
 use crate::clients::admin::{AdminOp, topic_name};
 use crate::net::Host;
-use crate::node::{CATCH_UP, Corruption, ExitKind, FOLLOWERS, Live, Node, SCANNER, mailbox_of};
+use crate::node::{
+    CATCH_UP, Corruption, ExitKind, FOLLOWERS, Live, Node, QUORUM, SCANNER, mailbox_of,
+};
 use crate::plan::{Cut, Kind, MILLI, Peers, SECOND, Target, Time};
 use crate::world::{Event, World};
 
@@ -222,6 +224,7 @@ impl World {
                 let target = &mut self.nodes[node];
                 target.paused_until = target.paused_until.max(now + time);
                 target.prolong_scanner_read(now, time);
+                self.quorum_checks.on_delay(node, now, now + time);
             }
             Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
             Kind::StallFetchers { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
@@ -328,6 +331,9 @@ impl World {
     pub fn stall(&mut self, node: usize, mailboxes: &[usize], time: Time) {
         if mailboxes.contains(&SCANNER) {
             self.nodes[node].prolong_scanner_read(self.now, time);
+        }
+        if mailboxes.contains(&QUORUM) {
+            self.quorum_checks.on_delay(node, self.now, self.now + time);
         }
         let Some(live) = &mut self.nodes[node].live else {
             return;

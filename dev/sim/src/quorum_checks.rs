@@ -20,6 +20,8 @@ const REQUEST_TIMEOUT: Time = 1500 * MILLI;
 /// How much later than 1.5 fetch timeouts a leader may notice that it is alone. A fetch may wait in its mailbox, and
 /// clocks are slow.
 const NOTICES_WITHIN: Time = 1000 * MILLI;
+/// How long a request may stay in the mailbox of a quorum that no fault delays.
+const HANDLES_WITHIN: Time = 100 * MILLI;
 const READ_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +53,7 @@ pub struct QuorumChecks {
     end_offsets: BTreeMap<usize, Offset>,
     /// When a node last heard from each voter: (node, voter).
     last_seen: BTreeMap<(usize, usize), Time>,
+    delayed_until: BTreeMap<usize, Time>,
     /// Since when a node leads these voters, and where its log ended then.
     leader_since: BTreeMap<usize, (VoterSet, Time, Offset)>,
     pub elections: u64,
@@ -60,7 +63,18 @@ pub struct QuorumChecks {
 impl QuorumChecks {
     /// A voter's fetch, or its word about itself, reached a node.
     pub fn on_contact(&mut self, node: usize, voter: usize, now: Time) {
-        self.last_seen.insert((node, voter), now);
+        let delayed_until = self.delayed_until.get(&node).copied().unwrap_or(0);
+        self.last_seen.insert((node, voter), now.max(delayed_until));
+    }
+
+    /// The node's quorum handles nothing before `until`. A fetch that waits in its mailbox then counts from that time.
+    pub fn on_delay(&mut self, node: usize, now: Time, until: Time) {
+        let delayed_until = self.delayed_until.entry(node).or_default();
+        *delayed_until = until.max(*delayed_until);
+        let contacts = self.last_seen.range_mut((node, 0)..(node + 1, 0));
+        for (_, at) in contacts.filter(|(_, at)| **at + HANDLES_WITHIN >= now) {
+            *at = until.max(*at);
+        }
     }
 
     /// Looks at a node. `idle`: its quorum has nothing to do now, so what it should have noticed, it has.
