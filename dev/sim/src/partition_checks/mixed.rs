@@ -393,10 +393,12 @@ fn check_offsets(
     let offsets = hosted.partition.offsets();
     let replica_name = || format!("{name} on {}", node.name());
     check_offset_order(&offsets, replica_name)?;
-    // A leader that has lost its log continues after the offsets in the bucket [61].
+    // A leader with an empty log continues after the offsets in the bucket [61]. If those were all that an unclean
+    // election has lost, the new log ends where the old one did, and its history shows no loss.
     let may_skip = || {
+        let was_unclean = rules.allows_unclean && !partition.unclean_epochs.is_empty();
         rules.is_lossy
-            && (partition.has_lost_records || partition.damaged_from.is_some())
+            && (partition.has_lost_records || partition.damaged_from.is_some() || was_unclean)
             && hosted.partition.reader().is_tiered()
     };
     if offsets.log_start.0 > rules.log_start_max && !may_skip() {
