@@ -12,7 +12,7 @@ use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_ful
 use crate::checkpoint::{format_offsets, parse_offsets};
 use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
 use crate::clean_shutdown;
-use crate::error::{Fault, Malformed};
+use crate::error::{Fault, Malformed, unless_full};
 use crate::failed_sync::{self, FAILED_SYNC_FILE};
 use crate::folded_names::FoldedNames;
 use crate::log::{Log, OpenHints};
@@ -47,6 +47,8 @@ pub struct LogDir {
     system: Option<Arc<dyn FileSystem>>,
     /// A sync of the file system has failed. It reports each failed write only once, so a later one proves nothing.
     has_sync_failed: AtomicBool,
+    /// Whether a partition's directory may have been renamed since the last removal, also by an earlier process.
+    has_new_renames: AtomicBool,
     meta: Option<MetaProperties>,
     clean: bool,
     broker_epoch: Option<i64>,
@@ -102,6 +104,7 @@ impl LogDir {
         LogDir {
             system: None,
             has_sync_failed: AtomicBool::new(false),
+            has_new_renames: AtomicBool::new(true),
             disk,
             path: path.to_path_buf(),
             lock: None,
@@ -573,6 +576,7 @@ impl LogDir {
     ) -> Result<PathBuf, Fault> {
         let target = self.path.join(names::directory_as(partition, kind, unique));
         rename(&target).map_err(|source| Fault::new(&self.path, source))?;
+        self.has_new_renames.store(true, Ordering::Release);
         self.partition_removed(partition);
         Ok(target)
     }
@@ -622,8 +626,14 @@ impl LogDir {
         }
     }
 
-    /// Removes a renamed directory with all its files.
+    /// Removes a renamed directory with all its files. The rename is made durable first, or a power cut could bring the
+    /// partition back with only some of them.
     pub fn remove(&self, path: &Path) -> Result<(), Fault> {
+        if self.has_new_renames.swap(false, Ordering::AcqRel) {
+            // On a full disk, this removal is the way to free space.
+            unless_full(self.disk.sync_dir(&self.path))
+                .map_err(|source| Fault::new(&self.path, source))?;
+        }
         match self.disk.remove_dir_all(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(Fault::new(&self.path, error))

@@ -147,3 +147,26 @@ fn checkpoints_keep_the_lines_of_logs_that_are_not_open_yet() {
     let [recovery_point, log_start, ..] = checkpointed_offsets(&dir, "open");
     assert_eq!((recovery_point, log_start), (Offset(7), Offset::ZERO));
 }
+
+#[test]
+fn a_power_cut_brings_no_half_removed_partition_back() {
+    let path = Path::new("/data/old-0");
+    for (seed, call) in (0..20).flat_map(|seed| (1..6).map(move |call| (seed, call))) {
+        let sim = SimDisk::new(seed);
+        let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+        disk.create_dir_all(path).unwrap();
+        for name in ["0.log", "5.log", "partition.metadata"] {
+            milena_disk::replace(&*disk, &path.join(name), b"data").unwrap();
+        }
+        let dir = load(&disk);
+        disk.file_system(path).unwrap().unwrap().sync().unwrap();
+
+        let renamed = dir.rename(&partition("old"), DirectoryKind::Deleted, Uuid::ONE);
+        sim.crash_at(call);
+        let _ = dir.remove(&renamed.unwrap());
+        drop(dir);
+        sim.power_cut();
+        let count = disk.list(path).map_or(3, |files| files.len());
+        assert_eq!(count, 3, "seed {seed}, call {call}");
+    }
+}

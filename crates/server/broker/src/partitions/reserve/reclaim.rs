@@ -34,6 +34,8 @@ impl DiskReserve {
         }
         let (deleted, partitions): (Vec<_>, Vec<_>) =
             dirs.into_iter().partition(|it| is_deleted(it));
+        // A power cut must not bring a half-removed directory back under its old name.
+        let _ = self.disk.sync_dir(&self.dir);
         for dir in deleted.iter().take_while(|_| available() < share) {
             // Housekeeping tries again, and reports a failure.
             let _ = self.disk.remove_dir_all(dir);
