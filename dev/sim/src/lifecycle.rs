@@ -604,7 +604,7 @@ impl World {
     /// Cuts the power without notifying any peer.
     pub fn lose_power(&mut self, node: usize, down: Time) {
         self.on_process_exit(node, ExitKind::PowerLoss, down);
-        self.nodes[node].disk.power_cut();
+        self.cut_power(node);
         self.partition_checks.mixed.on_disk_loss(node, false);
         for id in self.net.connections_of(node) {
             if let Some(conn) = self.net.get(id) {

@@ -10,16 +10,20 @@
 //! fail a run:
 //! - Damage that stays changes who leads, and stops reassignments and compaction. Even a repair's few microseconds can
 //!   decide a close election. The runs have then *diverged*, because later faults hit other roles or records.
-//! - If a power failure or an unclean election may lose records, microseconds decide which ones.
+//! - If a power failure or an unclean election may lose records, microseconds decide which ones. That includes the
+//!   unflushed records of one replica, which may have been the only intact copy.
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+use std::collections::BTreeMap;
 use std::ops::AddAssign;
+use std::path::Path;
 
 use milena_base::{BrokerId, Digest, Prng, TopicIdPartition};
+use milena_disk::SimDisk;
 use milena_metadata::Partition;
 
-use crate::node::ExitKind;
+use crate::node::{ExitKind, Node};
 use crate::partition_checks::mixed::{IntactLog, Losses};
 use crate::partition_checks::{Violation, violation};
 use crate::plan::{Fault, Kind, Plan, SECOND, Target, Time, is_mixed};
@@ -40,6 +44,8 @@ pub struct Fate {
     roles: Vec<Roles>,
     /// The digest of each file that was damaged.
     damage: Vec<u64>,
+    /// The bytes of its segments that each power failure has taken from a replica, if any.
+    unflushed_losses: Vec<usize>,
     losses: Losses,
     /// Whether a fault other than damage has lost records of it, as its settings allow.
     has_permitted_loss: bool,
@@ -168,6 +174,24 @@ impl World {
             .push(digest.value());
     }
 
+    /// Cuts a node's power, and notes what each partition has lost.
+    pub fn cut_power(&mut self, node: usize) {
+        let disk = &self.nodes[node].disk;
+        if !self.plan.shape.combines_damage() {
+            return disk.power_cut();
+        }
+
+        let before = segment_bytes(disk);
+        disk.power_cut();
+        let after = segment_bytes(disk);
+        for (partition, bytes) in before {
+            let lost = bytes.saturating_sub(after.get(&partition).copied().unwrap_or(0));
+            if let Some(fate) = self.fates.get_mut(&partition).filter(|_| lost > 0) {
+                fate.unflushed_losses.push(lost);
+            }
+        }
+    }
+
     /// The plan of the second run.
     pub fn plan_without_repair(&self) -> Plan {
         let mut plan = self.plan.clone();
@@ -199,6 +223,10 @@ impl World {
     }
 
     fn can_commit(&self, id: TopicIdPartition, partition: &Partition) -> bool {
+        let is_down = |node: &Node| node.serving().is_none() && partition.isr.contains(&node.id());
+        if self.nodes.iter().any(is_down) {
+            return false;
+        }
         let leader = self.nodes.iter().find(|it| it.id() == partition.leader);
         let hosted = leader.and_then(|it| it.serving()?.broker.partitions.hosted(id));
         hosted.is_some_and(|hosted| {
@@ -235,6 +263,17 @@ impl World {
     }
 }
 
+/// The size of the segments in each partition's directory.
+fn segment_bytes(disk: &SimDisk) -> BTreeMap<String, usize> {
+    let mut sizes = BTreeMap::new();
+    for (path, bytes) in disk.files(Path::new("/")) {
+        if let Some(partition) = path.rsplit('/').nth(1).filter(|_| path.ends_with(".log")) {
+            *sizes.entry(partition.to_owned()).or_default() += bytes.len();
+        }
+    }
+    sizes
+}
+
 /// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps.
 pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
     // In a run that has diverged, an operation may have added a partition that the other one lacks.
@@ -249,8 +288,9 @@ pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
 
     let mut outcomes = Outcomes::default();
     for (name, fate, baseline) in pairs() {
-        let is_by_chance =
-            has_diverged || fate.has_permitted_loss && !fate.has_longer_outage_than(baseline);
+        let is_by_chance = has_diverged
+            || fate.unflushed_losses != baseline.unflushed_losses
+            || fate.has_permitted_loss && !fate.has_longer_outage_than(baseline);
         let is_worse = fate.is_worse_than(baseline);
         if is_worse && !is_by_chance {
             return violation(
