@@ -31,14 +31,18 @@ impl Assignments {
         }
 
         // A starting broker compares its logs with the metadata only when it has registered and caught up.
-        if node.serving().is_none() {
+        let Some(live) = node.serving() else {
             return false;
-        }
-        let own = self.hosts.remove(&node.id().0);
+        };
         if !assigned.replicas.contains(&node.id()) {
+            // A log in a failed directory cannot be removed.
+            if !live.has_lost_dir() {
+                self.hosts.remove(&node.id().0);
+            }
             return false;
         }
 
+        let own = self.hosts.get(&node.id().0);
         let removed_in = own.and_then(|host| host.removed_in);
         let host = Host {
             published_epoch: epoch,
