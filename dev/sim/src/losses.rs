@@ -165,9 +165,9 @@ impl World {
         let files = self.nodes[node].disk.files(Path::new(DATA));
         for (id, topic, partition) in self.latest_partitions() {
             let folder = format!("{topic}-{}", id.partition);
-            if let Some(end) =
-                end_of_copy(&files, &folder).filter(|_| partition.replicas.len() == 1)
-            {
+            // A reassignment may have begun since the source failed.
+            let is_only = partition.replicas.len() - partition.adding_replicas.len() == 1;
+            if let Some(end) = end_of_copy(&files, &folder).filter(|_| is_only) {
                 self.partition_checks.mixed.on_replica_loss(node, id, end);
             }
         }
