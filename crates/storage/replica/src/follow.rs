@@ -195,7 +195,7 @@ impl Partition {
         reached("a follower drops its log and begins at the leader's log start");
         log.truncate_fully_and_start_at(leader_log_start, now)?;
         self.raise_high_watermark(&mut inner, leader_log_start);
-        inner.restarted_in = Some(position.leader_epoch);
+        inner.restart = Some((position.leader_epoch, leader_log_start));
         Ok(())
     }
 
@@ -285,9 +285,12 @@ impl Partition {
 /// A leader that lacks its first segments reports its first remaining offset in ListOffsets, and the follower restarts
 /// there. Its fetch responses have the lower offset up to which deletion is proven. The follower marks the difference
 /// as missing too, so that it does not make other replicas delete those records if it becomes the leader.
+///
+/// A later start from remote storage proves no loss, although it skips deleted records that a crash has brought back.
 fn inherit_missing_start(inner: &mut Inner, leader_epoch: Epoch, leader_log_start: Offset) {
-    if inner.restarted_in.take() == Some(leader_epoch)
-        && leader_log_start >= Offset::ZERO
+    if let Some((epoch, restarted_at)) = inner.restart.take()
+        && epoch == leader_epoch
+        && (Offset::ZERO..restarted_at).contains(&leader_log_start)
         && let Some(log) = &mut inner.log
     {
         log.mark_missing_from(leader_log_start);

@@ -106,9 +106,9 @@ pub(crate) struct Inner {
     pub role: Role,
     /// The topic's `min.insync.replicas`.
     pub min_insync: i32,
-    /// The leader epoch in which this follower dropped its log and restarted at the leader's log start offset. The next
-    /// append consumes it, to check whether the leader has lost the records before that offset (`follow.rs`).
-    pub restarted_in: Option<Epoch>,
+    /// The leader epoch in which this follower dropped its log, and the leader's log start offset at which it restarted.
+    /// The next append consumes it, to check whether the leader has lost the records before that offset (`follow.rs`).
+    pub restart: Option<(Epoch, Offset)>,
     /// Whether the topic is the target of a mirror, which decides who may append (`mirror.rs`).
     pub mirror: MirrorState,
     pub verifications: PendingVerifications,
@@ -187,7 +187,7 @@ impl Partition {
                 log: Some(log),
                 role: Role::Offline,
                 min_insync: 1,
-                restarted_in: None,
+                restart: None,
                 mirror: MirrorState::Unmarked,
                 verifications: PendingVerifications::default(),
                 rejected: RejectedBatches::default(),

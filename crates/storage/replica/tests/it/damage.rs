@@ -5,7 +5,7 @@ use std::path::Path;
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset};
 use milena_disk::{Disk, SimDisk};
 use milena_log::names::FileKind;
-use milena_log::{AppendOrigin, LogOptions};
+use milena_log::{AppendOrigin, LogOptions, RemoteState, Tiering};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
     Assignment, FollowerFetch, Isolation, IsrResult, Partition, PartitionRead, ReadFailure,
@@ -134,4 +134,31 @@ fn a_new_replica_inherits_the_recorded_start_only_from_the_leader_that_it_restar
             .unwrap();
         assert_eq!(follower.reader().proven_start(), Offset(expected));
     }
+}
+
+#[test]
+fn a_start_from_remote_storage_above_the_leaders_log_start_is_no_loss() {
+    let follower = partition(LogOptions {
+        tiering: Some(Tiering::default()),
+        ..LogOptions::default()
+    });
+    follower.follow(&assignment(2, 1, &[2]));
+    let position = || FetchPosition::from_log(&follower.reader(), Epoch(1));
+    follower.restart_at(position(), Offset(4), now()).unwrap();
+
+    let no_producers = [
+        &[0, 1][..],
+        &milena_records::crc32c(&[0; 4]).to_be_bytes(),
+        &[0; 4],
+    ]
+    .concat();
+    let remote = RemoteState::parse(Offset(9), b"0\n1\n0 6\n", &no_producers).unwrap();
+    follower
+        .start_after_remote(position(), &remote, now())
+        .unwrap();
+    follower
+        .append_as_follower(Epoch(1), Offset(9), &[], Offset(9), Offset(4), now())
+        .unwrap();
+    assert_eq!(follower.reader().log_start(), Offset(6));
+    assert_eq!(follower.reader().missing_start(), None);
 }
