@@ -105,8 +105,10 @@ impl Rereader {
             let header = batch.header();
             let mismatch =
                 |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
-            let skips_offsets =
-                header.base_offset() > Offset(*position) && !header.is_closing_marker();
+            // Reads skip lost records that no other replica has (`docs/operations/damaged-files.md`).
+            let skips_offsets = header.base_offset() > Offset(*position)
+                && !header.is_closing_marker()
+                && !cx.partition_checks.mixed.has_damaged_file(id);
             if skips_offsets || header.last_offset() < Offset(*position) {
                 return mismatch(format!("{} was read at {position}", header.base_offset()));
             }
