@@ -302,11 +302,14 @@ impl PartitionChecks {
         }
         let last = self.replicas.get(&(node.index, id)).copied();
         let before = last.filter(|replica| replica.incarnation == node.incarnation);
+        // A closed replica has no epoch, so its high watermark counts for its last one.
+        let closed = before.filter(|_| role.leader_epoch == Epoch::NONE);
+        let epoch = closed.map_or(role.leader_epoch, |before| before.epoch);
         let is_outrun = self.record_local_start(id, hosted) > offsets.log_end && !is_leader;
         if let Some(before) = before {
             check_monotonic(&before, &offsets, replica_name)?;
             let same = before.has_offsets(&offsets)
-                && (before.epoch, before.is_leader) == (role.leader_epoch, is_leader);
+                && (before.epoch, before.is_leader) == (epoch, is_leader);
             if same && before.is_outrun == is_outrun {
                 return Ok(());
             }
@@ -318,14 +321,13 @@ impl PartitionChecks {
         check_log_start(&offsets, self.log_start_max(id, hosted), replica_name)?;
         let replica = Replica {
             incarnation: node.incarnation,
-            epoch: role.leader_epoch,
+            epoch,
             is_leader,
             high_watermark: offsets.high_watermark,
             log_start: offsets.log_start,
             verified: offsets.high_watermark,
             is_outrun,
         };
-        // An offline replica has no epoch.
         let is_new_leader = is_leader
             && !role.offline
             && before.is_none_or(|b| !b.is_leader || b.epoch != role.leader_epoch);
