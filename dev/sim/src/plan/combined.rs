@@ -188,6 +188,9 @@ fn features(shape: &Shape, prng: &mut Prng) -> Combined {
         (all, all)
     };
     let mut settings = Vec::from(SETTINGS.map(|(key, values)| (key, *pick(values, prng))));
+    // As in Kafka, unclean elections that were just enabled wait for this check, which must precede the judgment of
+    // progress.
+    settings.push(("unclean.leader.election.interval.ms", "40000"));
     // The checks of the ordinary topics require that no producer is forgotten.
     if shape.producers == 0 && prng.chance(2, 3) {
         settings.push(("producer.id.expiration.ms", "1000"));
