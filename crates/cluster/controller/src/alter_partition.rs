@@ -87,6 +87,7 @@ impl Controller {
             }
             change.isr = ids;
             change.recovery = recovery;
+            change.may_miss_minimum = !self.knows_minimum(broker);
         });
         let Some((record, version)) = change else {
             return Ok(partition_response(requested.partition_index, partition));
@@ -95,7 +96,6 @@ impl Controller {
         let after = partition
             .merge(&record)
             .expect("a change that was decided for this partition fits it");
-        self.check_minimum_is_known(broker, partition, &after)?;
 
         // The new ISR can cause an election, for example by completing a reassignment that removes the leader. The
         // change is stored, and the error notifies the sender that it no longer leads.
@@ -164,25 +164,13 @@ impl Controller {
         Ok(recovery)
     }
 
-    /// A replica that leaves a small ISR stays eligible, because the leader then commits nothing (KIP-966). A leader
-    /// that has missed a raised `min.insync.replicas` would continue, so its proposal is refused until a heartbeat
-    /// shows that it knows the value. Leaders propose again after this error.
-    fn check_minimum_is_known(
-        &self,
-        leader: BrokerId,
-        before: &Partition,
-        after: &Partition,
-    ) -> Result<(), ErrorCode> {
-        let adds_eligible = after.elr.iter().any(|id| !before.elr.contains(id));
+    /// Whether a leader has certainly applied the last change of any `min.insync.replicas`.
+    fn knows_minimum(&self, leader: BrokerId) -> bool {
         let changed_at = self.state.min_isr_changed_at;
         // A broker is unfenced only after it has read its registration.
         let registered_at = self.state.registered_at.get(&leader);
-        let is_known = registered_at.is_some_and(|offset| *offset > changed_at.0)
-            || self.heartbeats.has_applied(leader, changed_at);
-        if adds_eligible && !is_known {
-            return Err(ErrorCode::OperationNotAttempted);
-        }
-        Ok(())
+        registered_at.is_some_and(|offset| *offset > changed_at.0)
+            || self.heartbeats.has_applied(leader, changed_at)
     }
 
     /// A broker can join the ISR only if it is active, and still in the broker epoch of its last fetch.

@@ -97,6 +97,9 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub longest: Option<BrokerId>,
     /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<BrokerId>,
+    /// Whether the leader that proposes this change may have missed a raised `min.insync.replicas`. It would then keep
+    /// committing, so the replicas that it removes are not eligible.
+    pub may_miss_minimum: bool,
     /// Brokers that are elected only if no better replica is in sync.
     pub handicaps: BTreeMap<BrokerId, Handicap>,
     directories: BTreeMap<BrokerId, Uuid>,
@@ -129,6 +132,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             recovery: partition.leader_recovery_state,
             longest: None,
             unclean_shutdown: Vec::new(),
+            may_miss_minimum: false,
             handicaps: BTreeMap::new(),
             directories: replicas
                 .zip(partition.directories.iter().copied())
@@ -207,7 +211,9 @@ impl<'a> PartitionChangeBuilder<'a> {
             return;
         }
         let mut candidates: BTreeSet<BrokerId> = self.elr.iter().copied().collect();
-        candidates.extend(&self.partition.isr);
+        if !self.may_miss_minimum {
+            candidates.extend(&self.partition.isr);
+        }
         let eligible = |r: &&BrokerId| {
             self.replicas.contains(r) && !self.isr.contains(r) && !self.unclean_shutdown.contains(r)
         };

@@ -135,15 +135,11 @@ fn a_leader_that_may_have_missed_a_raised_minimum_makes_no_replica_eligible() {
         script.run_all(event);
         script.run_line(&stale);
 
-        let output = script.run_line("alter-partition t-0 isr=1,2");
-        assert!(output.contains(r#""isr":[1,2]"#), "{event}: {output}");
         let output = script.run_line("alter-partition t-0 isr=1");
-        assert!(
-            output.contains("OPERATION_NOT_ATTEMPTED"),
-            "{event}: {output}"
-        );
-        assert!(!output.contains("PARTITION_CHANGE"), "{event}: {output}");
-        let output = script.run_all("heartbeat 1; alter-partition t-0 isr=1");
+        assert!(output.contains(r#""isr":[1]}"#), "{event}: {output}");
+
+        script.run_all("heartbeat 1; alter-partition t-0 isr=1,2");
+        let output = script.run_line("alter-partition t-0 isr=1");
         assert!(
             output.contains(r#""eligibleLeaderReplicas":[2]"#),
             "{event}: {output}"
@@ -152,7 +148,7 @@ fn a_leader_that_may_have_missed_a_raised_minimum_makes_no_replica_eligible() {
 }
 
 #[test]
-fn the_minimum_of_a_new_topic_delays_no_leader() {
+fn the_minimum_of_a_new_topic_costs_no_eligible_replica() {
     let mut script = Script::new();
     script.run_all("elect; alter-configs broker: min.insync.replicas=2");
     for id in 1..=2 {
