@@ -630,9 +630,11 @@ impl LogDir {
     /// partition back with only some of them.
     pub fn remove(&self, path: &Path) -> Result<(), Fault> {
         if self.has_new_renames.swap(false, Ordering::AcqRel) {
+            let synced = self.disk.sync_dir(&self.path);
+            self.has_new_renames
+                .fetch_or(synced.is_err(), Ordering::AcqRel);
             // On a full disk, this removal is the way to free space.
-            unless_full(self.disk.sync_dir(&self.path))
-                .map_err(|source| Fault::new(&self.path, source))?;
+            unless_full(synced).map_err(|source| Fault::new(&self.path, source))?;
         }
         match self.disk.remove_dir_all(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
