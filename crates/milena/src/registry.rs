@@ -187,8 +187,9 @@ pub fn main(args: &[String]) -> i32 {
     let log = Log::init();
     match start_standalone(&keys) {
         Ok((_audit_writer, registry)) => {
-            log.announcer()(&format!("The schema registry serves on {}", registry.url));
-            milena_tools::wait_for_stop().map_or_else(|error| failed(error.to_string(), 1), |()| 0)
+            let message = format!("The schema registry serves on {}", registry.url);
+            let stopped = milena_tools::wait_for_stop(|| log.announcer()(&message));
+            stopped.map_or_else(|error| failed(error.to_string(), 1), |()| 0)
         }
         Err(reason) => failed(
             with_remedy_if_in_use(reason, "Choose another port with --listener HOST:PORT."),

@@ -32,10 +32,12 @@ pub fn print_help(text: &str) {
     out(milena_cli::help::wrap(text));
 }
 
-/// Blocks until the process receives a stop signal.
-pub fn wait_for_stop() -> std::io::Result<()> {
+/// Blocks until the process receives a stop signal. `on_listening` is called once a signal no longer kills the process.
+pub fn wait_for_stop(on_listening: impl FnOnce()) -> std::io::Result<()> {
     milena_client::run(async {
-        signals::StopSignals::register()?.next().await;
+        let mut signals = signals::StopSignals::register()?;
+        on_listening();
+        signals.next().await;
         Ok(())
     })
 }

@@ -175,8 +175,9 @@ impl TemporaryNode {
 
     fn remove_on_signal(&self) {
         let workspace = self.workspace.clone();
+        let (on_listening, listening) = std::sync::mpsc::channel::<()>();
         std::thread::spawn(move || {
-            if crate::wait_for_stop().is_ok() {
+            if crate::wait_for_stop(|| drop(on_listening)).is_ok() {
                 // The lock stays held, so that the other thread reports no failure of the stopped node.
                 let mut workspace = workspace.lock().expect("no panic while held");
                 workspace.take();
@@ -184,6 +185,8 @@ impl TemporaryNode {
                 std::process::exit(INTERRUPTED);
             }
         });
+        // This returns when the sender is dropped. An earlier signal would leave the workspace behind.
+        let _ = listening.recv();
     }
 
     /// Returns when the node serves.
