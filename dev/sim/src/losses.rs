@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_base::{Offset, Prng};
+use milena_base::{BrokerId, Offset, Prng};
 use milena_disk::{Disk, OpenMode};
 use milena_metadata::Partition;
 use milena_records::batches;
@@ -166,7 +166,11 @@ impl World {
         for (id, topic, partition) in self.latest_partitions() {
             let folder = format!("{topic}-{}", id.partition);
             // A reassignment may have begun since the source failed.
-            let is_only = partition.replicas.len() - partition.adding_replicas.len() == 1;
+            let own = self.nodes[node].id();
+            let is_new = |other: &BrokerId| {
+                partition.adding_replicas.contains(other) && !partition.isr.contains(other)
+            };
+            let is_only = partition.replicas.iter().all(|it| *it == own || is_new(it));
             if let Some(end) = end_of_copy(&files, &folder).filter(|_| is_only) {
                 self.partition_checks.mixed.on_replica_loss(node, id, end);
             }

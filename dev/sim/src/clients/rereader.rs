@@ -189,6 +189,13 @@ impl Actor for Rereader {
     }
 
     fn unfinished(&self, checks: &PartitionChecks) -> Option<String> {
+        let is_open = |(id, header, _): &&(TopicIdPartition, BatchHeader, bool)| {
+            !checks.is_deleted(id.topic_id) && checks.tiers.logs[id].is_aborted(header).is_none()
+        };
+        if let Some(read) = self.unconfirmed.iter().find(is_open) {
+            return Some(format!("{read:?} was read, but has no marker"));
+        }
+
         let (id, log) = self.unread(checks).pop_first()?;
         let position = self.reader.positions.get(&id);
         Some(format!("{} is read up to {position:?}", log.name))

@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
 use milena_disk::read_all;
-use milena_metadata::LeaderRecoveryState;
 
 use super::replica::check_offset_order;
 use crate::node::{Live, Node};
@@ -195,12 +194,7 @@ impl MixedChecks {
                 if partition.assignments.on_published(node, assigned) {
                     partition.nodes_with_gaps.insert(node.index);
                 }
-                partition.published_epoch = partition.published_epoch.max(assigned.leader_epoch);
-                if assigned.leader_recovery_state == LeaderRecoveryState::Recovering {
-                    partition
-                        .unclean_epochs
-                        .insert(Epoch(assigned.leader_epoch));
-                }
+                partition.record_elections(assigned);
             }
         }
     }

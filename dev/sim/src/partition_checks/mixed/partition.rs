@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use milena_base::{Epoch, Offset};
 use milena_broker::storage::Hosted;
+use milena_metadata::{LeaderRecoveryState, Partition};
 
 use super::TopicRules;
 use super::assignments::Assignments;
@@ -49,12 +51,35 @@ pub struct MixedPartition {
     /// Whether that reason was another one than a damaged file.
     pub has_permitted_loss: bool,
     pub assignments: Assignments,
+    /// The latest published state.
+    assigned: Option<Arc<Partition>>,
     /// The damaged files that were not repaired in place. While there are any, only `repair_comparison.rs` judges the
     /// partition's content.
     pub damaged_files: usize,
 }
 
 impl MixedPartition {
+    /// Notes the epochs whose leaders may lack committed records.
+    pub fn record_elections(&mut self, new: &Arc<Partition>) {
+        self.published_epoch = self.published_epoch.max(new.leader_epoch);
+        if new.leader_recovery_state == LeaderRecoveryState::Recovering {
+            self.unclean_epochs.insert(Epoch(new.leader_epoch));
+        }
+
+        let old = self.assigned.get_or_insert_with(|| new.clone());
+        if old.partition_epoch >= new.partition_epoch {
+            return;
+        }
+        // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/operations/scaling.md`).
+        let is_cancelled = !old.adding_replicas.is_empty() && new.adding_replicas.is_empty();
+        let was_complete = |id| old.isr.contains(id) || old.elr.contains(id);
+        if is_cancelled && matches!(&new.isr[..], [only] if !was_complete(only)) {
+            let next = new.leader_epoch + i32::from(!new.has_leader());
+            self.unclean_epochs.insert(Epoch(next));
+        }
+        *old = new.clone();
+    }
+
     pub fn record_damage(&mut self, node: usize, from: i64) {
         self.nodes_with_gaps.insert(node);
         self.damaged_from = Some(self.damaged_from.map_or(from, |known| known.min(from)));
