@@ -87,7 +87,7 @@ impl Controller {
             }
             change.isr = ids;
             change.recovery = recovery;
-            change.may_miss_minimum = !self.knows_minimum(broker);
+            change.may_miss_minimum = !self.knows_minimum(broker, topic_id);
         });
         let Some((record, version)) = change else {
             return Ok(partition_response(requested.partition_index, partition));
@@ -164,9 +164,11 @@ impl Controller {
         Ok(recovery)
     }
 
-    /// Whether a leader has certainly applied the last change of any `min.insync.replicas`.
-    fn knows_minimum(&self, leader: BrokerId) -> bool {
-        let changed_at = self.state.min_isr_changed_at;
+    /// Whether a leader has applied the last known change of a topic's `min.insync.replicas`.
+    fn knows_minimum(&self, leader: BrokerId, topic: Uuid) -> bool {
+        let Some(changed_at) = self.state.min_isr_changed_at(topic) else {
+            return true;
+        };
         // A broker is unfenced only after it has read its registration.
         let registered_at = self.state.registered_at.get(&leader);
         registered_at.is_some_and(|offset| *offset > changed_at.0)

@@ -21,9 +21,9 @@ pub(crate) struct ControllerState {
     pub index: Index,
     /// The offset of each broker's registration record. The broker must catch up to it before it can be unfenced.
     pub registered_at: BTreeMap<BrokerId, i64>,
-    /// The offset of the last record that may have changed a minimum of in-sync replicas, or enabled the ELR. An image
-    /// does not have it, so after an election, this is the end of the log.
-    pub min_isr_changed_at: Offset,
+    /// The offset of the last change of `min.insync.replicas` for each topic, or with `None` for all. An image does not
+    /// have them, and assuming a change at each election would cost many partitions their eligible replicas.
+    min_isr_changes: BTreeMap<Option<Uuid>, Offset>,
     /// The offset of the next record.
     pub next_offset: Offset,
 }
@@ -36,7 +36,7 @@ impl ControllerState {
         ControllerState {
             index: Index::from_image(&image),
             registered_at: brokers.map(|b| (b.id, b.epoch)).collect(),
-            min_isr_changed_at: next_offset - 1,
+            min_isr_changes: BTreeMap::new(),
             image,
             next_offset,
         }
@@ -51,15 +51,25 @@ impl ControllerState {
             R::RegisterBroker(r) => _ = self.registered_at.insert(BrokerId(r.broker_id), offset.0),
             R::UnregisterBroker(r) => _ = self.registered_at.remove(&BrokerId(r.broker_id)),
             // Enabling the ELR removes the minimums of individual brokers, in records before this one.
-            R::FeatureLevel(r) if r.name == ELR_VERSION => self.min_isr_changed_at = offset,
-            R::ClearElr(r) if !self.is_being_created(&r.topic_name) => {
-                self.min_isr_changed_at = offset;
+            R::FeatureLevel(r) if r.name == ELR_VERSION => {
+                self.min_isr_changes.insert(None, offset);
             }
+            R::ClearElr(r) if !self.is_being_created(&r.topic_name) => {
+                let topic = self.image.topics.id(&r.topic_name);
+                self.min_isr_changes.insert(topic, offset);
+            }
+            R::RemoveTopic(r) => _ = self.min_isr_changes.remove(&Some(r.topic_id)),
             _ => {}
         }
         self.reindex(before);
         self.next_offset = offset + 1;
         Ok(())
+    }
+
+    /// The offset of the last record that may have changed a topic's minimum, if this controller has written one.
+    pub fn min_isr_changed_at(&self, topic: Uuid) -> Option<Offset> {
+        let changes = [None, Some(topic)].map(|key| self.min_isr_changes.get(&key));
+        changes.into_iter().flatten().max().copied()
     }
 
     /// The configs of a new topic precede its partitions, so no leader can miss them.

@@ -121,43 +121,40 @@ fn an_unchanged_value_keeps_the_eligible_replicas() {
     assert_eq!(script.leaders("t")[0], 2);
 }
 
+/// Whether the replicas that leader 1 of `t` removes are eligible, if it has sent no heartbeat since `events`.
+fn are_eligible_after(events: &str) -> bool {
+    let mut script = Script::new();
+    script.run_all("elect; alter-configs broker: min.insync.replicas=2");
+    for id in 1..=3 {
+        script.run_all(&format!("register {id} dirs=D{id}; heartbeat {id}"));
+    }
+    script.run_all("create t assign=1:2:3; create u assign=1:2:3; heartbeat 1");
+    script.run_all(events);
+
+    let output = script.run_line("alter-partition t-0 isr=1");
+    assert!(output.contains(r#""isr":[1]"#), "{events}: {output}");
+    output.contains(r#""eligibleLeaderReplicas":[2,3]"#)
+}
+
 #[test]
 fn a_leader_that_may_have_missed_a_raised_minimum_makes_no_replica_eligible() {
-    for event in ["tick 1s", "resign; elect"] {
-        let mut script = Script::new();
-        script.run_line("elect");
-        for id in 1..=3 {
-            script.run_all(&format!("register {id} dirs=D{id}; heartbeat {id}"));
-        }
-        script.run_all("create t assign=1:2:3; heartbeat 1");
-        let stale = format!("heartbeat 1 offset={}", script.harness.end.0 - 1);
-        script.run_line("alter-configs topic:t min.insync.replicas=2");
-        script.run_all(event);
-        script.run_line(&stale);
-
-        let output = script.run_line("alter-partition t-0 isr=1");
-        assert!(output.contains(r#""isr":[1]}"#), "{event}: {output}");
-
-        script.run_all("heartbeat 1; alter-partition t-0 isr=1,2");
-        let output = script.run_line("alter-partition t-0 isr=1");
+    for resource in ["topic:t", "broker:"] {
+        let raise = format!("alter-configs {resource} min.insync.replicas=3");
+        assert!(!are_eligible_after(&raise), "{raise}");
         assert!(
-            output.contains(r#""eligibleLeaderReplicas":[2]"#),
-            "{event}: {output}"
+            are_eligible_after(&format!("{raise}; heartbeat 1")),
+            "{raise}"
         );
     }
 }
 
 #[test]
-fn the_minimum_of_a_new_topic_costs_no_eligible_replica() {
-    let mut script = Script::new();
-    script.run_all("elect; alter-configs broker: min.insync.replicas=2");
-    for id in 1..=2 {
-        script.run_all(&format!("register {id} dirs=D{id}; heartbeat {id}"));
+fn other_topics_and_controller_elections_cost_no_eligible_replica() {
+    for events in [
+        "alter-configs topic:u min.insync.replicas=3",
+        "create v assign=1:2:3 min.insync.replicas=3",
+        "resign; elect",
+    ] {
+        assert!(are_eligible_after(events), "{events}");
     }
-    script.run_all("create t assign=1:2; heartbeat 1; create u assign=1:2 min.insync.replicas=1");
-    let output = script.run_line("alter-partition t-0 isr=1");
-    assert!(
-        output.contains(r#""eligibleLeaderReplicas":[2]"#),
-        "{output}"
-    );
 }
