@@ -347,12 +347,15 @@ impl QuorumChecks {
     }
 }
 
+fn is_fenced(image: &Image, id: BrokerId) -> bool {
+    image.cluster.broker(id).is_none_or(|broker| broker.fenced)
+}
+
 /// [15]: a fenced broker is not in sync, except for the last one, which may come back.
 fn check_isr_is_unfenced(image: &Image) -> Check {
-    let is_fenced = |id: &BrokerId| image.cluster.broker(*id).is_none_or(|broker| broker.fenced);
     for topic in image.topics.iter() {
         for (number, partition) in &topic.partitions {
-            if partition.isr.len() > 1 && partition.isr.iter().any(is_fenced) {
+            if partition.isr.len() > 1 && partition.isr.iter().any(|id| is_fenced(image, *id)) {
                 let at = image.provenance.offset;
                 let details = format!("{}-{number} at {at}: {partition:?}", topic.name);
                 return violation("in-sync-are-live", details);
@@ -396,9 +399,8 @@ pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
 /// Whether a leader was elected without a replica that may have been the last one.
 fn skips_possible_last_leader(before: &Image, old: &Partition, new: &Partition) -> bool {
     let is_unknown = old.isr.is_empty() && old.elr.is_empty() && old.last_known_elr.is_empty();
-    let is_fenced = |id: &BrokerId| before.cluster.broker(*id).is_none_or(|it| it.fenced);
     let mut others = new.replicas.iter().filter(|id| **id != new.leader);
-    is_unknown && new.has_leader() && others.any(is_fenced)
+    is_unknown && new.has_leader() && others.any(|id| is_fenced(before, *id))
 }
 
 /// [80], [81] and [86]: one batch of metadata adds no offline replica to an ISR, changes no ELR without a reason, and

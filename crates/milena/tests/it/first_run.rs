@@ -66,12 +66,13 @@ impl Process {
         })
     }
 
-    pub fn has_exited(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_some()
+    pub fn status(&mut self) -> Option<i32> {
+        self.status_after("the exit")
     }
 
-    pub fn status(&mut self) -> Option<i32> {
-        until("the exit", || self.child.try_wait().unwrap()).code()
+    /// Waits for the exit, which `description` names in a failure.
+    pub fn status_after(&mut self, description: &str) -> Option<i32> {
+        until(description, || self.child.try_wait().unwrap()).code()
     }
 
     fn interrupt(&mut self) {

@@ -57,11 +57,9 @@ fn check_ends(line: &str, signal: Signal) {
     let _connection = until(&line, || silent.accept().ok());
     let pid = process.pid();
     kill_process(if is_nested { only_child(pid) } else { pid }, signal).unwrap();
-    until(&format!("{line}: the exit on {signal:?}"), || {
-        process.has_exited().then_some(())
-    });
+    let status = process.status_after(&format!("{line}: the exit on {signal:?}"));
     // A command that has merely timed out exits with 1.
-    assert_ne!(process.status(), Some(1), "{line}: {signal:?}");
+    assert_ne!(status, Some(1), "{line}: {signal:?}");
 }
 
 #[test]
