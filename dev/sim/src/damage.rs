@@ -2,6 +2,7 @@
 //!
 //! The checks read the disks instead of trusting a node's reports. Numbers in brackets refer to INVARIANTS.md.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use milena_base::{Prng, TopicIdPartition};
@@ -158,6 +159,13 @@ fn checksummed_position(segment: &[u8], prng: &mut Prng) -> usize {
     positions[prng.below(positions.len() as u64) as usize]
 }
 
+fn offsets_of(segment: &[u8]) -> Range<i64> {
+    let all = batches(segment.to_vec().into()).flatten();
+    all.map(|batch| batch.header().base_offset().0..batch.header().next_offset().0)
+        .reduce(|first, last| first.start..last.end)
+        .unwrap_or_default()
+}
+
 impl World {
     pub fn damage_file(&mut self, node: usize, topic: &str, harm: Harm, seed: u64) {
         let target = &self.nodes[node];
@@ -190,7 +198,9 @@ impl World {
         self.note_node(node, format!("{} is damaged", path.display()));
 
         if is_mixed(topic) {
-            self.partition_checks.mixed.on_damaged_file(id);
+            self.partition_checks
+                .mixed
+                .on_damaged_file(id, offsets_of(&original));
             self.record_damage(format!("{topic}-{}", id.partition), &bytes);
         } else {
             self.nodes[node].corruption = Corruption::Corrupt;

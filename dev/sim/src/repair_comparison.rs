@@ -288,9 +288,9 @@ pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
 
     let mut outcomes = Outcomes::default();
     for (name, fate, baseline) in pairs() {
-        let is_by_chance = has_diverged
-            || fate.unflushed_losses != baseline.unflushed_losses
-            || fate.has_permitted_loss && !fate.has_longer_outage_than(baseline);
+        let has_other_loss =
+            fate.has_permitted_loss || fate.unflushed_losses != baseline.unflushed_losses;
+        let is_by_chance = has_diverged || has_other_loss && !fate.has_longer_outage_than(baseline);
         let is_worse = fate.is_worse_than(baseline);
         if is_worse && !is_by_chance {
             return violation(

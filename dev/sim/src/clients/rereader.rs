@@ -106,9 +106,10 @@ impl Rereader {
             let mismatch =
                 |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
             // Reads skip lost records that no other replica has (`docs/operations/damaged-files.md`).
-            let skips_offsets = header.base_offset() > Offset(*position)
+            let skipped = *position..header.base_offset().0;
+            let skips_offsets = !skipped.is_empty()
                 && !header.is_closing_marker()
-                && !cx.partition_checks.mixed.has_damaged_file(id);
+                && !cx.partition_checks.mixed.are_damaged(id, skipped);
             if skips_offsets || header.last_offset() < Offset(*position) {
                 return mismatch(format!("{} was read at {position}", header.base_offset()));
             }

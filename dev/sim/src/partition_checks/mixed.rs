@@ -14,6 +14,7 @@ mod partition;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
@@ -143,8 +144,11 @@ impl MixedChecks {
         }
     }
 
-    pub fn on_damaged_file(&mut self, id: TopicIdPartition) {
-        self.partitions.entry(id).or_default().damaged_files += 1;
+    /// Records damage to a segment with these offsets.
+    pub fn on_damaged_file(&mut self, id: TopicIdPartition, offsets: Range<i64>) {
+        let partition = self.partitions.entry(id).or_default();
+        partition.damaged_files += 1;
+        partition.damaged_offsets.extend(offsets);
     }
 
     pub fn on_repaired_file(&mut self, id: TopicIdPartition) {
@@ -157,6 +161,12 @@ impl MixedChecks {
         self.partitions
             .get(&id)
             .is_some_and(|it| it.damaged_files > 0)
+    }
+
+    /// Whether damage that remains may have taken all of these offsets.
+    pub fn are_damaged(&self, id: TopicIdPartition, mut offsets: Range<i64>) -> bool {
+        self.has_damaged_file(id)
+            && offsets.all(|offset| self.partitions[&id].damaged_offsets.contains(&offset))
     }
 
     pub fn has_permitted_loss(&self, id: TopicIdPartition) -> bool {
@@ -191,7 +201,8 @@ impl MixedChecks {
                     .partitions
                     .entry(TopicIdPartition::new(topic.id, *index))
                     .or_default();
-                if partition.assignments.on_published(node, assigned) {
+                let name = format!("{}-{index}", topic.name);
+                if partition.assignments.on_published(node, &name, assigned) {
                     partition.nodes_with_gaps.insert(node.index);
                 }
                 partition.record_elections(assigned);
@@ -387,13 +398,10 @@ fn check_offsets(
     let offsets = hosted.partition.offsets();
     let replica_name = || format!("{name} on {}", node.name());
     check_offset_order(&offsets, replica_name)?;
-    // A leader with an empty log continues after the offsets in the bucket [61]. If those were all that an unclean
-    // election has lost, the new log ends where the old one did, and its history shows no loss.
+    // A leader with an empty log continues after the offsets in the bucket [61].
     let may_skip = || {
-        let was_unclean = rules.allows_unclean && !partition.unclean_epochs.is_empty();
-        rules.is_lossy
-            && (partition.has_lost_records || partition.damaged_from.is_some() || was_unclean)
-            && hosted.partition.reader().is_tiered()
+        hosted.partition.reader().is_tiered()
+            && offsets.log_start.0 <= partition.committed_before_loss(rules)
     };
     if offsets.log_start.0 > rules.log_start_max && !may_skip() {
         return violation(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_metadata::Partition;
 
-use crate::node::Node;
+use crate::node::{Live, Node};
 
 #[derive(Debug, Default)]
 pub struct Assignments {
@@ -22,7 +22,7 @@ struct Host {
 
 impl Assignments {
     /// Takes the partition from the metadata that `node` has published. Returns whether it has missed its removal.
-    pub fn on_published(&mut self, node: &Node, assigned: &Partition) -> bool {
+    pub fn on_published(&mut self, node: &Node, name: &str, assigned: &Partition) -> bool {
         let epoch = assigned.partition_epoch;
         for (id, host) in &mut self.hosts {
             if host.published_epoch < epoch && !assigned.replicas.iter().any(|it| it.0 == *id) {
@@ -36,7 +36,7 @@ impl Assignments {
         };
         if !assigned.replicas.contains(&node.id()) {
             // A log in a failed directory cannot be removed.
-            if !live.has_lost_dir() {
+            if self.hosts.contains_key(&node.id().0) && !is_in_failed_dir(node, live, name) {
                 self.hosts.remove(&node.id().0);
             }
             return false;
@@ -51,4 +51,15 @@ impl Assignments {
         self.hosts.insert(node.id().0, host);
         removed_in.is_some_and(|removed_in| removed_in < epoch)
     }
+}
+
+/// Whether a failed log directory has a folder of the partition, with or without a suffix.
+fn is_in_failed_dir(node: &Node, live: &Live, partition: &str) -> bool {
+    let dirs = live.broker.partitions.dirs.all().iter();
+    let failed = dirs
+        .zip(node.config.log_dirs().iter())
+        .filter(|(dir, _)| dir.is_offline());
+    failed
+        .flat_map(|(_, path)| node.disk.files(path).into_keys())
+        .any(|file| file.split(['/', '.']).next() == Some(partition))
 }

@@ -50,12 +50,16 @@ pub struct MixedPartition {
     pub has_lost_records: bool,
     /// Whether that reason was another one than a damaged file.
     pub has_permitted_loss: bool,
+    /// The latest epoch whose commits a disk may have lost, or a later leader has lacked.
+    last_lossy_epoch: Option<Epoch>,
     pub assignments: Assignments,
     /// The latest published state.
     assigned: Option<Arc<Partition>>,
     /// The damaged files that were not repaired in place. While there are any, only `repair_comparison.rs` judges the
     /// partition's content.
     pub damaged_files: usize,
+    /// The offsets of all segments that were ever damaged.
+    pub damaged_offsets: BTreeSet<i64>,
 }
 
 impl MixedPartition {
@@ -83,6 +87,18 @@ impl MixedPartition {
     pub fn record_damage(&mut self, node: usize, from: i64) {
         self.nodes_with_gaps.insert(node);
         self.damaged_from = Some(self.damaged_from.map_or(from, |known| known.min(from)));
+        self.last_lossy_epoch = self.terms.keys().next_back().copied();
+    }
+
+    /// The highest offset that was committed before a permitted loss. An unclean election counts even if the histories
+    /// show no loss, because a log that continues after the bucket's offsets can end where the old one did.
+    pub fn committed_before_loss(&self, rules: &TopicRules) -> i64 {
+        let unclean = self.unclean_epochs.last().filter(|_| rules.allows_unclean);
+        let last = self.last_lossy_epoch.max(unclean.map(|it| Epoch(it.0 - 1)));
+        let terms = self.terms.iter();
+        let earlier = terms.filter(|(epoch, _)| rules.is_lossy && Some(**epoch) <= last);
+        let committed = earlier.map(|(_, term)| term.history.committed);
+        committed.max().unwrap_or(0)
     }
 
     /// Tombstones and markers are held only until all replicas have had them. A disk that loses one afterwards may not
@@ -220,6 +236,7 @@ impl MixedPartition {
         }
 
         self.has_lost_records = true;
+        self.last_lossy_epoch = self.last_lossy_epoch.max(Some(earlier));
         let was_unclean = self
             .unclean_epochs
             .range(earlier.next()..=later)
