@@ -425,6 +425,12 @@ impl PartitionChecks {
         self.locations.get(&value).copied()
     }
 
+    /// Whether a value was committed, and a replica has since removed it from its disk.
+    pub fn has_left_a_disk(&self, value: u64) -> bool {
+        self.location(value)
+            .is_some_and(|(id, offset)| Some(&Offset(offset)) < self.local_starts.get(&id))
+    }
+
     /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
     pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {

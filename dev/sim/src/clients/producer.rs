@@ -259,12 +259,16 @@ impl Producer {
         };
         let code = result.as_ref().map(|result| result.error_code);
         let code = code.and_then(ErrorCode::from_code);
-        queue.batches[at].refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+        let batch = &mut queue.batches[at];
+        batch.refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+        // A leader searches only its local log for a first copy (`docs/durability.md`).
+        let is_duplicate = code == Some(ErrorCode::DuplicateSequenceNumber)
+            || batch.refused && cx.partition_checks.has_left_a_disk(batch.values[0]);
         match (result, code) {
             (Some(result), Some(ErrorCode::None)) => {
                 return self.on_acknowledged(target, at, &result, cx);
             }
-            (_, Some(ErrorCode::DuplicateSequenceNumber)) => {
+            _ if is_duplicate => {
                 queue.batches[at].acked = true;
                 queue.drop_acked();
             }
