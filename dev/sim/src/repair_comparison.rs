@@ -46,7 +46,8 @@ pub struct Fate {
     damage: Vec<u64>,
     /// The bytes of its segments that each power failure has taken from a replica, if any.
     unflushed_losses: Vec<usize>,
-    losses: Losses,
+    /// `None` if the run has ended before all of its brokers were serving again.
+    losses: Option<Losses>,
     /// Whether a fault other than damage has lost records of it, as its settings allow.
     has_permitted_loss: bool,
 }
@@ -84,7 +85,8 @@ impl Fate {
     }
 
     fn is_worse_than(&self, other: &Fate) -> bool {
-        self.has_longer_outage_than(other) || !self.losses.is_subset(&other.losses)
+        let losses = self.losses.as_ref().zip(other.losses.as_ref());
+        self.has_longer_outage_than(other) || losses.is_some_and(|(own, its)| !own.is_subset(its))
     }
 }
 
@@ -253,11 +255,13 @@ impl World {
                 .partition_checks
                 .mixed
                 .losses(id, &topic, &Vec::from_iter(logs));
+            let is_absent =
+                |node: &Node| node.serving().is_none() && partition.replicas.contains(&node.id());
             let fate = self
                 .fates
                 .entry(format!("{topic}-{}", id.partition))
                 .or_default();
-            fate.losses = found;
+            fate.losses = (!self.nodes.iter().any(is_absent)).then_some(found);
             fate.has_permitted_loss = self.partition_checks.mixed.has_permitted_loss(id);
         }
     }
