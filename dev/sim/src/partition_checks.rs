@@ -20,7 +20,7 @@ use milena_replica::Offsets;
 
 use self::replica::{
     check_copy_ends_with_batch, check_log_start, check_monotonic, check_offset_order,
-    check_single_copy, check_survives_restart,
+    check_single_copy, check_survives_restart, is_being_added,
 };
 use crate::bucket::Bucket;
 use crate::node::{Corruption, Node};
@@ -315,7 +315,7 @@ impl PartitionChecks {
             }
         } else if let Some(last) = last.filter(|last| last.incarnation >= node.intact_since) {
             check_survives_restart(&last, &offsets, replica_name)?;
-        } else if offsets.log_end == Offset::ZERO {
+        } else if offsets.log_end == Offset::ZERO && !is_being_added(node, nodes, id) {
             check_single_copy(node, id, hosted)?;
         }
         check_log_start(&offsets, self.log_start_max(id, hosted), replica_name)?;

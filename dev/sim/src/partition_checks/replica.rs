@@ -95,6 +95,16 @@ pub(super) fn check_copy_ends_with_batch(
     Ok(())
 }
 
+/// Whether a reassignment is adding the replica. A failed directory may still have the log of one that was removed
+/// earlier (`docs/operations/replace.md`).
+pub(super) fn is_being_added(node: &Node, nodes: &[Node], id: TopicIdPartition) -> bool {
+    nodes.iter().flat_map(|it| &it.live).any(|live| {
+        let image = live.broker.view.image();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        assigned.is_some_and(|it| it.adding_replicas.contains(&node.id()))
+    })
+}
+
 /// A replica in an unusable directory must not be recreated in another one.
 pub(super) fn check_single_copy(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
     let name = &hosted.partition.name;
