@@ -7,9 +7,11 @@
 //!
 //! A follower's fetch also acknowledges the records below its offset. The lock is taken only to record that.
 
+use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
 use milena_log::{Fault, LogReader, ReadError, ReadExtent};
+use milena_records::closing_marker;
 
 use crate::{FollowerFetch, FollowerFetchResult, Offsets, Partition, RoleView};
 
@@ -75,6 +77,8 @@ pub struct Divergence {
 pub struct ReadResult {
     /// It begins with a complete batch. `None` if there is no batch, or if the first one does not fit.
     pub slice: Option<FileSlice>,
+    /// The batch that a follower gets instead, if no stored one follows its offset although the log ends later.
+    pub closing_marker: Option<Bytes>,
     pub divergence: Option<Divergence>,
     pub high_watermark: Offset,
     pub last_stable: Offset,
@@ -222,6 +226,7 @@ impl Partition {
         };
         ReadResult {
             slice: None,
+            closing_marker: None,
             divergence: None,
             high_watermark: offsets.high_watermark,
             last_stable: offsets.last_stable,
@@ -319,6 +324,9 @@ fn read_local(
         return Ok(());
     }
 
+    if request.from == ReadFrom::Replica && slice.file.is_none() {
+        result.closing_marker = marker_before(reader, bound);
+    }
     if result.aborted.is_some() && !slice.is_empty() {
         let aborted = reader.aborted_in_slice(request.offset, &slice)?;
         let pairs = aborted
@@ -329,4 +337,13 @@ fn read_local(
     result.has_later_segment = slice.has_later_segment;
     result.slice = slice.file.filter(|file| file.length > 0);
     Ok(())
+}
+
+/// A batch that takes a follower to the end of the log. A truncation or a crash can leave a compacted log without a batch
+/// at its last offset. The follower could then not join the ISR before the next write, which may need it in the ISR.
+fn marker_before(reader: &LogReader, log_end: Offset) -> Option<Bytes> {
+    let last = log_end - 1;
+    let mut marker = closing_marker(last);
+    marker.stamp(last, reader.epoch_for(last)?, None);
+    Some(marker.to_bytes())
 }

@@ -120,7 +120,8 @@ impl PartitionReader<'_> {
 
     /// The leader epochs that a follower needs with these records, because compaction may have removed their starts.
     fn epoch_starts(&self, result: &ReadResult, hosted: &Hosted) -> Vec<EpochStart> {
-        if result.slice.is_none() || !matches!(self.fetch.client, FetchClient::Follower(..)) {
+        let has_batches = result.slice.is_some() || result.closing_marker.is_some();
+        if !has_batches || !matches!(self.fetch.client, FetchClient::Follower(..)) {
             return Vec::new();
         }
         let log = hosted.partition.reader();
