@@ -420,6 +420,10 @@ impl World {
 
     /// Fails one directory while the node continues with the other. Unsynced data in the failed one is unreliable.
     fn break_dir(&mut self, node: usize, time: Time) {
+        // A starting node may not have opened its logs yet.
+        if self.nodes[node].serving().is_none() {
+            self.record_losses_of_moves(node);
+        }
         let until = self.now + time;
         let target = &mut self.nodes[node];
         target.bad_dir_until = until;

@@ -226,6 +226,25 @@ fn a_copy_that_replaces_its_log_is_not_taken_for_complete() {
 }
 
 #[test]
+fn a_copy_that_begins_again_no_longer_counts_as_caught_up() {
+    let disk = SimDisk::new(1);
+    let mut node = stalled_move(&disk, &[1], 100);
+    for _ in 0..RECORDS {
+        produce(&mut node, "k", Some(&vec![0; 600_000]));
+    }
+    // The copy of a compacted log is emptied when its move resumes.
+    let connection = node.connect();
+    let policy = "compact".into();
+    set_config(&mut node, connection, 2, TOPIC, "cleanup.policy", policy);
+    let mut node = restart(node, &disk, &[SOURCE, TARGET]);
+    node.advance_ms(2000);
+    assert_eq!(folders(&disk, "-future"), 1);
+
+    let _node = restart(node, &disk, &[TARGET]);
+    assert_eq!(folders(&disk, "-stray"), 1);
+}
+
+#[test]
 fn a_partial_copy_of_a_removed_log_is_set_aside() {
     let disk = SimDisk::new(1);
     let node = stalled_move(&disk, &[1], 600_000);

@@ -61,7 +61,7 @@ const CAUGHT_UP_BYTES: u64 = 64 * 1024;
 const FELL_BEHIND_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
 const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
-/// How often the new directory is reported to the controller again.
+/// How often a directory is reported to the controller again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -71,8 +71,29 @@ struct ReplicaMove {
     /// A sequence number. Earlier moves run first.
     sequence: u64,
     next_step_at: Instant,
-    /// When the new directory was last reported to the controller.
-    reported_at: Option<Instant>,
+    /// Whether the copy began empty, and has not caught up since.
+    is_incomplete: bool,
+    /// The directory that was last reported to the controller, and when.
+    last_report: Option<(DirIndex, Instant)>,
+}
+
+impl ReplicaMove {
+    /// Whether the metadata names the copy's directory.
+    fn is_target_recorded(&self, partitions: &Partitions) -> bool {
+        let id = self.hosted.partition.id;
+        let image = partitions.view.image();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        let recorded = assigned.and_then(|it| it.directory(partitions.view.node()));
+        recorded == Some(partitions.dirs.get(self.future.dir).id)
+    }
+
+    fn report(&mut self, dir: DirIndex, partitions: &Partitions, now: Now, out: &mut Outbox) {
+        let is_recent = |(last, at)| last == dir && now.mono.since(at) < REPORT_INTERVAL;
+        if !self.last_report.is_some_and(is_recent) {
+            self.last_report = Some((dir, now.mono));
+            partitions.report_directories(&[(self.hosted.partition.id, dir)], out);
+        }
+    }
 }
 
 /// The state of a move after a step.
@@ -119,6 +140,7 @@ impl Moves {
     /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
     /// record.
     fn start_move(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: DirIndex, log: Log) {
+        let is_incomplete = log.log_end() == log.log_start();
         let future = Arc::new(FutureReplica::new(dir, log));
         hosted.set_future_replica(Some(future.clone()));
         // Taking the lock is a barrier: afterwards, the cleaner sees the future replica, and replaces no more segments.
@@ -129,7 +151,8 @@ impl Moves {
             future,
             sequence: self.next_sequence,
             next_step_at: Instant::ZERO,
-            reported_at: None,
+            is_incomplete,
+            last_report: None,
         };
         self.next_sequence += 1;
         self.moves.insert(id, dir_move);
@@ -177,6 +200,11 @@ impl Moves {
     ) {
         match result {
             StepResult::ContinueAt(next) => {
+                // The metadata may still name the directory of an earlier copy, which was cancelled or emptied. If the
+                // source failed, the next start would take this copy for one that has caught up.
+                if dir_move.is_incomplete && dir_move.is_target_recorded(&self.partitions) {
+                    dir_move.report(dir_move.hosted.dir(), &self.partitions, now, out);
+                }
                 dir_move.next_step_at = next;
                 self.moves.insert(id, dir_move);
             }
@@ -268,7 +296,7 @@ impl Moves {
             Ok(bytes) => {
                 partitions.throttles.dir_moves.record(bytes as usize, now);
                 if bytes < CAUGHT_UP_BYTES {
-                    self.on_caught_up(id, dir_move, now, out)
+                    self.on_caught_up(dir_move, now, out)
                 } else {
                     StepResult::ContinueAt(now.mono)
                 }
@@ -312,29 +340,18 @@ impl Moves {
     /// otherwise the controller would not react to that directory's failure.
     fn on_caught_up(
         &mut self,
-        id: TopicIdPartition,
         dir_move: &mut ReplicaMove,
         now: Now,
         out: &mut Outbox,
     ) -> StepResult {
         let partitions = self.partitions.clone();
-        let image = partitions.view.image();
-        let target = partitions.dirs.get(dir_move.future.dir).id;
-        let assigned = image.topics.partition(id.topic_id, id.partition);
-        let recorded_dir = assigned.and_then(|p| p.directory(partitions.view.node()));
-
-        let is_untracked = !image.metadata_version().supports_directory_assignment();
-        if is_untracked || recorded_dir == Some(target) {
+        dir_move.is_incomplete = false;
+        let version = partitions.view.image().metadata_version();
+        if !version.supports_directory_assignment() || dir_move.is_target_recorded(&partitions) {
             return self.swap_logs(dir_move, now, out);
         }
 
-        if dir_move
-            .reported_at
-            .is_none_or(|reported_at| now.mono.since(reported_at) >= REPORT_INTERVAL)
-        {
-            dir_move.reported_at = Some(now.mono);
-            partitions.report_directories(&[(id, dir_move.future.dir)], out);
-        }
+        dir_move.report(dir_move.future.dir, &partitions, now, out);
         StepResult::ContinueAt(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
 
