@@ -147,6 +147,7 @@ impl Partition {
         let mut inner = self.lock();
         let log = self.unchanged_log(&mut inner, position)?;
         let (target, complete) = truncation_point(log, divergence);
+        check_cut(log, target)?;
         let records = self.check_truncation(&mut inner, target, divergence.end_offset);
         self.truncate_locked(&mut inner, position, target, records, now)?;
         Ok(Truncation {
@@ -163,6 +164,7 @@ impl Partition {
     ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
         let offset = self.high_watermark();
+        check_cut(self.unchanged_log(&mut inner, position)?, offset)?;
         self.truncate_locked(&mut inner, position, offset, RemovedRecords::Delete, now)?;
         Ok(Truncation {
             log_end: self.reader().log_end(),
@@ -178,7 +180,7 @@ impl Partition {
         now: Now,
     ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
-        self.unchanged_log(&mut inner, position)?;
+        check_cut(self.unchanged_log(&mut inner, position)?, offset)?;
         let records = self.check_truncation(&mut inner, offset, offset);
         self.truncate_locked(&mut inner, position, offset, records, now)
     }
@@ -278,6 +280,18 @@ impl Partition {
             (_, Role::Offline) => Err(rejection(ErrorCode::KafkaStorageError)),
         }
     }
+}
+
+/// Refuses a truncation that damage would fail halfway, which takes the whole log directory offline. Cutting before the
+/// damage instead would remove committed records from a replica that may still be elected.
+fn check_cut(log: &Log, offset: Offset) -> Result<(), AppendFailure> {
+    if log.is_cut_hidden(offset) {
+        let reason = format!(
+            "the log cannot be truncated to offset {offset}, because its segment is damaged"
+        );
+        return Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, reason));
+    }
+    Ok(())
 }
 
 /// Detects that this follower has restarted after records that the leader has lost, rather than deleted.

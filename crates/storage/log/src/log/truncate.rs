@@ -1,5 +1,6 @@
 //! Truncates a log: a follower does so where its log diverges from the leader's (KIP-101).
 
+use std::io;
 use std::sync::Arc;
 
 use milena_base::{Now, Offset, Plant, planted, reached};
@@ -77,6 +78,17 @@ impl Log {
         } else {
             offset
         }
+    }
+
+    /// Whether damaged batch headers hide the position at which a truncation to `offset` would cut its segment. That
+    /// segment is then suspect.
+    pub fn is_cut_hidden(&self, offset: Offset) -> bool {
+        let offset = self.truncation_target(offset);
+        let segments = self.shared.segments.load();
+        let segment = &segments[floor(&segments, offset)];
+        let is_damage = |error: io::Error| error.kind() == io::ErrorKind::InvalidData;
+        (segment.base() + 1..self.log_end()).contains(&offset)
+            && segment.find(offset, segment.size()).is_err_and(is_damage)
     }
 
     fn cut(&mut self, offset: Offset, records: RemovedRecords, now: Now) -> Result<(), Fault> {

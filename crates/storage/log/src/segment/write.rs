@@ -301,9 +301,11 @@ impl Segment {
         self.truncate_findings(offset);
 
         let (next, size) = self.end();
-        let position = match self.find(offset, size)? {
-            Some(batch) => batch.position,
-            None => size,
+        // Emptying the segment needs none of its headers, which may be damaged.
+        let position = if offset <= self.base {
+            0
+        } else {
+            self.find(offset, size)?.map_or(size, |it| it.position)
         };
         let relative = self.relative(offset).unwrap_or(u32::MAX);
         self.set_end(next.min(offset), position);
@@ -341,7 +343,8 @@ impl Segment {
         let near = indexed.map_or(self.base, |entry| entry.offset(self.base));
         let mut scan = self.scan_near(near, size)?;
         let mut largest = indexed;
-        while let Some(batch) = scan.next()? {
+        // Damage must not fail the truncation. Its readers get the error.
+        while let Step::Batch(batch) = scan.step()? {
             let seen = largest.map_or(Timestamp::NONE, |entry| entry.timestamp);
             if batch.max_timestamp > seen {
                 largest = Some(TimeEntry {

@@ -1,15 +1,15 @@
-//! What a replica that has lost a segment sends to its consumers and followers.
+//! What a replica that has lost a segment sends to its consumers and followers, and how a damaged one is truncated.
 
 use std::path::Path;
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset};
-use milena_disk::{Disk, SimDisk};
+use milena_disk::{Disk, OpenMode, SimDisk};
 use milena_log::names::FileKind;
 use milena_log::{AppendOrigin, LogOptions, RemoteState, Tiering};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    Assignment, FollowerFetch, Isolation, IsrResult, Partition, PartitionRead, ReadFailure,
-    ReadFrom,
+    AppendFailure, Assignment, FollowerFetch, Isolation, IsrResult, Partition, PartitionRead,
+    ReadFailure, ReadFrom,
 };
 
 use crate::machine::{partition, partition_on, records};
@@ -161,4 +161,47 @@ fn a_start_from_remote_storage_above_the_leaders_log_start_is_no_loss() {
         .unwrap();
     assert_eq!(follower.reader().log_start(), Offset(6));
     assert_eq!(follower.reader().missing_start(), None);
+}
+
+#[test]
+fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
+    let disk = SimDisk::new(1);
+    let mut log = partition_on(&disk, LogOptions::default())
+        .take_log()
+        .unwrap();
+    for _ in 0..3 {
+        let batch = records(4, 1_000).build();
+        log.append_as_leader(batch, Epoch(0), AppendOrigin::Client, now())
+            .unwrap();
+    }
+    drop(log.roll(now()).unwrap());
+    log.append_as_leader(
+        records(4, 1_000).build(),
+        Epoch(0),
+        AppendOrigin::Client,
+        now(),
+    )
+    .unwrap();
+    log.close_cleanly(now()).unwrap();
+
+    let follower = partition_on(&disk, LogOptions::default());
+    follower.follow(&assignment(2, 1, &[2]));
+    let path = FileKind::Log.path(Path::new("/t-0"), Offset::ZERO);
+    let file = disk.open(&path, OpenMode::Create).unwrap();
+    file.write_all_at(&[&[0; 100]], 0).unwrap();
+
+    let position = FetchPosition::from_log(&follower.reader(), Epoch(1));
+    let refused = follower.truncate_to(position, Offset(8), now());
+    assert!(
+        matches!(
+            refused,
+            Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
+        ),
+        "{refused:?}"
+    );
+    assert_eq!(follower.reader().log_end(), Offset(16));
+    assert_eq!(follower.reader().suspect_segments(), [Offset::ZERO]);
+
+    follower.truncate_to(position, Offset::ZERO, now()).unwrap();
+    assert_eq!(follower.reader().log_end(), Offset::ZERO);
 }
