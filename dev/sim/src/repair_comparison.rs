@@ -9,7 +9,8 @@
 //! Two kinds of differences remain that depend on chance, in both directions. They are counted and reported, but do not
 //! fail a run:
 //! - Damage that stays changes who leads, and stops reassignments and compaction. Even a repair's few microseconds can
-//!   decide a close election. The runs have then *diverged*, because later faults hit other roles or records.
+//!   decide a close election, or whether a node joins an ISR before a fault hits it. The runs have then *diverged*,
+//!   because later faults hit other roles or records.
 //! - If a power failure or an unclean election may lose records, microseconds decide which ones. That includes the
 //!   unflushed records of one replica, which may have been the only intact copy.
 //!
@@ -160,10 +161,22 @@ impl World {
     }
 
     fn record_fault_at(&mut self, at: Time, node: usize, kind: Kind) {
-        if let Phase::Working(since) = self.phase {
-            self.applied_faults
-                .push(Fault::new(at - since, Target::Node(node), kind));
+        let Phase::Working(since) = self.phase else {
+            return;
+        };
+        let hits_node = !matches!(kind, Kind::Operate { .. } | Kind::DamageFile { .. });
+        if hits_node && self.plan.shape.combines_damage() {
+            self.isrs_at_faults.insert((at, node), self.isrs_with(node));
         }
+        self.applied_faults
+            .push(Fault::new(at - since, Target::Node(node), kind));
+    }
+
+    fn isrs_with(&self, node: usize) -> Vec<String> {
+        let all = self.latest_partitions().into_iter();
+        all.filter(|(.., partition)| partition.isr.contains(&self.nodes[node].id()))
+            .map(|(id, topic, _)| format!("{topic}-{}", id.partition))
+            .collect()
     }
 
     pub fn record_damage(&mut self, partition: String, bytes: &[u8]) {
@@ -287,7 +300,10 @@ pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
             .filter_map(|(name, fate)| Some((name, fate, off.fates.get(name)?)))
     };
     let starts = |world: &World| Vec::from_iter(world.nodes.iter().map(|node| node.starts));
+    let hits_other_isrs =
+        |(fault, isrs)| off.isrs_at_faults.get(fault).is_some_and(|it| it != isrs);
     let has_diverged = starts(on) != starts(off)
+        || on.isrs_at_faults.iter().any(hits_other_isrs)
         || pairs().any(|(_, fate, baseline)| fate.has_diverged_from(baseline));
 
     let mut outcomes = Outcomes::default();
