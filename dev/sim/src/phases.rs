@@ -172,7 +172,7 @@ impl World {
             if node.serving().is_none() {
                 return Some(format!("n{} does not serve", node.id()));
             }
-            if node.bad_dir_until > self.now {
+            if node.bad_dir_until > 0 {
                 return Some(format!("{} still has a failed disk", node.name()));
             }
         }
