@@ -16,12 +16,16 @@ pub struct Losses {
     /// Committed records that no replica has intact, although neither compaction nor retention may remove them.
     records: BTreeSet<(i64, Epoch)>,
     /// Keys whose last intact record is an outdated value on an in-sync replica.
-    keys: BTreeSet<u64>,
+    outdated_keys: BTreeSet<u64>,
+    /// Keys whose last record was in a damaged segment, and is not intact on an in-sync replica.
+    damaged_keys: BTreeSet<u64>,
 }
 
 impl Losses {
+    /// A repair can restore an old value whose successor stays damaged. That key is lost in both runs.
     pub fn is_subset(&self, other: &Losses) -> bool {
-        self.records.is_subset(&other.records) && self.keys.is_subset(&other.keys)
+        let is_lost = |key| other.outdated_keys.contains(key) || other.damaged_keys.contains(key);
+        self.records.is_subset(&other.records) && self.outdated_keys.iter().all(is_lost)
     }
 }
 
@@ -58,10 +62,11 @@ impl MixedPartition {
             }
         }
 
-        let in_sync = logs.iter().filter(|log| log.is_in_sync);
+        let in_sync = || logs.iter().filter(|log| log.is_in_sync);
         Losses {
             records: lost,
-            keys: in_sync.flat_map(|log| self.outdated_keys(log)).collect(),
+            outdated_keys: in_sync().flat_map(|log| self.outdated_keys(log)).collect(),
+            damaged_keys: in_sync().flat_map(|log| self.damaged_keys(log)).collect(),
         }
     }
 
@@ -82,6 +87,19 @@ impl MixedPartition {
         }
         is_required.retain(|_, is_required| *is_required);
         is_required.into_keys().collect()
+    }
+
+    fn damaged_keys(&self, log: &IntactLog) -> BTreeSet<u64> {
+        let Some((_, term)) = self.terms.last_key_value() else {
+            return BTreeSet::new();
+        };
+        let found = term.history.table_of(log.batches.iter());
+        let current = term.history.table().into_values();
+        current
+            .filter(|it| it.offset >= log.start && found.get(&it.key) != Some(it))
+            .filter(|it| self.damaged_offsets.contains(&it.offset))
+            .map(|it| it.key)
+            .collect()
     }
 
     fn outdated_keys(&self, log: &IntactLog) -> BTreeSet<u64> {
