@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_base::{BrokerId, Offset, Prng};
+use milena_base::{BrokerId, Offset, Prng, Uuid};
 use milena_disk::{Disk, OpenMode};
 use milena_metadata::Partition;
 use milena_records::batches;
@@ -159,8 +159,9 @@ impl World {
         Some(())
     }
 
-    /// If a node starts without its second directory, the copy of a move replaces an only replica that was there, and may
-    /// lack the last records (`docs/operations/replace.md`).
+    /// If a node starts without its second directory, the copy of a move replaces a replica that was there, and may lack
+    /// the last records. That applies to an only replica, and to a copy whose directory the metadata names
+    /// (`docs/operations/replace.md`).
     pub fn record_losses_of_moves(&mut self, node: usize) {
         let files = self.nodes[node].disk.files(Path::new(DATA));
         for (id, topic, partition) in self.latest_partitions() {
@@ -171,7 +172,10 @@ impl World {
                 partition.adding_replicas.contains(other) && !partition.isr.contains(other)
             };
             let is_only = partition.replicas.iter().all(|it| *it == own || is_new(it));
-            if let Some(end) = end_of_copy(&files, &folder).filter(|_| is_only) {
+            let is_named = partition
+                .directory(own)
+                .is_some_and(|it| is_dir_id(&files, it));
+            if let Some(end) = end_of_copy(&files, &folder).filter(|_| is_only || is_named) {
                 self.partition_checks.mixed.on_replica_loss(node, id, end);
             }
         }
@@ -200,6 +204,12 @@ impl World {
             older: older.filter(|_| is_older),
         });
     }
+}
+
+/// Whether these are the files of the log directory with this id.
+fn is_dir_id(files: &BTreeMap<String, Vec<u8>>, id: Uuid) -> bool {
+    let properties = files.get("meta.properties");
+    properties.is_some_and(|it| String::from_utf8_lossy(it).contains(&id.to_string()))
 }
 
 /// The log end offset of a move's copy among the files of a log directory, if there is one.
@@ -231,8 +241,7 @@ impl Node {
         {
             return None;
         }
-        let properties = String::from_utf8_lossy(&files["meta.properties"]);
-        if !matches!(partition.directories[..], [only] if properties.contains(&only.to_string())) {
+        if !matches!(partition.directories[..], [only] if is_dir_id(&files, only)) {
             return Some(0);
         }
         Some(end_of_copy(&files, folder).unwrap_or(0))
