@@ -167,8 +167,12 @@ impl ClassicMember {
                 let decoded = response.decode::<SyncGroupRequest>().unwrap_or_default();
                 let code = super::member::code(decoded.error_code);
                 if code.is_none() {
-                    self.step = Step::Heartbeat;
-                    assigned = Some(partitions(decoded.assignment, view));
+                    assigned = partitions(decoded.assignment, view);
+                    self.step = if assigned.is_some() {
+                        Step::Heartbeat
+                    } else {
+                        Step::Join
+                    };
                 }
                 code
             }
@@ -227,7 +231,8 @@ fn encode_assignment<'a>(
     encode_versioned(&assignment, PROTOCOL_VERSION).expect("it fits")
 }
 
-fn partitions(assignment: Bytes, view: &View) -> Vec<TopicIdPartition> {
+/// Returns `None` if the metadata lacks one of the topics, so that the member has to join again.
+fn partitions(assignment: Bytes, view: &View) -> Option<Vec<TopicIdPartition>> {
     let mut reader = Reader::new(assignment);
     let decoded = reader
         .i16()
@@ -237,7 +242,7 @@ fn partitions(assignment: Bytes, view: &View) -> Vec<TopicIdPartition> {
     let ids = topics.flat_map(|topic| {
         let id = view.ids.get(topic.topic.as_str()).copied();
         let partitions = topic.partitions.into_iter();
-        partitions.filter_map(move |partition| Some(TopicIdPartition::new(id?, partition)))
+        partitions.map(move |partition| Some(TopicIdPartition::new(id?, partition)))
     });
     ids.collect()
 }
