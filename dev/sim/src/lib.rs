@@ -158,7 +158,9 @@ fn compare_without_repair(world: &mut World) {
         world.note("---", description);
     }
     let compared = match baseline.failure.take() {
-        None => repair_comparison::compare(world, &baseline),
+        None => repair_comparison::compare(world, &baseline, |plan, variant| {
+            run_variant(plan, variant, Transcript::default())
+        }),
         Some(failure) => Err(failure.violation),
     };
     match compared {
@@ -168,11 +170,16 @@ fn compare_without_repair(world: &mut World) {
 }
 
 fn run_world(plan: &Plan, transcript: Transcript) -> World {
+    run_variant(plan, 0, transcript)
+}
+
+fn run_variant(plan: &Plan, variant: u64, transcript: Transcript) -> World {
     let (nodes, reason) = match lifecycle::machines(plan) {
         Ok(nodes) => (nodes, None),
         Err(reason) => (Vec::new(), Some(reason)),
     };
     let mut world = World::new(plan.clone(), nodes, clients(plan), transcript);
+    world.variant = variant;
     let shape = format!("{:?}", plan.shape);
     world.note("---", format!("seed {}: {shape}", plan.seed));
     if let Some(reason) = reason {

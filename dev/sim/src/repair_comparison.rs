@@ -6,13 +6,15 @@
 //! on the same nodes. Random delays depend on the time of an event, not on the number of earlier ones, and both runs end
 //! at the same time.
 //!
-//! Two kinds of differences remain that depend on chance, in both directions. They are counted and reported, but do not
+//! Three kinds of differences remain that depend on chance, in both directions. They are counted and reported, but do not
 //! fail a run:
 //! - Damage that stays changes who leads, and stops reassignments and compaction. Even a repair's few microseconds can
 //!   decide a close election, or whether a node joins an ISR before a fault hits it. The runs have then *diverged*,
 //!   because later faults hit other roles or records.
 //! - If a power failure or an unclean election may lose records, microseconds decide which ones. That includes the
 //!   unflushed records of one replica, which may have been the only intact copy.
+//! - Any event that the repair shifts gets other random delays, and one lost packet can cost a second. A longer outage
+//!   therefore counts only if it remains in further pairs of runs, whose delays differ from the first damage on.
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
@@ -36,6 +38,9 @@ pub const SETTLES_WITHIN: Time = 8 * SECOND;
 const EXTRA_OUTAGE_LIMIT: Time = SECOND;
 /// The limit for a partition without damage. A shift of microseconds can cost any partition a backoff or a heartbeat.
 const UNDAMAGED_EXTRA_OUTAGE_LIMIT: Time = 2 * SECOND;
+
+/// The number of further pairs of runs that must all show a longer outage.
+const VARIANTS: u64 = 3;
 
 /// What has happened to a partition.
 #[derive(Debug, Default)]
@@ -85,9 +90,13 @@ impl Fate {
         self.outage >= other.outage + limit
     }
 
-    fn is_worse_than(&self, other: &Fate) -> bool {
+    fn has_lost_more_than(&self, other: &Fate) -> bool {
         let losses = self.losses.as_ref().zip(other.losses.as_ref());
-        self.has_longer_outage_than(other) || losses.is_some_and(|(own, its)| !own.is_subset(its))
+        losses.is_some_and(|(own, its)| !own.is_subset(its))
+    }
+
+    fn is_worse_than(&self, other: &Fate) -> bool {
+        self.has_longer_outage_than(other) || self.has_lost_more_than(other)
     }
 }
 
@@ -120,7 +129,12 @@ pub struct Outcomes {
 impl World {
     /// Derives all random outcomes of the next event from its time.
     pub fn reseed(&mut self) {
-        let mut prng = Prng::new(Prng::new(self.plan.seed).next_u64() ^ self.now);
+        let variant = if self.damaged_files.is_empty() {
+            0
+        } else {
+            self.variant
+        };
+        let mut prng = Prng::new(Prng::new(self.plan.seed ^ variant).next_u64() ^ self.now);
         self.net.prng = prng.fork();
         for node in &mut self.nodes {
             node.disk.reseed(prng.next_u64());
@@ -291,8 +305,34 @@ fn segment_bytes(disk: &SimDisk) -> BTreeMap<String, usize> {
     sizes
 }
 
-/// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps.
-pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
+type RunVariant = fn(&Plan, u64) -> World;
+
+/// Whether the repair prolongs a partition's outage in every variant of the second run's plan.
+fn always_prolongs_outage(
+    partition: &str,
+    off: &World,
+    run: RunVariant,
+) -> Result<bool, Violation> {
+    let fate = |variant, repairs| {
+        let mut plan = off.plan.clone();
+        plan.shape.repairs_in_place = repairs;
+        let mut world = run(&plan, variant);
+        match world.failure {
+            Some(failure) => Err(failure.violation),
+            None => Ok(world.fates.remove(partition).unwrap_or_default()),
+        }
+    };
+    for variant in 1..=VARIANTS {
+        if !fate(variant, true)?.has_longer_outage_than(&fate(variant, false)?) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps. `run` runs a
+/// variant of a plan.
+pub fn compare(on: &World, off: &World, run: RunVariant) -> Result<Outcomes, Violation> {
     // In a run that has diverged, an operation may have added a partition that the other one lacks.
     let pairs = || {
         on.fates
@@ -310,15 +350,18 @@ pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
     for (name, fate, baseline) in pairs() {
         let has_other_loss =
             fate.has_permitted_loss || fate.unflushed_losses != baseline.unflushed_losses;
-        let is_by_chance = has_diverged || has_other_loss && !fate.has_longer_outage_than(baseline);
-        let is_worse = fate.is_worse_than(baseline);
-        if is_worse && !is_by_chance {
+        let has_longer_outage = fate.has_longer_outage_than(baseline);
+        let is_harmed = !has_diverged
+            && (!has_other_loss && fate.has_lost_more_than(baseline)
+                || has_longer_outage && always_prolongs_outage(name, off, run)?);
+        if is_harmed {
             return violation(
                 "repairs-do-no-harm",
                 format!("{name} has {fate:?} instead of {baseline:?}"),
             );
         }
 
+        let is_by_chance = has_diverged || has_other_loss || has_longer_outage;
         let tally = match (fate.damage.is_empty(), is_by_chance) {
             (false, false) => &mut outcomes.strict,
             (false, true) => &mut outcomes.by_chance,
@@ -328,7 +371,7 @@ pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
         *tally += Tally {
             partitions: 1,
             better: baseline.is_worse_than(fate).into(),
-            worse: is_worse.into(),
+            worse: fate.is_worse_than(baseline).into(),
         };
     }
     Ok(outcomes)

@@ -213,6 +213,8 @@ pub struct World {
     /// By the partition's name.
     pub fates: BTreeMap<String, Fate>,
     pub applied_faults: Vec<Fault>,
+    /// Selects the random delays that follow the first damage.
+    pub variant: u64,
     /// By the time and the node of a fault, the partitions in whose ISR that node was.
     pub isrs_at_faults: BTreeMap<(Time, usize), Vec<String>>,
     /// The number of topics that were deleted and recreated.
@@ -266,6 +268,7 @@ impl World {
             damaged_files: Vec::new(),
             fates: BTreeMap::new(),
             applied_faults: Vec::new(),
+            variant: 0,
             isrs_at_faults: BTreeMap::new(),
             recreated_topics: 0,
             pending_elections: PendingElections::new(),
