@@ -77,14 +77,17 @@ fn stalled_move(disk: &SimDisk, replicas: &[i32], record_bytes: usize) -> TestNo
         produce(&mut node, "k", Some(&vec![0; record_bytes]));
     }
     send(&mut node, 11, &follower_fetch(RECORDS));
+    start_throttled_move(&mut node, disk);
+    node
+}
 
+fn start_throttled_move(node: &mut TestNode, disk: &SimDisk) {
     let connection = node.connect();
     let throttle = "replica.alter.log.dirs.io.max.bytes.per.second";
-    set_config(&mut node, connection, 4, "1", throttle, "1".into());
-    assert_eq!(move_replica(&mut node, 0, 1), 0);
+    set_config(node, connection, 4, "1", throttle, "1".into());
+    assert_eq!(move_replica(node, 0, 1), 0);
     node.advance_ms(2000);
     assert_eq!(folders(disk, "-future"), 1);
-    node
 }
 
 fn fail_source(node: &mut TestNode, disk: &SimDisk) {
@@ -239,6 +242,22 @@ fn a_copy_that_begins_again_no_longer_counts_as_caught_up() {
     let mut node = restart(node, &disk, &[SOURCE, TARGET]);
     node.advance_ms(2000);
     assert_eq!(folders(&disk, "-future"), 1);
+
+    let _node = restart(node, &disk, &[TARGET]);
+    assert_eq!(folders(&disk, "-stray"), 1);
+}
+
+#[test]
+fn a_copy_has_not_caught_up_at_the_end_of_a_small_segment() {
+    let disk = SimDisk::new(1);
+    let mut node = start_with_dirs(&disk, &[SOURCE, TARGET]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    for _ in 0..RECORDS {
+        produce(&mut node, "k", Some(&[0; 100]));
+        let partition = &hosted(&node, TOPIC).partition;
+        partition.with_log(|log| drop(log.roll(node.now).unwrap()));
+    }
+    start_throttled_move(&mut node, &disk);
 
     let _node = restart(node, &disk, &[TARGET]);
     assert_eq!(folders(&disk, "-stray"), 1);

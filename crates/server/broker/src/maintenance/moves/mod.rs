@@ -55,8 +55,9 @@ use unconfirmed::UnconfirmedAssignments;
 
 /// How much is copied in one step.
 const COPY_STEP_BYTES: u32 = 1024 * 1024;
-/// A step that copies no more than this has nearly caught up. A continuously written log is never fully copied.
-const CAUGHT_UP_BYTES: u64 = 64 * 1024;
+/// A copy has nearly caught up if its last step and its lag are below this. A continuously written log is never fully
+/// copied.
+const CAUGHT_UP_BYTES: u32 = 64 * 1024;
 /// The backoff of a future replica that fell behind just before the swap.
 const FELL_BEHIND_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
@@ -85,6 +86,20 @@ impl ReplicaMove {
         let assigned = image.topics.partition(id.topic_id, id.partition);
         let recorded = assigned.and_then(|it| it.directory(partitions.view.node()));
         recorded == Some(partitions.dirs.get(self.future.dir).id)
+    }
+
+    /// Whether little is left to copy. A short step does not show that, because each step ends with its segment.
+    fn is_near_end(&self) -> bool {
+        let log = self.hosted.partition.reader();
+        let rest = log.read(
+            self.future.reader.log_end(),
+            CAUGHT_UP_BYTES,
+            Offset::MAX,
+            false,
+        );
+        rest.is_ok_and(|rest| {
+            !rest.has_later_segment && rest.file.is_none_or(|it| it.length < CAUGHT_UP_BYTES)
+        })
     }
 
     fn report(&mut self, dir: DirIndex, partitions: &Partitions, now: Now, out: &mut Outbox) {
@@ -295,8 +310,10 @@ impl Moves {
         match copied {
             Ok(bytes) => {
                 partitions.throttles.dir_moves.record(bytes as usize, now);
-                if bytes < CAUGHT_UP_BYTES {
+                if bytes < CAUGHT_UP_BYTES.into() && dir_move.is_near_end() {
                     self.on_caught_up(dir_move, now, out)
+                } else if bytes == 0 {
+                    StepResult::ContinueAt(now.mono + FELL_BEHIND_BACKOFF)
                 } else {
                     StepResult::ContinueAt(now.mono)
                 }
