@@ -249,6 +249,17 @@ impl LogReader {
         Ok(Slice::empty(offset))
     }
 
+    /// Whether damaged headers may hide batches from `offset` on. Otherwise, an empty read proves that there are none.
+    pub fn hides_batches(&self, offset: Offset) -> Result<bool, ReadError> {
+        let segments = self.shared.segments.load_full();
+        for segment in &segments[floor(&segments, offset)..] {
+            if self.checked(segment.hides(offset))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Converts an I/O error of a read. A missing file is no fault of the disk: its segment was deleted or truncated
     /// after the list of segments was loaded, so its records are out of range. That does not hold for a discarded log,
     /// whose records other replicas still have.

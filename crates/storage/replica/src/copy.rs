@@ -179,6 +179,11 @@ impl Partition {
         if has_rest || end > log.log_end() || divergence(&reader, new_log).is_some() {
             return Err(CopyError::Behind);
         }
+        if end < log.log_end() && reader.hides_batches(end).unwrap_or(true) {
+            return Err(CopyError::Unreadable(format!(
+                "damage hides the batches from offset {end} on"
+            )));
+        }
 
         new_log.take_state_of(log, now)?;
         new_log.flush(now.mono)?;

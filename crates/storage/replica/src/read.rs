@@ -324,7 +324,8 @@ fn read_local(
         return Ok(());
     }
 
-    if request.from == ReadFrom::Replica && slice.file.is_none() {
+    let is_empty_for_follower = request.from == ReadFrom::Replica && slice.file.is_none();
+    if is_empty_for_follower && !reader.hides_batches(request.offset)? {
         result.closing_marker = marker_before(reader, bound);
     }
     if result.aborted.is_some() && !slice.is_empty() {

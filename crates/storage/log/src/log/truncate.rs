@@ -1,6 +1,5 @@
 //! Truncates a log: a follower does so where its log diverges from the leader's (KIP-101).
 
-use std::io;
 use std::sync::Arc;
 
 use milena_base::{Now, Offset, Plant, planted, reached};
@@ -86,9 +85,9 @@ impl Log {
         let offset = self.truncation_target(offset);
         let segments = self.shared.segments.load();
         let segment = &segments[floor(&segments, offset)];
-        let is_damage = |error: io::Error| error.kind() == io::ErrorKind::InvalidData;
+        // The truncation itself reports a failed disk.
         (segment.base() + 1..self.log_end()).contains(&offset)
-            && segment.find(offset, segment.size()).is_err_and(is_damage)
+            && segment.hides(offset).unwrap_or(false)
     }
 
     fn cut(&mut self, offset: Offset, records: RemovedRecords, now: Now) -> Result<(), Fault> {

@@ -504,6 +504,26 @@ impl Segment {
         self.scan_near(offset, self.size())
     }
 
+    /// Whether damaged headers keep a search for `offset` from reaching its batch or the end of the file. A wrong length
+    /// looks like the end of the file to [`Segment::find`], and a wrong offset like a gap.
+    pub(crate) fn hides(&self, offset: Offset) -> io::Result<bool> {
+        let size = self.size();
+        let mut scan = self.scan_near(offset, size)?;
+        let mut next = self.base;
+        let is_hidden = loop {
+            match scan.step()? {
+                scan::Step::Batch(batch) if batch.last_offset < next => break true,
+                scan::Step::Batch(batch) if batch.last_offset >= offset => break false,
+                scan::Step::Batch(batch) => next = batch.last_offset + 1,
+                scan::Step::End | scan::Step::Corrupt => break scan.position() < size,
+            }
+        };
+        if is_hidden {
+            self.suspect();
+        }
+        Ok(is_hidden)
+    }
+
     /// The last batch that ends below `offset`, and before any invalid bytes.
     pub(crate) fn batch_before(&self, offset: Offset) -> io::Result<Option<scan::BatchView>> {
         if offset <= self.base {

@@ -8,8 +8,8 @@ use milena_log::names::FileKind;
 use milena_log::{AppendOrigin, LogOptions, RemoteState, Tiering};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    AppendFailure, Assignment, FollowerFetch, Isolation, IsrResult, Partition, PartitionRead,
-    ReadFailure, ReadFrom,
+    AppendFailure, Assignment, CopyError, FollowerFetch, Isolation, IsrResult, Partition,
+    PartitionRead, ReadFailure, ReadFrom,
 };
 
 use crate::machine::{partition, partition_on, records};
@@ -163,8 +163,8 @@ fn a_start_from_remote_storage_above_the_leaders_log_start_is_no_loss() {
     assert_eq!(follower.reader().missing_start(), None);
 }
 
-#[test]
-fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
+/// A replica with one segment of three batches, in which a header was overwritten.
+fn with_damaged_header(damage: Header) -> Partition {
     let disk = SimDisk::new(1);
     let mut log = partition_on(&disk, LogOptions::default())
         .take_log()
@@ -174,34 +174,69 @@ fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
         log.append_as_leader(batch, Epoch(0), AppendOrigin::Client, now())
             .unwrap();
     }
-    drop(log.roll(now()).unwrap());
-    log.append_as_leader(
-        records(4, 1_000).build(),
-        Epoch(0),
-        AppendOrigin::Client,
-        now(),
-    )
-    .unwrap();
+    let batch_bytes = log.reader().size_bytes() / 3;
     log.close_cleanly(now()).unwrap();
 
-    let follower = partition_on(&disk, LogOptions::default());
-    follower.follow(&assignment(2, 1, &[2]));
+    let partition = partition_on(&disk, LogOptions::default());
+    let (position, bytes): (u64, &[u8]) = match damage {
+        Header::Zeros => (batch_bytes, &[0; 61]),
+        Header::LargeLength => (batch_bytes + 8, &[1]),
+        Header::LowOffset => (2 * batch_bytes + 7, &[0]),
+    };
     let path = FileKind::Log.path(Path::new("/t-0"), Offset::ZERO);
     let file = disk.open(&path, OpenMode::Create).unwrap();
-    file.write_all_at(&[&[0; 100]], 0).unwrap();
+    file.write_all_at(&[bytes], position).unwrap();
+    partition
+}
 
-    let position = FetchPosition::from_log(&follower.reader(), Epoch(1));
-    let refused = follower.truncate_to(position, Offset(8), now());
-    assert!(
-        matches!(
-            refused,
-            Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
-        ),
-        "{refused:?}"
-    );
-    assert_eq!(follower.reader().log_end(), Offset(16));
-    assert_eq!(follower.reader().suspect_segments(), [Offset::ZERO]);
+/// Damage that hides the third batch.
+#[derive(Clone, Copy, Debug)]
+enum Header {
+    Zeros,
+    LargeLength,
+    LowOffset,
+}
 
-    follower.truncate_to(position, Offset::ZERO, now()).unwrap();
-    assert_eq!(follower.reader().log_end(), Offset::ZERO);
+const HEADERS: [Header; 3] = [Header::Zeros, Header::LargeLength, Header::LowOffset];
+
+#[test]
+fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
+    for damage in HEADERS {
+        let follower = with_damaged_header(damage);
+        follower.follow(&assignment(2, 1, &[2]));
+        let position = FetchPosition::from_log(&follower.reader(), Epoch(1));
+        let refused = follower.truncate_to(position, Offset(8), now());
+        assert!(
+            matches!(
+                refused,
+                Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
+            ),
+            "{damage:?}: {refused:?}"
+        );
+        assert_eq!(follower.reader().log_end(), Offset(12));
+
+        follower.truncate_to(position, Offset::ZERO, now()).unwrap();
+        assert_eq!(follower.reader().log_end(), Offset::ZERO);
+    }
+}
+
+#[test]
+fn hidden_batches_are_not_taken_for_a_gap() {
+    for damage in HEADERS {
+        let leader = with_damaged_header(damage);
+        leader.lead(&assignment(1, 1, &[1]), now());
+        let read = leader.read(request(8, ReadFrom::Replica));
+        assert!(
+            !read.is_ok_and(|it| it.closing_marker.is_some()),
+            "{damage:?}"
+        );
+    }
+}
+
+#[test]
+fn a_copy_that_lacks_hidden_batches_does_not_replace_its_log() {
+    let partition = with_damaged_header(Header::LargeLength);
+    let mut copy = Some(crate::copies::log_with(&[]));
+    let replaced = partition.replace_log(&mut copy, |_, _| Ok(()), now());
+    assert!(matches!(replaced, Err(CopyError::Unreadable(_))));
 }

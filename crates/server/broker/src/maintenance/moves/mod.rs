@@ -72,7 +72,7 @@ struct ReplicaMove {
     /// A sequence number. Earlier moves run first.
     sequence: u64,
     next_step_at: Instant,
-    /// Whether the copy began empty, and has not caught up since.
+    /// Whether the copy began empty or far behind, and has not caught up since.
     is_incomplete: bool,
     /// The directory that was last reported to the controller, and when.
     last_report: Option<(DirIndex, Instant)>,
@@ -100,6 +100,14 @@ impl ReplicaMove {
         rest.is_ok_and(|rest| {
             !rest.has_later_segment && rest.file.is_none_or(|it| it.length < CAUGHT_UP_BYTES)
         })
+    }
+
+    /// Reports the source if the metadata still names the directory of an earlier copy, which was cancelled or emptied.
+    /// If the source failed, the next start would otherwise take this copy for one that has caught up.
+    fn retract_target(&mut self, partitions: &Partitions, now: Now, out: &mut Outbox) {
+        if self.is_incomplete && self.is_target_recorded(partitions) {
+            self.report(self.hosted.dir(), partitions, now, out);
+        }
     }
 
     fn report(&mut self, dir: DirIndex, partitions: &Partitions, now: Now, out: &mut Outbox) {
@@ -154,21 +162,32 @@ impl Moves {
 
     /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
     /// record.
-    fn start_move(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: DirIndex, log: Log) {
-        let is_incomplete = log.log_end() == log.log_start();
+    fn start_move(
+        &mut self,
+        id: TopicIdPartition,
+        hosted: Arc<Hosted>,
+        dir: DirIndex,
+        log: Log,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let is_empty = log.log_end() == log.log_start();
         let future = Arc::new(FutureReplica::new(dir, log));
         hosted.set_future_replica(Some(future.clone()));
         // Taking the lock is a barrier: afterwards, the cleaner sees the future replica, and replaces no more segments.
         hosted.partition.with_log(|_| ());
 
-        let dir_move = ReplicaMove {
+        let mut dir_move = ReplicaMove {
             hosted,
             future,
             sequence: self.next_sequence,
             next_step_at: Instant::ZERO,
-            is_incomplete,
+            is_incomplete: is_empty,
             last_report: None,
         };
+        dir_move.is_incomplete |= !dir_move.is_near_end();
+        // Its first step may have to wait for other moves.
+        dir_move.retract_target(&self.partitions, now, out);
         self.next_sequence += 1;
         self.moves.insert(id, dir_move);
     }
@@ -215,11 +234,7 @@ impl Moves {
     ) {
         match result {
             StepResult::ContinueAt(next) => {
-                // The metadata may still name the directory of an earlier copy, which was cancelled or emptied. If the
-                // source failed, the next start would take this copy for one that has caught up.
-                if dir_move.is_incomplete && dir_move.is_target_recorded(&self.partitions) {
-                    dir_move.report(dir_move.hosted.dir(), &self.partitions, now, out);
-                }
+                dir_move.retract_target(&self.partitions, now, out);
                 dir_move.next_step_at = next;
                 self.moves.insert(id, dir_move);
             }
@@ -362,6 +377,12 @@ impl Moves {
         out: &mut Outbox,
     ) -> StepResult {
         let partitions = self.partitions.clone();
+        let retry_at = now.mono + partitions.view.settings.replica_fetch_backoff;
+        // The report of the source is on its way. If it arrived during the swap, a crash could leave the copy unused.
+        if dir_move.is_incomplete && dir_move.is_target_recorded(&partitions) {
+            return StepResult::ContinueAt(retry_at);
+        }
+
         dir_move.is_incomplete = false;
         let version = partitions.view.image().metadata_version();
         if !version.supports_directory_assignment() || dir_move.is_target_recorded(&partitions) {
@@ -369,7 +390,7 @@ impl Moves {
         }
 
         dir_move.report(dir_move.future.dir, &partitions, now, out);
-        StepResult::ContinueAt(now.mono + partitions.view.settings.replica_fetch_backoff)
+        StepResult::ContinueAt(retry_at)
     }
 
     /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it

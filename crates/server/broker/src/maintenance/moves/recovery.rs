@@ -68,7 +68,7 @@ impl Moves {
             info!(partition = %name, from = log.log_end().0, "resuming the move to another directory");
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
-            self.start_move(id, hosted, dir, log);
+            self.start_move(id, hosted, dir, log, now, out);
             return partitions
                 .write_lowered_checkpoints(&LoweredCheckpoints::recovery_points_in(dir), out);
         }

@@ -178,7 +178,7 @@ impl Moves {
             _ => ErrorCode::ReplicaNotAvailable,
         })?;
         info!(partition = %name, "moving to {path}");
-        self.start_move(id, hosted, target_dir, log);
+        self.start_move(id, hosted, target_dir, log, now, out);
         Ok(())
     }
 
