@@ -263,7 +263,7 @@ impl Producer {
         batch.refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
         // A leader searches only its local log for a first copy (`docs/durability.md`).
         let is_duplicate = code == Some(ErrorCode::DuplicateSequenceNumber)
-            || batch.refused && cx.partition_checks.has_left_a_disk(batch.values[0]);
+            || batch.refused && cx.partition_checks.has_left_a_leader(batch.values[0]);
         match (result, code) {
             (Some(result), Some(ErrorCode::None)) => {
                 return self.on_acknowledged(target, at, &result, cx);
