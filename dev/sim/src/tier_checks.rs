@@ -75,11 +75,10 @@ impl TierChecks {
                     name.topic == UNCLEAN_TOPIC || is_lossy(&name.topic),
                 )
             };
-            let result = self
-                .logs
-                .entry(*id)
-                .or_insert_with(new)
-                .observe(hosted, mixed.has_damaged_file(*id));
+            let log = self.logs.entry(*id).or_insert_with(new);
+            // Damage on all in-sync replicas can cost any topic records (`docs/operations/damaged-files.md`).
+            log.is_unclean |= mixed.has_lost_records(*id);
+            let result = log.observe(hosted, mixed.has_damaged_file(*id));
             if node.corruption != Corruption::Corrupt && !hosted.partition.role().offline {
                 result?;
             }

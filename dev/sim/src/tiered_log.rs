@@ -59,7 +59,7 @@ struct LeaderLog {
 #[derive(Debug, Default)]
 pub struct TieredLog {
     pub name: String,
-    /// Whether its topic allows unclean elections.
+    /// Whether a leader may lack committed records, as after an unclean election.
     pub is_unclean: bool,
     batches: BTreeMap<(Offset, Epoch), Committed>,
     leaders: BTreeMap<Epoch, LeaderLog>,

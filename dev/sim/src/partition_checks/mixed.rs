@@ -169,6 +169,12 @@ impl MixedChecks {
             && offsets.all(|offset| self.partitions[&id].damaged_offsets.contains(&offset))
     }
 
+    pub fn has_lost_records(&self, id: TopicIdPartition) -> bool {
+        self.partitions
+            .get(&id)
+            .is_some_and(|it| it.has_lost_records)
+    }
+
     pub fn has_permitted_loss(&self, id: TopicIdPartition) -> bool {
         self.partitions
             .get(&id)
