@@ -286,7 +286,12 @@ impl MixedChecks {
             },
         );
         if has_moved || before.extent != extent {
-            self.compare(hosted, node)?;
+            match self.compare(hosted, node) {
+                // A file whose sync has failed cannot be read, even before its directory is offline.
+                Err(error)
+                    if node.disk_failed && error.details.contains("an earlier sync failed") => {}
+                compared => compared?,
+            }
         }
         Ok(())
     }
