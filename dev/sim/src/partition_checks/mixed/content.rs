@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::rc::Rc;
 
 use milena_base::Offset;
 use milena_broker::storage::Hosted;
@@ -171,10 +172,23 @@ impl<'a> Content<'a> {
             .history
             .batch_at(record.offset)
             .expect("the record is from this history");
-        let mut histories = self.partition.terms.values().map(|term| &term.history);
-        self.partition.has_lost_records
+        // An uncleanly elected leader commits its whole log, even if it is replaced before it serves.
+        let terms = &self.partition.terms;
+        let mut unclean_epochs = self.partition.unclean_epochs.iter();
+        let has_unseen_commits = unclean_epochs.any(|epoch| !terms.contains_key(epoch));
+        let table = |history: &History| {
+            let end = if has_unseen_commits {
+                history.end()
+            } else {
+                history.committed
+            };
+            history.table_of(history.below(end).iter().map(Rc::as_ref))
+        };
+
+        let mut histories = terms.values().map(|term| &term.history);
+        (self.partition.has_lost_records || has_unseen_commits)
             && histories
-                .any(|it| it.find(batch).is_some() && it.is_obsolete(&it.table(), batch, record))
+                .any(|it| it.find(batch).is_some() && it.is_obsolete(&table(it), batch, record))
     }
 
     /// A replica that has missed a marker applies the producer's next one, so compaction can keep the wrong value of that
