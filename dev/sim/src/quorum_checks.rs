@@ -378,7 +378,8 @@ pub fn is_offline(image: &Image, partition: &Partition, replica: BrokerId) -> bo
 fn is_unclean_cancellation(image: &Image, topic: &str, old: &Partition, new: &Partition) -> bool {
     let is_removed = |id: &BrokerId| !new.replicas.contains(id);
     allows_unclean_elections(image, topic)
-        && old.adding_replicas.iter().any(is_removed)
+        && old.is_reassigning()
+        && !new.is_reassigning()
         && old.isr.iter().all(is_removed)
         && !new.has_leader()
         && new.isr[..] == new.replicas[..1]

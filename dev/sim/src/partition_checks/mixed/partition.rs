@@ -75,7 +75,7 @@ impl MixedPartition {
             return;
         }
         // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/operations/scaling.md`).
-        let is_cancelled = !old.adding_replicas.is_empty() && new.adding_replicas.is_empty();
+        let is_cancelled = old.is_reassigning() && !new.is_reassigning();
         let was_complete = |id| old.isr.contains(id) || old.elr.contains(id);
         if is_cancelled && matches!(&new.isr[..], [only] if !was_complete(only)) {
             let next = new.leader_epoch + i32::from(!new.has_leader());
