@@ -36,6 +36,8 @@ pub struct MixedPartition {
     pub published_epoch: i32,
     /// The epochs whose leaders were neither in sync nor eligible.
     pub unclean_epochs: BTreeSet<Epoch>,
+    /// The epochs whose leaders were elected while the last leader was unknown.
+    epochs_after_unknown_leader: BTreeSet<Epoch>,
     /// The lowest offset from which a disk may have lost records of this partition.
     pub damaged_from: Option<i64>,
     /// The nodes whose disks may have lost records, or that have continued a log after its removal.
@@ -73,6 +75,10 @@ impl MixedPartition {
         let old = self.assigned.get_or_insert_with(|| new.clone());
         if old.partition_epoch >= new.partition_epoch {
             return;
+        }
+        if old.isr.is_empty() && old.elr.is_empty() && old.last_known_elr.is_empty() {
+            self.epochs_after_unknown_leader
+                .insert(Epoch(old.leader_epoch + 1));
         }
         // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/operations/scaling.md`).
         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
@@ -243,7 +249,13 @@ impl MixedPartition {
             .next()
             .is_some();
         let was_damaged = self.damaged_from.is_some_and(|from| from <= lost.last);
-        let is_permitted = was_unclean && rules.allows_unclean || was_damaged && rules.is_lossy;
+        // Without the last leader's log, an unreplicated record of a later epoch wins (`docs/durability.md`).
+        let was_outranked = self.epochs_after_unknown_leader.contains(&later)
+            && successor
+                .batch_at(lost.last)
+                .is_some_and(|it| it.epoch > lost.epoch);
+        let is_permitted =
+            was_unclean && rules.allows_unclean || was_damaged && rules.is_lossy || was_outranked;
         self.has_permitted_loss |= is_permitted;
         // A recovery truncates a log at damage (`docs/operations/damaged-files.md`).
         if is_permitted || self.damaged_files > 0 {
