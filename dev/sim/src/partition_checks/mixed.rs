@@ -103,8 +103,8 @@ struct Compared {
 pub struct MixedChecks {
     rules: BTreeMap<String, TopicRules>,
     partitions: BTreeMap<TopicIdPartition, MixedPartition>,
-    /// The metadata offset of each node.
-    published: BTreeMap<usize, Offset>,
+    /// The metadata offset of each node, and whether it was serving.
+    published: BTreeMap<usize, (Offset, bool)>,
     /// Every replica that has existed, with the name of its topic.
     replicas: BTreeMap<(usize, TopicIdPartition), (String, Compared)>,
 }
@@ -197,8 +197,8 @@ impl MixedChecks {
     /// Takes the leader epochs from a node's metadata, if that has changed.
     pub fn on_published(&mut self, node: &Node, live: &Live) {
         let image = live.broker.view.image();
-        let offset = image.provenance.offset;
-        if self.published.insert(node.index, offset) == Some(offset) {
+        let state = (image.provenance.offset, node.serving().is_some());
+        if self.published.insert(node.index, state) == Some(state) {
             return;
         }
         for topic in image.topics.iter().filter(|it| is_mixed(&it.name)) {
