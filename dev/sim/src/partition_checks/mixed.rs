@@ -286,14 +286,19 @@ impl MixedChecks {
             },
         );
         if has_moved || before.extent != extent {
-            match self.compare(hosted, node) {
-                // A file whose sync has failed cannot be read, even before its directory is offline.
-                Err(error)
-                    if node.disk_failed && error.details.contains("an earlier sync failed") => {}
-                compared => compared?,
-            }
+            self.compare_if_readable(hosted, node)?;
         }
         Ok(())
+    }
+
+    /// A file whose sync has failed cannot be read, even before its directory is offline.
+    fn compare_if_readable(&self, hosted: &Hosted, node: &Node) -> Check {
+        match self.compare(hosted, node) {
+            Err(error) if node.disk_failed && error.details.contains("an earlier sync failed") => {
+                Ok(())
+            }
+            compared => compared,
+        }
     }
 
     /// Compares the whole log of a replica that is in sync.
