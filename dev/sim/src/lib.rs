@@ -158,9 +158,7 @@ fn compare_without_repair(world: &mut World) {
         world.note("---", description);
     }
     let compared = match baseline.failure.take() {
-        None => repair_comparison::compare(world, &baseline, |plan, variant| {
-            run_variant(plan, variant, Transcript::default())
-        }),
+        None => repair_comparison::compare(world, &baseline),
         Some(failure) => Err(failure.violation),
     };
     match compared {

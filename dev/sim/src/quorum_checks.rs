@@ -397,11 +397,14 @@ pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
     unclean_setting(image, topic) == Some("true")
 }
 
+pub fn is_last_leader_unknown(partition: &Partition) -> bool {
+    partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_elr.is_empty()
+}
+
 /// Whether a leader was elected without a replica that may have been the last one.
 fn skips_possible_last_leader(before: &Image, old: &Partition, new: &Partition) -> bool {
-    let is_unknown = old.isr.is_empty() && old.elr.is_empty() && old.last_known_elr.is_empty();
     let mut others = new.replicas.iter().filter(|id| **id != new.leader);
-    is_unknown && new.has_leader() && others.any(|id| is_fenced(before, *id))
+    is_last_leader_unknown(old) && new.has_leader() && others.any(|id| is_fenced(before, *id))
 }
 
 /// [80], [81] and [86]: one batch of metadata adds no offline replica to an ISR, changes no ELR without a reason, and

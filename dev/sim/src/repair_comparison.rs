@@ -31,6 +31,7 @@ use crate::partition_checks::mixed::{IntactLog, Losses};
 use crate::partition_checks::{Violation, violation};
 use crate::plan::{Fault, Kind, Plan, SECOND, Target, Time, is_mixed};
 use crate::world::{Phase, World};
+use crate::{Transcript, run_variant};
 
 /// A run ends this long after its faults have healed.
 pub const SETTLES_WITHIN: Time = 8 * SECOND;
@@ -251,9 +252,13 @@ impl World {
         }
     }
 
+    fn are_serving(&self, brokers: &[BrokerId]) -> bool {
+        let is_down = |node: &Node| node.serving().is_none() && brokers.contains(&node.id());
+        !self.nodes.iter().any(is_down)
+    }
+
     fn can_commit(&self, id: TopicIdPartition, partition: &Partition) -> bool {
-        let is_down = |node: &Node| node.serving().is_none() && partition.isr.contains(&node.id());
-        if self.nodes.iter().any(is_down) {
+        if !self.are_serving(&partition.isr) {
             return false;
         }
         let leader = self.nodes.iter().find(|it| it.id() == partition.leader);
@@ -282,13 +287,12 @@ impl World {
                 .partition_checks
                 .mixed
                 .losses(id, &topic, &Vec::from_iter(logs));
-            let is_absent =
-                |node: &Node| node.serving().is_none() && partition.replicas.contains(&node.id());
+            let losses = self.are_serving(&partition.replicas).then_some(found);
             let fate = self
                 .fates
                 .entry(format!("{topic}-{}", id.partition))
                 .or_default();
-            fate.losses = (!self.nodes.iter().any(is_absent)).then_some(found);
+            fate.losses = losses;
             fate.has_permitted_loss = self.partition_checks.mixed.has_permitted_loss(id);
         }
     }
@@ -305,18 +309,12 @@ fn segment_bytes(disk: &SimDisk) -> BTreeMap<String, usize> {
     sizes
 }
 
-type RunVariant = fn(&Plan, u64) -> World;
-
 /// Whether the repair prolongs a partition's outage in every variant of the second run's plan.
-fn always_prolongs_outage(
-    partition: &str,
-    off: &World,
-    run: RunVariant,
-) -> Result<bool, Violation> {
+fn always_prolongs_outage(partition: &str, off: &World) -> Result<bool, Violation> {
     let fate = |variant, repairs| {
         let mut plan = off.plan.clone();
         plan.shape.repairs_in_place = repairs;
-        let mut world = run(&plan, variant);
+        let mut world = run_variant(&plan, variant, Transcript::default());
         match world.failure {
             Some(failure) => Err(failure.violation),
             None => Ok(world.fates.remove(partition).unwrap_or_default()),
@@ -330,9 +328,8 @@ fn always_prolongs_outage(
     Ok(true)
 }
 
-/// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps. `run` runs a
-/// variant of a plan.
-pub fn compare(on: &World, off: &World, run: RunVariant) -> Result<Outcomes, Violation> {
+/// \[84\]: the repair in place costs no record, key or second of availability that doing nothing keeps.
+pub fn compare(on: &World, off: &World) -> Result<Outcomes, Violation> {
     // In a run that has diverged, an operation may have added a partition that the other one lacks.
     let pairs = || {
         on.fates
@@ -353,7 +350,7 @@ pub fn compare(on: &World, off: &World, run: RunVariant) -> Result<Outcomes, Vio
         let has_longer_outage = fate.has_longer_outage_than(baseline);
         let is_harmed = !has_diverged
             && (!has_other_loss && fate.has_lost_more_than(baseline)
-                || has_longer_outage && always_prolongs_outage(name, off, run)?);
+                || has_longer_outage && always_prolongs_outage(name, off)?);
         if is_harmed {
             return violation(
                 "repairs-do-no-harm",

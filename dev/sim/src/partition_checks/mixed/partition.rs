@@ -14,6 +14,7 @@ use super::history::{History, Written};
 use crate::node::Node;
 use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::Time;
+use crate::quorum_checks::is_last_leader_unknown;
 
 /// The leadership of one epoch.
 #[derive(Debug)]
@@ -76,7 +77,7 @@ impl MixedPartition {
         if old.partition_epoch >= new.partition_epoch {
             return;
         }
-        if old.isr.is_empty() && old.elr.is_empty() && old.last_known_elr.is_empty() {
+        if is_last_leader_unknown(old) {
             self.epochs_after_unknown_leader
                 .insert(Epoch(old.leader_epoch + 1));
         }

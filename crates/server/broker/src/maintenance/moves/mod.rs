@@ -81,11 +81,7 @@ struct ReplicaMove {
 impl ReplicaMove {
     /// Whether the metadata names the copy's directory.
     fn is_target_recorded(&self, partitions: &Partitions) -> bool {
-        let id = self.hosted.partition.id;
-        let image = partitions.view.image();
-        let assigned = image.topics.partition(id.topic_id, id.partition);
-        let recorded = assigned.and_then(|it| it.directory(partitions.view.node()));
-        recorded == Some(partitions.dirs.get(self.future.dir).id)
+        is_recorded(partitions, self.hosted.partition.id, self.future.dir)
     }
 
     /// Whether little is left to copy. A short step does not show that, because each step ends with its segment.
@@ -254,19 +250,12 @@ impl Moves {
     fn report_directories(&mut self, now: Now, out: &mut Outbox) {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
-        let recorded_dir = |id: TopicIdPartition| {
-            let partition = image.topics.partition(id.topic_id, id.partition)?;
-            partition.directory(partitions.view.node())
-        };
-
         let current_dir = |id| dir_to_report(&partitions, id);
         let supports_assignment = image.metadata_version().supports_directory_assignment();
         let is_confirmed = |id: TopicIdPartition| {
-            let assigned = recorded_dir(id);
             !supports_assignment
                 || current_dir(id).is_none_or(|dir| {
-                    assigned == Some(partitions.dirs.get(dir).id)
-                        && !awaits_election(&partitions, id)
+                    is_recorded(&partitions, id, dir) && !awaits_election(&partitions, id)
                 })
         };
 
@@ -500,6 +489,14 @@ impl Moves {
         });
         log.discard();
     }
+}
+
+/// Whether the metadata names this directory for a replica.
+fn is_recorded(partitions: &Partitions, id: TopicIdPartition, dir: DirIndex) -> bool {
+    let image = partitions.view.image();
+    let assigned = image.topics.partition(id.topic_id, id.partition);
+    let recorded = assigned.and_then(|it| it.directory(partitions.view.node()));
+    recorded == Some(partitions.dirs.get(dir).id)
 }
 
 /// The directory that the metadata should name for a replica, or `None` if its move decides that. A failed directory is
