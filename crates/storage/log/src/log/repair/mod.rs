@@ -179,11 +179,13 @@ fn confirmed_kind(segment: &Segment) -> Option<DamageKind> {
 }
 
 impl Subject {
-    /// Whether the log still has this segment, and was not truncated.
+    /// Whether the log still has this segment, and was not truncated. Below the log start offset, no record counts as
+    /// missing, so an unchanged copy would pass for a repair.
     fn is_current(&self) -> bool {
         let segments = self.shared.segments.load();
         let current = &segments[floor(&segments, self.segment.base())];
         Arc::ptr_eq(current, &self.segment)
+            && self.shared.log_start() < self.end
             && self.shared.generation.current() == self.generation
             && !self.shared.env.is_discarded()
     }

@@ -7,7 +7,9 @@ use std::path::Path;
 use bytes::Bytes;
 use milena_base::Timestamp;
 use milena_disk::Op;
-use milena_log::{AppendOrigin, CleanError, RepairError, RepairStep, SegmentRepair};
+use milena_log::{
+    AppendOrigin, CleanError, RepairError, RepairStep, SegmentRepair, SourceLogStart,
+};
 use milena_records::{BatchHeader, HEADER_BYTES};
 use milena_testkit::layout;
 
@@ -486,6 +488,14 @@ fn a_truncation_or_a_deletion_ends_a_repair() {
     };
     interleave(truncate_and_refill, is_ended);
     interleave(delete, is_ended);
+
+    let raise_start = |log: &mut Log| {
+        log.advance_log_start(&SourceLogStart(Offset(20)));
+    };
+    interleave(raise_start, |_, log, result| {
+        assert!(matches!(result, Err(RepairError::LogChanged)), "{result:?}");
+        assert_eq!(log.kept_damaged_files(), []);
+    });
 }
 
 #[test]
