@@ -183,7 +183,7 @@ mod tests {
             end_offset: Offset(end_offset),
         };
         partition
-            .truncate_to_divergence(position, divergence, now())
+            .truncate_to_divergence(position, divergence, Offset::ZERO, now())
             .unwrap();
     }
 

@@ -138,15 +138,22 @@ impl Partition {
 
     /// Truncates to the point where this log diverges from the leader's. The leader reports that point as its largest
     /// epoch up to the requested one, and that epoch's end offset (KIP-101, KIP-279, KIP-595).
+    ///
+    /// A leader reports no point below its log start offset, because it has forgotten those epochs. The logs may then
+    /// differ from the high watermark on, so this one must not stay long enough to join the ISR.
     pub fn truncate_to_divergence(
         &self,
         position: FetchPosition,
         divergence: Divergence,
+        leader_log_start: Offset,
         now: Now,
     ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
         let log = self.unchanged_log(&mut inner, position)?;
-        let (target, complete) = truncation_point(log, divergence);
+        let (mut target, complete) = truncation_point(log, divergence);
+        if target <= leader_log_start {
+            target = target.min(self.high_watermark());
+        }
         check_cut(log, target)?;
         let records = self.check_truncation(&mut inner, target, divergence.end_offset);
         self.truncate_locked(&mut inner, position, target, records, now)?;

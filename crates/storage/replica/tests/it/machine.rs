@@ -334,7 +334,7 @@ impl Machine {
         let position = self.position(command, "under");
         match self
             .partition
-            .truncate_to_divergence(position, divergence, self.now())
+            .truncate_to_divergence(position, divergence, Offset::ZERO, self.now())
         {
             Ok(result) => flag(&format!("end={} complete", result.log_end), result.complete),
             Err(error) => code_of(error),

@@ -556,7 +556,8 @@ fn handle_fetch(
             position,
             divergence,
         } => {
-            let is_done = partition.truncate_to_divergence(position, divergence, now);
+            let log_start = result.unwrap().0.log_start;
+            let is_done = partition.truncate_to_divergence(position, divergence, log_start, now);
             (position.leader_epoch, is_done.is_ok(), 1)
         }
         FollowerAction::TruncateToHighWatermark { position } => {

@@ -9,7 +9,8 @@ use milena_base::{
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
 use milena_records::{ControlType, ValidBatch, marker_batch};
-use milena_replica::{Assignment, Partition};
+use milena_replica::fetcher::FetchPosition;
+use milena_replica::{Assignment, Divergence, Partition};
 
 use crate::durable::assignment;
 use crate::machine::{partition_on, records};
@@ -121,4 +122,31 @@ fn a_follower_removes_unverified_records_that_a_later_leader_has_deleted() {
         .unwrap();
     assert_eq!(partition.reader().size_bytes(), 0);
     assert_eq!(partition.offsets().log_start, end);
+}
+
+/// With the longer log, the follower would join the ISR at its next fetch, and could lead with an uncommitted record.
+#[test]
+fn a_truncation_to_the_log_start_of_the_leader_keeps_only_committed_records() {
+    for (leader_log_start, expected_end) in [(1, 2), (2, 1)] {
+        let partition = partition_on(&SimDisk::new(1), LogOptions::default());
+        partition.follow(&assignment(2, 1));
+        for offset in (0..3).map(Offset) {
+            let mut batch = records(1, START).build();
+            batch.stamp(offset, Epoch(1), None);
+            partition
+                .append_as_follower(Epoch(1), offset, &[batch], Offset(1), Offset::ZERO, now())
+                .unwrap();
+        }
+
+        partition.follow(&assignment(2, 2));
+        let position = FetchPosition::from_log(&partition.reader(), Epoch(2));
+        let divergence = Divergence {
+            epoch: Epoch(1),
+            end_offset: Offset(2),
+        };
+        let truncation = partition
+            .truncate_to_divergence(position, divergence, Offset(leader_log_start), now())
+            .unwrap();
+        assert_eq!(truncation.log_end, Offset(expected_end));
+    }
 }

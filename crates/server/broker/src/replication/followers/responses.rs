@@ -117,8 +117,9 @@ fn on_partition_data(
             divergence,
         } => {
             let partition = &hosted.partition;
+            let leader_log_start = Offset(data.log_start_offset);
             let result = lowered.track_truncation(&hosted, || {
-                partition.truncate_to_divergence(position, divergence, now)
+                partition.truncate_to_divergence(position, divergence, leader_log_start, now)
             });
             let reason = "truncated to the offset where the leader's log diverges";
             on_truncated(broker, &hosted, position, result, reason, out)
