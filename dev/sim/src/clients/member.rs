@@ -133,8 +133,8 @@ impl Member {
                 return;
             };
             let partitions = self.owned.keys().filter_map(|id| {
-                let (node, epoch) = self.view.leaders.get(id)?;
-                (*node == leader).then_some((*id, *epoch))
+                let (node, epoch) = self.current_leader(id)?;
+                (node == leader).then_some((*id, epoch))
             });
             let partitions: Vec<(TopicIdPartition, i32)> = partitions.collect();
             cx.send(leader, self.reader.request(&partitions), FETCH_VERSION, tag);
@@ -165,7 +165,18 @@ impl Member {
         let number = cx.prng.next_u64();
         let at = number.checked_rem(self.owned.len() as u64)?;
         let id = self.owned.keys().nth(at as usize)?;
-        Some(self.view.leaders.get(id)?.0)
+        Some(self.current_leader(id)?.0)
+    }
+
+    /// A partition's leader and its epoch. Java's consumer also avoids one that is older than its committed offset,
+    /// because that offset may be beyond the end of an isolated former leader's log (KIP-320).
+    fn current_leader(&self, id: &TopicIdPartition) -> Option<(usize, i32)> {
+        let leader = self.view.leaders.get(id).copied();
+        leader.filter(|(_, epoch)| *epoch >= self.position_epoch(id))
+    }
+
+    fn position_epoch(&self, id: &TopicIdPartition) -> i32 {
+        self.reader.epochs.get(id).copied().unwrap_or(-1)
     }
 
     /// Offsets that are to be committed.
@@ -227,7 +238,7 @@ impl Member {
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: id.partition,
                 committed_offset: *offset,
-                committed_leader_epoch: -1,
+                committed_leader_epoch: self.position_epoch(id),
                 committed_metadata: Some(Str::default()),
                 ..Default::default()
             }],
@@ -338,6 +349,8 @@ impl Member {
                     .check_fetched_offset(id, offset_min, committed)?;
                 let position = committed.max(0);
                 self.reader.positions.insert(id, position);
+                let epoch = partition.committed_leader_epoch;
+                self.reader.epochs.insert(id, epoch);
                 self.owned.insert(id, Some(position));
             }
         }

@@ -22,6 +22,8 @@ pub type Read = Vec<(i64, u64)>;
 pub struct Reader {
     /// Next offset of each partition; those without one are read from their start.
     pub positions: BTreeMap<TopicIdPartition, i64>,
+    /// The leader epoch of the last record that was read from each partition.
+    pub epochs: BTreeMap<TopicIdPartition, i32>,
     /// Whether it uses `isolation.level=read_committed`.
     pub committed: bool,
     /// Records read.
@@ -110,6 +112,7 @@ impl Reader {
                     return violation("reads-go-on", details);
                 }
                 *position += 1;
+                self.epochs.insert(id, batch.header().leader_epoch().0);
                 let value = value_of(record.value.as_ref()).filter(|_| !is_aborted);
                 if let Some(value) = value {
                     cx.partition_checks.check_read(id, offset, value)?;
