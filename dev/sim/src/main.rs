@@ -237,6 +237,17 @@ fn shrink_and_print(plan: &Plan, outcome: &Outcome) {
     run(&small, Transcript::printed());
 }
 
+/// Names the seed if the simulator itself panics, which leaves no summary.
+struct RunningSeed(u64);
+
+impl Drop for RunningSeed {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("seed {}: the simulator panicked", self.0);
+        }
+    }
+}
+
 fn run_many(seeds: Range<u64>, options: &Options) -> bool {
     let started_at = Instant::now();
     let is_stopped = AtomicBool::new(false);
@@ -245,6 +256,7 @@ fn run_many(seeds: Range<u64>, options: &Options) -> bool {
             digests_effects: position < options.twice,
             ..options.plan(seed)
         };
+        let _running = RunningSeed(seed);
         let outcome = run(&plan, Transcript::default());
         is_stopped.fetch_or(
             options.fails_fast && outcome.failure.is_some(),
