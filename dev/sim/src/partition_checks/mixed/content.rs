@@ -38,11 +38,11 @@ impl<'a> Content<'a> {
             // Below the leader's log, no truncation can remove another branch, and a crash can bring that back.
             from = from.max(term.log_start).max(partition.revived_to);
         }
-        let upto = hosted
-            .partition
-            .high_watermark()
-            .0
-            .min(term.history.committed);
+        let high_watermark = hosted.partition.high_watermark().0;
+        // A checkpoint from before a loss of records can lie within a batch that was appended since.
+        let upto = term
+            .history
+            .batch_boundary(high_watermark.min(term.history.committed));
 
         let mut batches = Vec::new();
         walk(hosted, Offset(from), Offset(upto), |batch| {

@@ -80,6 +80,12 @@ impl History {
         Some(self.batches.get(self.below(offset).len())?)
     }
 
+    /// The offset itself, or the start of the batch that it would split.
+    pub fn batch_boundary(&self, offset: i64) -> i64 {
+        let first = self.batch_at(offset).and_then(|it| it.records.first());
+        first.map_or(offset, |it| it.offset.min(offset))
+    }
+
     /// The original of a batch.
     pub fn find(&self, batch: &Written) -> Option<&Written> {
         self.batch_at(batch.last)
