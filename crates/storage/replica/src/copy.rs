@@ -76,7 +76,12 @@ pub fn copy_some(
     let read = from.read(offset, bytes_max, Offset::MAX, true);
     if let Some(target) = divergence(from, copy) {
         reached("a log is truncated while it is copied to another directory");
-        copy.truncate_to(target, now)?;
+        // The log has forgotten the epochs below its start, so the copy may differ there too.
+        if target <= start {
+            copy.truncate_fully_and_start_at(start, now)?;
+        } else {
+            copy.truncate_to(target, now)?;
+        }
         return Ok(0);
     }
     copy.advance_log_start(&SourceLogStart(start.min(copy.log_end())));

@@ -140,7 +140,7 @@ impl Partition {
     /// epoch up to the requested one, and that epoch's end offset (KIP-101, KIP-279, KIP-595).
     ///
     /// A leader reports no point below its log start offset, because it has forgotten those epochs. The logs may then
-    /// differ from the high watermark on, so this one must not stay long enough to join the ISR.
+    /// differ from the high watermark on. This one is emptied at once, because it may be elected before its next fetch.
     pub fn truncate_to_divergence(
         &self,
         position: FetchPosition,
@@ -150,13 +150,14 @@ impl Partition {
     ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
         let log = self.unchanged_log(&mut inner, position)?;
-        let (mut target, complete) = truncation_point(log, divergence);
-        if target <= leader_log_start {
-            target = target.min(self.high_watermark());
-        }
+        let (target, complete) = truncation_point(log, divergence);
         check_cut(log, target)?;
         let records = self.check_truncation(&mut inner, target, divergence.end_offset);
         self.truncate_locked(&mut inner, position, target, records, now)?;
+        if self.reader().log_end() == leader_log_start {
+            self.drop_unverified_records(&mut inner, position.leader_epoch, now)?;
+            self.raise_high_watermark(&mut inner, leader_log_start);
+        }
         Ok(Truncation {
             log_end: self.reader().log_end(),
             complete,

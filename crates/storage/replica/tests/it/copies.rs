@@ -140,6 +140,16 @@ fn a_copy_begins_again_if_its_log_was_truncated_below_its_start() {
 }
 
 #[test]
+fn a_copy_that_diverges_at_the_start_of_its_log_keeps_no_earlier_batches() {
+    let mut log = log_with(&[]);
+    log.truncate_fully_and_start_at(Offset(8), now()).unwrap();
+    fill(&mut log, &[2]);
+    let mut copy = log_with(&[1, 1, 1]);
+    copy_some(&log.reader(), &mut copy, 1, now()).unwrap();
+    assert_eq!((copy.log_end(), copy.reader().size_bytes()), (Offset(8), 0));
+}
+
+#[test]
 fn a_log_whose_epoch_history_lacks_its_last_epoch_is_copied_once() {
     let mut log = log_with(&[3, 3, 3]);
     log.assign_epoch_start(Epoch(1), Offset::ZERO);

@@ -124,10 +124,10 @@ fn a_follower_removes_unverified_records_that_a_later_leader_has_deleted() {
     assert_eq!(partition.offsets().log_start, end);
 }
 
-/// With the longer log, the follower would join the ISR at its next fetch, and could lead with an uncommitted record.
+/// The follower may be elected next. It must then neither serve an uncommitted record nor use an offset again.
 #[test]
 fn a_truncation_to_the_log_start_of_the_leader_keeps_only_committed_records() {
-    for (leader_log_start, expected_end) in [(1, 2), (2, 1)] {
+    for (leader_log_start, expected_start) in [(1, 0), (2, 2)] {
         let partition = partition_on(&SimDisk::new(1), LogOptions::default());
         partition.follow(&assignment(2, 1));
         for offset in (0..3).map(Offset) {
@@ -147,6 +147,8 @@ fn a_truncation_to_the_log_start_of_the_leader_keeps_only_committed_records() {
         let truncation = partition
             .truncate_to_divergence(position, divergence, Offset(leader_log_start), now())
             .unwrap();
-        assert_eq!(truncation.log_end, Offset(expected_end));
+        assert_eq!(truncation.log_end, Offset(2));
+        assert_eq!(partition.offsets().log_start, Offset(expected_start));
+        assert_eq!(partition.offsets().high_watermark, Offset(leader_log_start));
     }
 }
