@@ -154,10 +154,17 @@ impl<'a> PartitionChangeBuilder<'a> {
             ..PartitionChangeRecord::default()
         };
 
-        self.complete_reassignment();
+        // Without a leader, the ISR's last member may have lost records that a replica which is being removed still has.
+        if self.partition.has_leader() {
+            self.complete_reassignment(&self.isr.clone());
+        }
         self.update_elr();
         self.mark_isr_in_doubt();
         self.elect(&mut record);
+        // No further change may follow the election, so the reassignment cannot wait for one.
+        if !self.partition.has_leader() && record.leader >= 0 {
+            self.complete_reassignment(&[BrokerId(record.leader)]);
+        }
         self.bump_epoch_for_reassignment(&mut record);
 
         self.write_elr(&mut record);
@@ -185,12 +192,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         Some((record, self.env.version.partition_record_version()))
     }
 
-    fn complete_reassignment(&mut self) {
+    fn complete_reassignment(&mut self, in_sync: &[BrokerId]) {
         let completed =
-            reassignment::complete(&self.removing, &self.adding, &self.replicas, &self.isr);
-        if let Some((replicas, isr)) = completed {
+            reassignment::complete(&self.removing, &self.adding, &self.replicas, in_sync);
+        if let Some(replicas) = completed {
+            self.isr.retain(|r| replicas.contains(r));
+            self.elr.retain(|r| replicas.contains(r));
             self.replicas = replicas;
-            self.isr = isr;
             self.removing.clear();
             self.adding.clear();
         }
@@ -323,11 +331,12 @@ impl<'a> PartitionChangeBuilder<'a> {
         (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
-    /// The partition's only replica, if ISR and ELR are empty. `last_known_elr` is ignored, because a change of
+    /// The partition's only replica, if none is eligible. `last_known_elr` is ignored, because a change of
     /// `min.insync.replicas` erases that. With several replicas, another one may have kept more records in a crash, so
     /// the logs are compared first (`log_comparison.rs`).
     fn only_replica(&self) -> Option<BrokerId> {
-        let has_eligible = !self.isr.is_empty() || !self.elr.is_empty();
+        let has_in_sync = !self.isr.is_empty() && !is_isr_in_doubt(self.partition);
+        let has_eligible = has_in_sync || !self.elr.is_empty();
         let candidates = if self.replicas.len() > 1 && planted(Plant::LessMayLead) {
             &self.partition.last_known_elr
         } else {
@@ -382,7 +391,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         let remembered = !self.partition.last_known_elr.is_empty();
         match record.leader {
-            NO_LEADER if !remembered => record.last_known_elr = Some(vec![self.partition.leader.0]),
+            // The removal of a replica also repeats the missing leader of a partition that is offline already.
+            NO_LEADER if !remembered && self.partition.has_leader() => {
+                record.last_known_elr = Some(vec![self.partition.leader.0]);
+            }
             leader if leader >= 0 && remembered => record.last_known_elr = Some(Vec::new()),
             _ => {}
         }
@@ -501,6 +513,13 @@ mod tests {
             LeaderRecoveryState::Recovered
         );
         assert_eq!(recovered.leader_epoch, restored.leader_epoch);
+    }
+
+    #[test]
+    fn an_unknown_last_leader_stays_unknown_if_a_replica_is_removed() {
+        let offline = partition(&[1, 2, 3], &[], NO_LEADER);
+        let changed = after(&offline, &[], |c| c.replicas.truncate(2)).unwrap();
+        assert_eq!(changed.last_known_elr, []);
     }
 
     #[test]

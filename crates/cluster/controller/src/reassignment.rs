@@ -31,12 +31,12 @@ use milena_protocol::{
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::error_text::{MessageLimit, error_fields, shortened};
-use crate::partition_change::ElectionKind;
+use crate::partition_change::{ElectionKind, is_isr_in_doubt};
 
 /// The number of rollbacks that one step completes.
 const ROLLBACKS_MAX: usize = 1000;
 
-/// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
+/// The replicas after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too. After a rollback, a replica is both added
 /// and removed. Apache Kafka waits for it forever.
 pub(crate) fn complete(
@@ -44,7 +44,7 @@ pub(crate) fn complete(
     adding: &[BrokerId],
     replicas: &[BrokerId],
     isr: &[BrokerId],
-) -> Option<(Vec<BrokerId>, Vec<BrokerId>)> {
+) -> Option<Vec<BrokerId>> {
     if removing.is_empty() && adding.is_empty() {
         return None;
     }
@@ -65,7 +65,7 @@ pub(crate) fn complete(
     if !in_sync(&staying(adding)) || (adding.len() < removing.len() && !in_sync(&new_replicas)) {
         return None;
     }
-    Some((new_replicas, new_isr))
+    Some(new_replicas)
 }
 
 fn without(ids: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
@@ -176,7 +176,9 @@ impl Controller {
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         let unclean_enabled = self.unclean_enabled(topic);
         // No original replica is in sync, so returning to them can lose committed records. The topic must allow that.
-        if isr.is_empty() {
+        // The same holds if the last one has crashed, because an added replica may have kept more.
+        let drops_candidate = is_isr_in_doubt(partition) && !partition.adding_replicas.is_empty();
+        if isr.is_empty() || drops_candidate {
             let first = replicas.first().ok_or_else(|| {
                 invalid("Invalid replica assignment: addingReplicas contains all replicas.".into())
             })?;
@@ -186,7 +188,9 @@ impl Controller {
                      require an unclean leader election."
                 )));
             }
-            isr.push(*first);
+            if isr.is_empty() {
+                isr.push(*first);
+            }
         }
 
         let key = TopicIdPartition::new(id, index);
@@ -323,11 +327,11 @@ mod tests {
         adding: &[i32],
         replicas: &[i32],
         isr: &[i32],
-    ) -> Option<(Vec<i32>, Vec<i32>)> {
+    ) -> Option<Vec<i32>> {
         let [removing, adding, replicas, isr] =
             [removing, adding, replicas, isr].map(BrokerId::from_wire);
-        let (replicas, isr) = super::complete(&removing, &adding, &replicas, &isr)?;
-        Some((BrokerId::to_wire(&replicas), BrokerId::to_wire(&isr)))
+        let replicas = super::complete(&removing, &adding, &replicas, &isr)?;
+        Some(BrokerId::to_wire(&replicas))
     }
 
     #[test]
@@ -335,17 +339,17 @@ mod tests {
         let all = [3, 4, 1, 2];
         assert_eq!(complete(&[1, 2], &[3, 4], &all, &[1, 2, 3]), None);
         let done = complete(&[1, 2], &[3, 4], &all, &[1, 2, 4, 3]).unwrap();
-        assert_eq!(done, (vec![3, 4], vec![4, 3]));
+        assert_eq!(done, [3, 4]);
         assert_eq!(complete(&[2, 3], &[], &[1, 2, 3], &[2, 3]), None);
         let done = complete(&[2, 3], &[], &[1, 2, 3], &[1, 2]).unwrap();
-        assert_eq!(done, (vec![1], vec![1]));
+        assert_eq!(done, [1]);
         assert_eq!(complete(&[], &[], &[1], &[1]), None);
     }
 
     #[test]
     fn a_rollback_does_not_wait_for_the_replica_that_it_removes() {
         let done = complete(&[4], &[4], &[1, 2, 3, 4], &[1, 2]).unwrap();
-        assert_eq!(done, (vec![1, 2, 3], vec![1, 2]));
+        assert_eq!(done, [1, 2, 3]);
         assert_eq!(complete(&[2], &[2], &[1, 2], &[2]), None);
         assert_eq!(complete(&[1, 3], &[2, 3], &[2, 1, 3], &[1, 3]), None);
     }

@@ -16,11 +16,13 @@ fn a_new_controller_completes_stored_rollbacks() {
     records.push((TopicRecord { name, topic_id }.into(), 0));
     // More than one step completes.
     let count = 1001;
-    for partition_id in 0..count {
+    let offline = count;
+    for partition_id in 0..=offline {
         let partition = PartitionRecord {
             partition_id,
             topic_id,
             replicas: vec![1, 2],
+            leader: if partition_id == offline { -1 } else { 1 },
             isr: vec![1],
             adding_replicas: vec![2],
             removing_replicas: vec![2],
@@ -40,4 +42,12 @@ fn a_new_controller_completes_stored_rollbacks() {
         assert_eq!(partition.replicas.len(), 1);
         assert_eq!(partition.replicas[0].0, 1);
     }
+    // Without a leader, the other replica may have the longest log.
+    let topics = &harness.controller.image().topics;
+    assert!(
+        topics
+            .partition(topic_id, offline)
+            .unwrap()
+            .is_reassigning()
+    );
 }
