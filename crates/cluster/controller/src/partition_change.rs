@@ -16,8 +16,8 @@
 //! `Recovering` until that leader reports that it has recovered (KIP-704).
 //!
 //! A caller creates a [`PartitionChangeBuilder`] from the partition and sets what it wants, for example a smaller ISR.
-//! [`PartitionChangeBuilder::build`] then completes reassignments, updates the ELR, elects a leader and raises the
-//! leader epoch if needed.
+//! [`PartitionChangeBuilder::build`] then updates the ELR, elects a leader, completes a reassignment and raises the
+//! leader epoch, as far as each is needed.
 
 mod rules;
 
@@ -161,10 +161,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.update_elr();
         self.mark_isr_in_doubt();
         self.elect(&mut record);
-        // No further change may follow the election, so the reassignment cannot wait for one.
-        if !self.partition.has_leader() && record.leader >= 0 {
-            self.complete_reassignment(&[BrokerId(record.leader)]);
-        }
+        self.complete_reassignment_with_election(&record);
         self.bump_epoch_for_reassignment(&mut record);
 
         self.write_elr(&mut record);
@@ -202,6 +199,21 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.removing.clear();
             self.adding.clear();
         }
+    }
+
+    /// Completes a reassignment that has waited for a leader, because there may be no further change to do so. After an
+    /// unclean election, the other logs stay until the winner reports that it has recovered.
+    fn complete_reassignment_with_election(&mut self, record: &PartitionChangeRecord) {
+        let gets_leader = !self.partition.has_leader() && record.leader >= 0;
+        if gets_leader && !self.is_recovering(record) {
+            self.complete_reassignment(&[BrokerId(record.leader)]);
+        }
+    }
+
+    /// Whether the partition's leader recovery state is `Recovering` after this record.
+    fn is_recovering(&self, record: &PartitionChangeRecord) -> bool {
+        let recovering = LeaderRecoveryState::Recovering;
+        record.leader_recovery_state == recovering.value() || self.recovery == recovering
     }
 
     /// Updates the ELR. While the ISR is too small, its old members stay eligible, except after an unclean shutdown
@@ -520,6 +532,20 @@ mod tests {
         let offline = partition(&[1, 2, 3], &[], NO_LEADER);
         let changed = after(&offline, &[], |c| c.replicas.truncate(2)).unwrap();
         assert_eq!(changed.last_known_elr, []);
+    }
+
+    #[test]
+    fn only_a_clean_election_completes_the_reassignment_of_an_offline_partition() {
+        for (elr, replicas) in [(&[1, 2][..], &[2][..]), (&[1], &[2, 1])] {
+            let offline = Partition {
+                removing_replicas: vec![BrokerId(1)],
+                elr: BrokerId::from_wire(elr),
+                ..partition(&[2, 1], &[], NO_LEADER)
+            };
+            let led = after(&offline, &[2], |c| c.election = ElectionKind::Unclean).unwrap();
+            assert_eq!(state(&led), (2, vec![2], vec![]));
+            assert_eq!(BrokerId::to_wire(&led.replicas), replicas);
+        }
     }
 
     #[test]

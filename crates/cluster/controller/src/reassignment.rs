@@ -8,9 +8,9 @@
 //! | The reassignment starts | 1, 3, 2 | 3 | 2 | 1, 2 |
 //! | The leader adds broker 3 to the ISR | 1, 3 | | | 1, 3 |
 //!
-//! The controller copies nothing: a new replica fetches like any follower, and every change of the partition checks
-//! whether the reassignment is [`complete`]. A *cancellation* drops the added replicas. A *rollback* is a second
-//! reassignment that removes a replica which the first one is still adding.
+//! The controller copies nothing: a new replica fetches like any follower, and every change of a partition with a
+//! leader checks whether the reassignment is [`complete`]. A *cancellation* drops the added replicas. A *rollback* is a
+//! second reassignment that removes a replica which the first one is still adding.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ use milena_protocol::{
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::error_text::{MessageLimit, error_fields, shortened};
-use crate::partition_change::{ElectionKind, is_isr_in_doubt};
+use crate::partition_change::ElectionKind;
 
 /// The number of rollbacks that one step completes.
 const ROLLBACKS_MAX: usize = 1000;
@@ -176,8 +176,8 @@ impl Controller {
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         let unclean_enabled = self.unclean_enabled(topic);
         // No original replica is in sync, so returning to them can lose committed records. The topic must allow that.
-        // The same holds if the last one has crashed, because an added replica may have kept more.
-        let drops_candidate = is_isr_in_doubt(partition) && !partition.adding_replicas.is_empty();
+        // The same holds without a leader: the last one may have crashed, and an added replica may have kept more.
+        let drops_candidate = !partition.has_leader() && !partition.adding_replicas.is_empty();
         if isr.is_empty() || drops_candidate {
             let first = replicas.first().ok_or_else(|| {
                 invalid("Invalid replica assignment: addingReplicas contains all replicas.".into())

@@ -139,8 +139,8 @@ impl Partition {
     /// Truncates to the point where this log diverges from the leader's. The leader reports that point as its largest
     /// epoch up to the requested one, and that epoch's end offset (KIP-101, KIP-279, KIP-595).
     ///
-    /// A leader reports no point below its log start offset, because it has forgotten those epochs. The logs may then
-    /// differ from the high watermark on. This one is emptied at once, because it may be elected before its next fetch.
+    /// A leader reports no point below its log start offset, because it has forgotten those epochs. A log that is cut
+    /// there may still differ above its high watermark. It is then emptied, since it may lead before its next fetch.
     pub fn truncate_to_divergence(
         &self,
         position: FetchPosition,

@@ -1,7 +1,7 @@
 //! Checks each change of a partition against the rules for its leader, its ISR and its ELR.
 
 use milena_base::{BrokerId, invariant};
-use milena_metadata::{LeaderRecoveryState, NO_LEADER_CHANGE};
+use milena_metadata::NO_LEADER_CHANGE;
 use milena_protocol::PartitionChangeRecord;
 
 use super::PartitionChangeBuilder;
@@ -46,11 +46,8 @@ impl PartitionChangeBuilder<'_> {
             "the leader is active and online",
         );
 
-        let recovering = LeaderRecoveryState::Recovering;
-        let is_marked =
-            record.leader_recovery_state == recovering.value() || self.recovery == recovering;
         require(
-            is_marked || self.isr.contains(&leader),
+            self.is_recovering(record) || self.isr.contains(&leader),
             "a leader that may lack records is recovering",
         );
     }
