@@ -310,6 +310,10 @@ impl Log {
             // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there.
             self.allow_gaps(start)?;
         }
+        if start > self.recovered_from() {
+            // A recovery takes the latest leader epochs from the batches, which are about to be deleted.
+            self.write_epochs_unless_full()?;
+        }
         match removal {
             Removal::Records => {
                 match hole {

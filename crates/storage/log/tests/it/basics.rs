@@ -312,6 +312,23 @@ fn retention_by_age_also_closes_an_old_active_segment() {
 }
 
 #[test]
+fn the_leader_epoch_of_unflushed_records_survives_their_deletion_and_a_crash() {
+    let fixture = LogFixture::new(LogOptions {
+        retention_ms: Some(100),
+        ..small_options()
+    });
+    let mut log = fixture.open_new();
+    append(&mut log, batch(1, 10, 500));
+    log.flush(at(500).mono).unwrap();
+    try_append(&mut log, batch(1, 10, 500), 2, AppendOrigin::Client).unwrap();
+    assert_eq!(log.retention(at(601), Offset(2)).unwrap().segments, 1);
+    drop(log);
+
+    let (log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
+    assert_eq!(log.reader().latest_epoch(), Some(Epoch(2)));
+}
+
+#[test]
 fn timestamps_in_the_future_do_not_stop_retention() {
     let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
