@@ -94,6 +94,7 @@ operators see during a failure.
 | Partition 0 has fewer replicas than `min.insync.replicas`, and another partition has more (KAFKA-21266) | drops that partition's eligible leader replicas too early | keeps them |
 | A reassignment in progress is replaced by the former replicas | never completes it | completes it, also if Apache Kafka has stored it |
 | A reassignment in progress is replaced by all current replicas | still removes those of the first | removes none |
+| Without eligible leader replicas, a partition with no leader is reassigned to its last in-sync replica, or its reassignment is cancelled | removes the other replicas at once | waits for the election, and needs unclean elections for a cancellation that drops replicas |
 | AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |
 | Several elections in a row end in a timeout | keeps the quorum's timeouts | doubles them from the third on, up to eight times their values, until none has expired for a minute |
 | A broker is not registered after `initial.broker.registration.timeout.ms` | stops | keeps trying while elections or the replay of metadata make progress |
