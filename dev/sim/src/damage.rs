@@ -16,7 +16,7 @@ use crate::partition_checks::{Check, violation};
 use crate::plan::{Harm, SECOND, Time, Trigger, is_mixed};
 use crate::world::World;
 
-/// A pass begins every half second. The rest allows for a node that is paused, or waits for a controller as it starts.
+/// A pass begins every half second. The rest allows for a node that is paused.
 const FOUND_WITHIN: Time = 15 * SECOND;
 
 /// A file that the plan has damaged.
@@ -332,6 +332,13 @@ impl World {
     /// \[71\]: a damaged segment is reported, and a damaged index is rebuilt. A plan damages one file of a node at most,
     /// so the node is checked strictly again once that segment is gone.
     pub fn damage_is_found(&mut self) -> Check {
+        for node in &mut self.nodes {
+            // A broker opens its logs only after it has caught up with the metadata, which needs a quorum.
+            let starting = node.live.as_ref().filter(|live| !live.unfenced);
+            if starting.is_some_and(|live| live.broker.partitions.all_open().is_empty()) {
+                node.scanner_rests_until = node.scanner_rests_until.max(self.now);
+            }
+        }
         for file in &self.damaged_files {
             if !file.is_in_use(&self.nodes) {
                 // A power cut can undo the replacement of an index.

@@ -396,7 +396,7 @@ pub struct Node {
     pub rate: u64,
     pub wall_offset: i64,
     pub paused_until: Time,
-    /// The latest end of the scanner's pause after a read that a fault has prolonged.
+    /// Until when the scanner cannot run: it pauses after a read that a fault has prolonged, or no log is open yet.
     pub scanner_rests_until: Time,
     /// [`SimDisk::mutations`] before the current event, in a run that is compared with another one.
     pub mutations_before_event: u64,
