@@ -306,10 +306,6 @@ impl Log {
         let hole = removed
             .last()
             .and_then(|last| self.hole_before(last, start));
-        if removed.len() > 1 {
-            // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there.
-            self.allow_gaps(start)?;
-        }
         if start > self.recovered_from() {
             // A recovery takes the latest leader epochs from the batches, which are about to be deleted.
             self.write_epochs_unless_full()?;
@@ -330,7 +326,13 @@ impl Log {
             Removal::LocalCopy => self.raise_local_start(start)?,
         }
         self.shared.segments.store(Arc::new(segments));
-        self.delete_files(&removed, now)
+        self.delete_files(&removed, now)?;
+        if removed.len() > 1 {
+            // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there. Until
+            // they are deleted, however, a gap among them means that unflushed records were lost.
+            self.allow_gaps(start)?;
+        }
+        Ok(())
     }
 
     /// Raises the log start offset. The caller knows that the new one is not above the high watermark. Returns whether

@@ -24,11 +24,7 @@ impl Log {
         if base == self.active.base() {
             return Ok(None);
         }
-        let gaps_allowed_to = if self.is_gap_before(base)? {
-            base
-        } else {
-            self.gaps_allowed_after_roll()
-        };
+        let gaps_allowed_to = self.prepare_gaps_for(base, now)?;
         let completed = self.complete_active(base);
         self.guard(unless_full(completed))?;
         self.open_segment(base, gaps_allowed_to, now)
@@ -41,16 +37,21 @@ impl Log {
         if base == self.active.base() {
             return Ok(None);
         }
-        let gaps_allowed_to = if self.is_gap_before(base)? {
-            reached("a segment begins after a gap");
-            self.flush(now.mono)?;
-            base
-        } else {
-            self.gaps_allowed_after_roll()
-        };
+        let gaps_allowed_to = self.prepare_gaps_for(base, now)?;
         let completed = self.complete_active(base);
         self.guard(completed)?;
         self.open_segment(base, gaps_allowed_to, now)
+    }
+
+    /// Returns the offset up to which gaps are allowed once a segment begins at `base`. If that segment follows a gap,
+    /// the earlier records are flushed, because a recovery would no longer notice their loss.
+    fn prepare_gaps_for(&mut self, base: Offset, now: Now) -> Result<Offset, Fault> {
+        if !self.is_gap_before(base)? {
+            return Ok(self.gaps_allowed_after_roll());
+        }
+        reached("a segment begins after a gap");
+        self.flush(now.mono)?;
+        Ok(base)
     }
 
     /// Completes the indexes of the active segment, and writes the producer snapshot for the next one at `base`.

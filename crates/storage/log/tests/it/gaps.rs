@@ -223,6 +223,43 @@ fn a_power_cut_during_a_deletion_brings_no_segment_back_without_its_successors()
 }
 
 #[test]
+fn a_power_cut_during_the_deletion_of_unflushed_segments_leaves_no_hole() {
+    // In the second log, the truncation leaves a gap at the end.
+    for (last, end) in [(5, 6), (10, 7)] {
+        for seed in 0..400 {
+            let disk = SimDisk::new(seed);
+            let options = LogOptions {
+                segment_bytes: 600,
+                retention_bytes: Some(0),
+                ..small_options()
+            };
+            let fixture = LogFixture::simulated(&disk, options);
+            fixture.disk.sync_dir(Path::new("/")).unwrap();
+            let mut log = fixture.open_new();
+            let written = [0, 1, 2, 3, 4, last];
+            for offset in written {
+                append_at(&mut log, offset).unwrap();
+            }
+            log.truncate_to(Offset(end), at(1_000)).unwrap();
+            disk.crash_at(1 + seed % 40);
+            drop(log.retention(at(1_000), Offset(end)));
+            drop(log);
+            disk.disarm();
+            disk.power_cut();
+
+            let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
+            let offsets = log.log_start().0..log.log_end().0;
+            let expected = Vec::from_iter(written.into_iter().filter(|it| offsets.contains(it)));
+            let stored = expected.iter().flat_map(|&offset| {
+                let batches = read(&log.reader(), offset, 1, log.log_end());
+                batches.into_iter().take(1)
+            });
+            assert_eq!(Vec::from_iter(stored), expected, "{last}, seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn many_segments_are_deleted_in_several_checks() {
     let (_fixture, mut log) = small_segments(&SimDisk::new(1), 50);
     log.advance_log_start(&DeletionRequest(Offset(40)));
