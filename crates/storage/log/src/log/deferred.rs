@@ -3,7 +3,8 @@
 //!
 //! The log keeps their content in memory, and can still be opened, read, flushed, truncated and expired. Two rules keep
 //! this safe:
-//! - [`Log::recovered_from`] does not pass a deferred write, so the next recovery rebuilds the file.
+//! - [`Log::recovered_from`] does not pass a deferred write, so the next recovery rebuilds the file. Only the leader
+//!   epochs of records that were deleted meanwhile are lost, because a full disk must not prevent a deletion.
 //! - A log with deferred writes is not closed completely, so its directory gets no clean shutdown marker.
 
 use std::sync::Arc;

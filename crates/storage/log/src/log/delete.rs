@@ -306,6 +306,8 @@ impl Log {
         let hole = removed
             .last()
             .and_then(|last| self.hole_before(last, start));
+        // Otherwise a power cut could take the remaining segments' names, and leave no trace of the log end offset.
+        self.sync_file_names()?;
         if start > self.recovered_from() {
             // A recovery takes the latest leader epochs from the batches, which are about to be deleted.
             self.write_epochs_unless_full()?;

@@ -7,7 +7,7 @@
 //!
 //! An empty file tells the two apart. Its name stands for an offset, up to which gaps are allowed. If it stands for
 //! 1000, compaction left the gap. If it stands for 0, the gap is a loss. Before a gap is created, the records below it
-//! are made durable, and then the file is renamed to the new offset.
+//! are made durable or deleted, and then the file is renamed to the new offset.
 //!
 //! Without such a file, all gaps are allowed. Apache Kafka or an older Milena has written the log. The name is that of
 //! a transaction index without a log file, at the largest possible offset minus the noted one (1000 →
@@ -52,7 +52,7 @@ pub(in crate::log) fn allow_gaps_before_load(env: &Env, offset: Offset) -> io::R
 }
 
 impl Log {
-    /// Allows gaps up to `offset`, durably. The records below `offset` have to be durable already.
+    /// Allows gaps up to `offset`, durably. The records below `offset` have to be durable or deleted.
     pub(crate) fn write_gaps_allowed_to(&mut self, offset: Offset) -> Result<(), Fault> {
         let dir = self.dir();
         let disk = &*self.shared.env.disk;

@@ -56,10 +56,13 @@ pub(crate) struct Rebuilt<'a> {
 
 impl Rebuilt<'_> {
     /// Notes the leader epoch of a batch. It counts more than the checkpoint, which may be older than the last
-    /// truncation.
+    /// truncation. A batch below the log start offset can only add a later epoch, which an emptied log has to keep.
     fn note_epoch(&mut self, batch: &BatchView) {
         let base = batch.base_offset.max(self.log_start);
-        if batch.leader_epoch >= Epoch::ZERO && batch.last_offset >= self.log_start {
+        let latest = self.epochs.latest();
+        let is_later = latest.is_some_and(|it| it.epoch < batch.leader_epoch);
+        let counts = batch.last_offset >= self.log_start || is_later;
+        if batch.leader_epoch >= Epoch::ZERO && counts {
             self.epochs.learn(batch.leader_epoch, base);
         }
     }

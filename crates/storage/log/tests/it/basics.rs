@@ -329,6 +329,20 @@ fn the_leader_epoch_of_unflushed_records_survives_their_deletion_and_a_crash() {
 }
 
 #[test]
+fn the_leader_epoch_of_unflushed_records_survives_a_higher_log_start_and_a_crash() {
+    let fixture = LogFixture::new(small_options());
+    let mut log = fixture.open_new();
+    append(&mut log, batch(1, 10, 500));
+    log.flush(at(500).mono).unwrap();
+    try_append(&mut log, batch(1, 10, 500), 2, AppendOrigin::Client).unwrap();
+    log.advance_log_start(&DeletionRequest(Offset(2)));
+    drop(log);
+
+    let (log, _) = fixture.open_after_crash(Offset(2), Offset(2));
+    assert_eq!(log.reader().latest_epoch(), Some(Epoch(2)));
+}
+
+#[test]
 fn timestamps_in_the_future_do_not_stop_retention() {
     let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),

@@ -260,6 +260,26 @@ fn a_power_cut_during_the_deletion_of_unflushed_segments_leaves_no_hole() {
 }
 
 #[test]
+fn a_power_cut_during_the_deletion_of_the_only_segment_keeps_the_log_end_offset() {
+    for seed in 0..400 {
+        let disk = SimDisk::new(seed);
+        let (fixture, mut log) = full_segment(&disk, false);
+        log.set_options(LogOptions {
+            retention_bytes: Some(0),
+            ..log.options().clone()
+        });
+        disk.crash_at(1 + seed % 30);
+        drop(log.retention(at(1_000), Offset(1)));
+        drop(log);
+        disk.disarm();
+        disk.power_cut();
+
+        let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
+        assert_eq!(log.log_end(), Offset(1), "seed {seed}");
+    }
+}
+
+#[test]
 fn many_segments_are_deleted_in_several_checks() {
     let (_fixture, mut log) = small_segments(&SimDisk::new(1), 50);
     log.advance_log_start(&DeletionRequest(Offset(40)));
