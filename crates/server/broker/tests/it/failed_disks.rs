@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicPartition};
-use milena_broker::mailbox::{Action, MovesEvent};
+use milena_base::{BrokerId, ErrorCode, Now, Offset};
+use milena_broker::mailbox::Action;
 use milena_broker::storage::DirIndex;
 use milena_disk::{Disk, Op, SimDisk};
 
@@ -153,6 +153,25 @@ fn a_copy_that_was_not_recovered_prevents_a_clean_shutdown_marker() {
 }
 
 #[test]
+fn a_move_resumes_if_its_log_or_its_copy_opens_late_for_lack_of_space() {
+    for full_dir in [SOURCE, TARGET] {
+        let disk = SimDisk::new(1);
+        let node = stalled_move(&disk, &[1], 100);
+        let files = format!("{full_dir}/{TOPIC}-0");
+        disk.fail(Op::SetLen, &files, ErrorKind::StorageFull, u32::MAX);
+        let mut node = restart(node, &disk, &[SOURCE, TARGET]);
+        node.advance_ms(3000);
+        assert_eq!(folders(&disk, "-future"), 1);
+
+        disk.heal();
+        node.advance_ms(5000);
+        assert_eq!(folders(&disk, "-future"), 0, "{full_dir}");
+        assert_eq!(hosted(&node, TOPIC).dir(), DirIndex(1));
+        assert_eq!(log_end(&node), Offset(RECORDS));
+    }
+}
+
+#[test]
 fn a_found_copy_is_set_aside_if_its_replica_is_removed_before_the_move_resumes() {
     let disk = SimDisk::new(1);
     let mut node = start_with_unopened_copy(&disk);
@@ -162,13 +181,8 @@ fn a_found_copy_is_set_aside_if_its_replica_is_removed_before_the_move_resumes()
         ..Default::default()
     };
     send(&mut node, 4, &request);
-    assert_eq!(folders(&disk, "-future"), 1);
-
-    node.post(MovesEvent::FutureReplicaFound {
-        name: TopicPartition::new(TOPIC, 0),
-        dir: DirIndex(1),
-        path: copy_path(&disk),
-    });
+    node.advance_ms(1000);
+    assert_eq!(folders(&disk, "-future"), 0);
     assert_eq!(folders(&disk, "-stray"), 1);
 }
 

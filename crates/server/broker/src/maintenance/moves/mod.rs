@@ -51,6 +51,7 @@ use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::truncations::LoweredCheckpoints;
 use calls::{LateMove, RECHECK_INTERVAL};
+use recovery::{FoundCopy, PostponedCopies};
 use unconfirmed::UnconfirmedAssignments;
 
 /// How much is copied in one step.
@@ -134,6 +135,7 @@ pub struct Moves {
     /// The moves that a disk thread still works on. They are not in `moves`.
     overdue: BTreeMap<TopicIdPartition, LateMove>,
     check_overdue_at: Instant,
+    postponed_copies: PostponedCopies,
     next_sequence: u64,
     /// The time until which copying is throttled.
     throttled_until: Instant,
@@ -149,6 +151,7 @@ impl Moves {
             moves: BTreeMap::new(),
             overdue: BTreeMap::new(),
             check_overdue_at: Instant::ZERO,
+            postponed_copies: PostponedCopies::default(),
             next_sequence: 0,
             throttled_until: Instant::ZERO,
             unconfirmed_assignments: UnconfirmedAssignments::default(),
@@ -537,7 +540,7 @@ impl Mailbox for Moves {
         match event {
             MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
             MovesEvent::FutureReplicaFound { name, dir, path } => {
-                self.on_future_replica_found(&name, dir, path, now, out)
+                self.on_future_replica_found(FoundCopy { name, dir, path }, now, out)
             }
             MovesEvent::RecheckMoves => {
                 let all = self.moves.values_mut();
@@ -553,6 +556,9 @@ impl Mailbox for Moves {
     /// Runs one step of the active move that has waited longest.
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.check_overdue(now);
+        if self.postponed_copies.deadline() <= now.mono {
+            self.retry_postponed_copies(now, out);
+        }
         if self.unconfirmed_assignments.deadline() <= now.mono {
             self.report_directories(now, out);
         }
@@ -583,6 +589,7 @@ impl Mailbox for Moves {
             .min()
             .unwrap_or(Instant::NEVER)
             .min(self.unconfirmed_assignments.deadline())
+            .min(self.postponed_copies.deadline())
     }
 
     fn is_finished(&self) -> bool {

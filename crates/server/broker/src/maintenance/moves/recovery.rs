@@ -1,11 +1,15 @@
 //! Handles future replicas left over from before a shutdown or crash.
 
+use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_base::{
+    ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached,
+};
 use milena_log::names::{DirectoryKind, directory_as};
-use milena_log::{AppendError, Log, OpenHints};
+use milena_log::{AppendError, Fault, Log, OpenHints};
 use milena_replica::CopyError;
 use tracing::{info, warn};
 
@@ -16,23 +20,80 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::truncations::LoweredCheckpoints;
 
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The directory of a future replica that the start has found.
+pub(super) struct FoundCopy {
+    pub name: TopicPartition,
+    pub dir: DirIndex,
+    pub path: PathBuf,
+}
+
+/// The found copies that wait for their replica's log to be opened, or for free space.
+#[derive(Default)]
+pub(super) struct PostponedCopies {
+    copies: Vec<FoundCopy>,
+    retry_at: Instant,
+}
+
+impl PostponedCopies {
+    fn add(&mut self, copy: FoundCopy, now: Now) {
+        self.copies.push(copy);
+        self.retry_at = now.mono + RETRY_BACKOFF;
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        if self.copies.is_empty() {
+            Instant::NEVER
+        } else {
+            self.retry_at
+        }
+    }
+}
+
 impl Moves {
+    pub(super) fn on_future_replica_found(&mut self, copy: FoundCopy, now: Now, out: &mut Outbox) {
+        let partitions = self.partitions.clone();
+        if partitions.dirs.get(copy.dir).is_offline() {
+            return;
+        }
+        let topic = partitions.view.topic_id(&copy.name.topic);
+        let id = topic.map(|topic| TopicIdPartition::new(topic, copy.name.partition));
+        let result = match id.and_then(|id| partitions.hosted(id)) {
+            Some(hosted) => self.resume_or_discard(&copy, hosted, now, out),
+            None if self.is_assigned_here(id) => return self.postponed_copies.add(copy, now),
+            None => self.set_aside_unassigned(&copy),
+        };
+        if let Err(fault) = result {
+            if fault.is_transient() {
+                self.postponed_copies.add(copy, now);
+            }
+            partitions.on_fault(fault, out);
+        }
+    }
+
+    pub(super) fn retry_postponed_copies(&mut self, now: Now, out: &mut Outbox) {
+        for copy in mem::take(&mut self.postponed_copies.copies) {
+            self.on_future_replica_found(copy, now, out);
+        }
+    }
+
     /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and one that may have
     /// other records than the replica is set aside.
-    pub(super) fn on_future_replica_found(
+    fn resume_or_discard(
         &mut self,
-        name: &TopicPartition,
-        dir: DirIndex,
-        path: PathBuf,
+        copy: &FoundCopy,
+        hosted: Arc<Hosted>,
         now: Now,
         out: &mut Outbox,
-    ) {
+    ) -> Result<(), Fault> {
         let partitions = self.partitions.clone();
-        let topic = partitions.view.topic_id(&name.topic);
-        let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
-        let Some((id, hosted)) = id.and_then(|id| Some((id, partitions.hosted(id)?))) else {
-            return self.set_aside_if_unassigned(id, name, dir, out);
-        };
+        let (id, name, dir) = (hosted.partition.id, &copy.name, copy.dir);
+        // Since it was found, the copy may have become the log, or have been set aside.
+        let stat = partitions.dirs.disk.stat(&copy.path);
+        if stat.map_err(|it| Fault::new(&copy.path, it))?.is_none() {
+            return Ok(());
+        }
 
         let hints = partitions.dirs.get(dir).log_dir.hints(name);
         let hints = if hints.clean {
@@ -45,10 +106,10 @@ impl Moves {
                 log_start: Offset::ZERO,
             }
         };
-        let mut log = match self.open_future_log(id, &hosted, &path, hints, now) {
+        let mut log = match self.open_future_log(id, &hosted, &copy.path, hints, now) {
             Ok(log) => log,
-            Err(CopyError::Fault(fault)) => return partitions.on_fault(fault, out),
-            Err(_) => return, // the partition was removed meanwhile; the next startup checks again
+            Err(CopyError::Fault(fault)) => return Err(fault),
+            Err(_) => return Ok(()), // the partition was removed meanwhile; the next startup checks again
         };
 
         let is_same_topic = log.topic_id() == Some(id.topic_id);
@@ -61,16 +122,15 @@ impl Moves {
         if hosted.dir() != dir && hosted.future_replica().is_none() {
             // The log may have been compacted while its copy was offline. The copy could then resurrect a record whose
             // tombstone is gone.
-            let is_cleaned = hosted.is_compacted() || hosted.cleaned_to().is_some();
-            if is_cleaned && let Err(fault) = log.truncate_fully_and_start_at(Offset::ZERO, now) {
-                return partitions.on_fault(fault, out);
+            if hosted.is_compacted() || hosted.cleaned_to().is_some() {
+                log.truncate_fully_and_start_at(Offset::ZERO, now)?;
             }
             info!(partition = %name, from = log.log_end().0, "resuming the move to another directory");
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
             self.start_move(id, hosted, dir, log, now, out);
-            return partitions
-                .write_lowered_checkpoints(&LoweredCheckpoints::recovery_points_in(dir), out);
+            partitions.write_lowered_checkpoints(&LoweredCheckpoints::recovery_points_in(dir), out);
+            return Ok(());
         }
 
         // No move needs this copy. It is deleted unless it may have records that the log lacks.
@@ -80,39 +140,30 @@ impl Moves {
         }
 
         reached("a copy to another directory is found that nobody waits for");
-        warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
+        warn!(partition = %name, "deleting an orphaned future replica: {}", copy.path.display());
         let deleted_path = self.deletion_path(dir, name);
-        match log.rename_dir(&deleted_path) {
-            Ok(()) => self.schedule_dir_removal(dir, deleted_path, log, now, out),
-            Err(fault) => partitions.on_fault(fault, out),
-        }
+        log.rename_dir(&deleted_path)?;
+        self.schedule_dir_removal(dir, deleted_path, log, now, out);
+        Ok(())
     }
 
-    /// Handles a copy without a log. It stays if its replica's directory is offline, but that replica may also have been
-    /// removed since the copy was found.
-    fn set_aside_if_unassigned(
-        &mut self,
-        id: Option<TopicIdPartition>,
-        name: &TopicPartition,
-        dir: DirIndex,
-        out: &mut Outbox,
-    ) {
+    fn is_assigned_here(&self, id: Option<TopicIdPartition>) -> bool {
         let view = &self.partitions.view;
         let image = view.image();
         let assigned = id.and_then(|id| image.topics.partition(id.topic_id, id.partition));
-        if assigned.is_some_and(|it| it.replicas.contains(&view.node())) {
-            return;
-        }
+        assigned.is_some_and(|it| it.replicas.contains(&view.node()))
+    }
 
-        let log_dir = &self.partitions.dirs.get(dir).log_dir;
-        match log_dir.set_future_aside(name, Uuid::random(&mut self.prng)) {
-            Ok(Some(stray)) => warn!(
+    /// Keeps a copy whose replica has been removed since the copy was found.
+    fn set_aside_unassigned(&mut self, copy: &FoundCopy) -> Result<(), Fault> {
+        let log_dir = &self.partitions.dirs.get(copy.dir).log_dir;
+        if let Some(stray) = log_dir.set_future_aside(&copy.name, Uuid::random(&mut self.prng))? {
+            warn!(
                 "{} was set aside: its replica has left this broker",
                 stray.display()
-            ),
-            Ok(None) => {}
-            Err(fault) => self.partitions.on_fault(fault, out),
+            );
         }
+        Ok(())
     }
 
     /// Keeps a copy that cannot be used. Its move may have stopped after it deleted the original.
@@ -123,24 +174,18 @@ impl Moves {
         mut log: Log,
         reason: &str,
         out: &mut Outbox,
-    ) {
+    ) -> Result<(), Fault> {
+        let log_dir = &self.partitions.dirs.get(dir).log_dir;
         let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
-        let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
-        match log.rename_dir(&stray) {
-            Ok(()) => {
-                self.partitions
-                    .dirs
-                    .get(dir)
-                    .log_dir
-                    .partition_removed(name);
-                out.post(HousekeepingTask::Checkpoint);
-                warn!(
-                    "{} was set aside: {reason}, and may be the only copy of its records",
-                    stray.display()
-                );
-            }
-            Err(fault) => self.partitions.on_fault(fault, out),
-        }
+        let stray = log_dir.path().join(stray);
+        log.rename_dir(&stray)?;
+        log_dir.partition_removed(name);
+        out.post(HousekeepingTask::Checkpoint);
+        warn!(
+            "{} was set aside: {reason}, and may be the only copy of its records",
+            stray.display()
+        );
+        Ok(())
     }
 
     /// Opens or creates a future replica's log.
