@@ -229,6 +229,17 @@ fn an_only_replica_finds_its_copy_after_its_source_has_failed() {
 }
 
 #[test]
+fn a_copy_that_has_caught_up_keeps_its_records_in_a_power_failure() {
+    for seed in 0..10 {
+        let disk = SimDisk::new(seed);
+        drop(stalled_move(&disk, &[1], 100));
+        disk.power_cut();
+        let node = start_with_dirs(&disk, &[TARGET]);
+        assert_eq!(log_end(&node), Offset(RECORDS), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_copy_that_replaces_its_log_is_not_taken_for_complete() {
     let disk = SimDisk::new(1);
     let mut node = stalled_move(&disk, &[1, OTHER_BROKER], 100);

@@ -10,8 +10,8 @@
 //!
 //! 1. AlterReplicaLogDirs creates the *future replica* `/b/orders-0.ID-future` (`request.rs`). Compaction pauses.
 //! 2. Each step copies about 1 MiB, without the partition's lock and within the throttle.
-//! 3. Once the copy has nearly caught up, `/b` is reported to the controller. Copying continues until the metadata
-//!    names that directory.
+//! 3. Once the copy has nearly caught up, it is flushed, and `/b` is reported to the controller. Copying continues until
+//!    the metadata names that directory.
 //! 4. Under the partition's lock, the rest is copied and flushed. `/a/orders-0` is renamed to `*-delete`, and then the
 //!    copy to `/b/orders-0`.
 //! 5. Housekeeping removes the old directory after `file.delete.delay.ms`.
@@ -381,6 +381,11 @@ impl Moves {
             return self.swap_logs(dir_move, now, out);
         }
 
+        // Once the metadata names the copy, it replaces a source that fails, even after a power failure.
+        let flushed = dir_move.future.lock().as_mut().map(|it| it.flush(now.mono));
+        if let Some(Err(fault)) = flushed {
+            return self.on_error(dir_move, fault.into(), now, out);
+        }
         dir_move.report(dir_move.future.dir, &partitions, now, out);
         StepResult::ContinueAt(retry_at)
     }
