@@ -259,6 +259,7 @@ impl MixedChecks {
             return Ok(());
         }
 
+        partition.observe_first_copy(hosted, node, nodes);
         check_offsets(hosted, node, partition, rules)?;
         if std::mem::replace(&mut compared.log_end, offsets.log_end) > offsets.log_end {
             checkpoints_fit(hosted, node)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use milena_base::{Epoch, Offset};
+use milena_base::{BrokerId, Epoch, Offset};
 use milena_broker::storage::Hosted;
 use milena_metadata::{LeaderRecoveryState, Partition};
 
@@ -12,6 +12,7 @@ use super::TopicRules;
 use super::assignments::Assignments;
 use super::history::{History, Written};
 use crate::node::Node;
+use crate::partition_checks::replica::is_being_added;
 use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::Time;
 use crate::quorum_checks::is_last_leader_unknown;
@@ -30,6 +31,13 @@ pub struct Term {
     high_watermark: Offset,
 }
 
+/// A new replica that still copies the records from before its assignment.
+#[derive(Debug)]
+struct FirstCopy {
+    source: BrokerId,
+    end: Offset,
+}
+
 #[derive(Debug, Default)]
 pub struct MixedPartition {
     pub terms: BTreeMap<Epoch, Term>,
@@ -41,8 +49,10 @@ pub struct MixedPartition {
     epochs_after_unknown_leader: BTreeSet<Epoch>,
     /// The lowest offset from which a disk may have lost records of this partition.
     pub damaged_from: Option<i64>,
-    /// The nodes whose disks may have lost records, or that have continued a log after its removal.
+    /// The nodes whose disks may have lost records, that have continued a log after its removal, or whose first copy
+    /// came from two leaders.
     pub nodes_with_gaps: BTreeSet<usize>,
+    first_copies: BTreeMap<usize, FirstCopy>,
     /// Whether one of those has led since, so that the others may have copied its log.
     has_spread_gaps: bool,
     /// The highest log start offset that a replica has lowered again.
@@ -113,6 +123,29 @@ impl MixedPartition {
     pub fn may_miss_deletions(&self, node: usize, rules: &TopicRules) -> bool {
         let may_lack_one = self.has_spread_gaps || self.nodes_with_gaps.contains(&node);
         rules.compacts && rules.expires_tombstones && may_lack_one
+    }
+
+    /// No tombstone was held for a new replica before its assignment. If the leader changes during its first copy, it
+    /// can get a value from a log that is not compacted yet, and continue in one without the tombstone
+    /// (`docs/durability.md`).
+    pub fn observe_first_copy(&mut self, hosted: &Hosted, node: &Node, nodes: &[Node]) {
+        let source = hosted.partition.role().leader;
+        let log_end = hosted.partition.offsets().log_end;
+        if log_end == Offset::ZERO && is_being_added(node, nodes, hosted.partition.id) {
+            let latest = self.terms.values().next_back();
+            let end = Offset(latest.map_or(0, |term| term.history.committed));
+            self.first_copies
+                .insert(node.index, FirstCopy { source, end });
+        }
+
+        let Some(copy) = self.first_copies.get(&node.index) else {
+            return;
+        };
+        if log_end >= copy.end {
+            self.first_copies.remove(&node.index);
+        } else if source.0 >= 0 && source != copy.source {
+            self.nodes_with_gaps.insert(node.index);
+        }
     }
 
     /// Takes the appends and the high watermark of a leader.
