@@ -88,7 +88,9 @@ impl Moves {
         out: &mut Outbox,
     ) -> Result<(), Fault> {
         let partitions = self.partitions.clone();
-        let (id, name, dir) = (hosted.partition.id, &copy.name, copy.dir);
+        let id = hosted.partition.id;
+        let name = &copy.name;
+        let dir = copy.dir;
         // Since it was found, the copy may have become the log, or have been set aside.
         let stat = partitions.dirs.disk.stat(&copy.path);
         if stat.map_err(|it| Fault::new(&copy.path, it))?.is_none() {
