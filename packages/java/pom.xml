@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>milena</groupId>
   <artifactId>milena</artifactId>
-  <version>0.7.0</version>
+  <version>0.8.0</version>
   <description>A real Kafka broker for each test, without Docker</description>
 
   <properties>
