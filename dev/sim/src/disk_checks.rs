@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use milena_base::{Offset, TopicIdPartition, Uuid};
 use milena_disk::Disk;
 
-use crate::node::Node;
+use crate::node::{METADATA, Node};
 use crate::partition_checks::{Check, violation};
 use crate::plan::{DiskScene, SECOND, Time};
 use crate::table::retained_records;
@@ -28,6 +29,42 @@ pub fn deposed_leaders_stop(node: &Node) -> Check {
         if hosted.partition.role().is_leader && assigned.is_none_or(|it| it.leader != node.id()) {
             let details = format!("n{} still leads {}", node.id(), hosted.partition.name);
             return violation("deposed-leaders-stop", details);
+        }
+    }
+    Ok(())
+}
+
+/// \[87\]: a broker with an online directory has a log for each new replica, or is still working on it.
+///
+/// A replica that it had at its start is not new, because its log may be in a directory that has failed.
+pub fn new_replicas_get_logs(node: &mut Node) -> Check {
+    let broker_id = node.id();
+    let Some(live) = &mut node.live else {
+        return Ok(());
+    };
+    if live.broker.view.published_offset() < Offset::ZERO {
+        return Ok(());
+    }
+    let image = live.broker.view.image();
+    let first_image = live.first_image.get_or_insert(image.clone()).clone();
+    let is_idle = live.next_step(METADATA).is_none() && !live.slots[METADATA].is_finished;
+    let partitions = &live.broker.partitions;
+    if !is_idle || partitions.dirs.all().iter().all(|dir| dir.is_offline()) {
+        return Ok(());
+    }
+
+    for topic in image.topics.iter() {
+        for (index, assigned) in &topic.partitions {
+            if assigned.directory(broker_id) != Some(Uuid::DIRECTORY_UNASSIGNED) {
+                continue;
+            }
+            let at_start = first_image.topics.partition(topic.id, *index);
+            let is_new = at_start.is_none_or(|it| !it.replicas.contains(&broker_id));
+            let id = TopicIdPartition::new(topic.id, *index);
+            if is_new && partitions.hosted(id).is_none() {
+                let details = format!("n{broker_id} has no log for {}-{index}", topic.name);
+                return violation("new-replicas-get-logs", details);
+            }
         }
     }
     Ok(())

@@ -15,6 +15,7 @@ use milena_broker::start::Parts;
 use milena_broker::storage::Hosted;
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
+use milena_metadata::Image;
 
 use crate::bucket::BucketClient;
 use crate::coordinator_checks::CoordinatedPartition;
@@ -212,6 +213,8 @@ pub struct Live {
     pub unfenced: bool,
     /// It has left the cluster: only the quorum runs on.
     pub has_left: bool,
+    /// The first metadata that it has applied.
+    pub first_image: Option<Arc<Image>>,
 }
 
 impl Live {
@@ -236,6 +239,7 @@ impl Live {
             bucket,
             unfenced: false,
             has_left: false,
+            first_image: None,
         }
     }
 

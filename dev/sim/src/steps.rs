@@ -9,7 +9,7 @@ use milena_broker::requests::Reply;
 use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
-use crate::disk_checks::deposed_leaders_stop;
+use crate::disk_checks::{deposed_leaders_stop, new_replicas_get_logs};
 use crate::node::{
     CATCH_UP, CLEANER, ExitKind, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
     TRANSACTIONS, mailbox_of,
@@ -183,6 +183,8 @@ impl World {
         match mailbox_of(slot) {
             METADATA => {
                 self.check(deposed_leaders_stop(&self.nodes[node]));
+                let result = new_replicas_get_logs(&mut self.nodes[node]);
+                self.check(result);
                 self.detect_triggers();
                 self.detect_repair(node);
             }

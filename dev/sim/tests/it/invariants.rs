@@ -60,5 +60,5 @@ fn each_invariant_is_numbered_and_cites_its_check() {
         let cites_a_check = names(line).next().is_some() || line.contains(" this yet");
         assert!(cites_a_check, "{line}");
     }
-    assert_eq!((invariants, faults), (86, 33));
+    assert_eq!((invariants, faults), (87, 33));
 }
