@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_base::{Offset, TopicIdPartition, Uuid};
+use milena_base::{TopicIdPartition, Uuid};
 use milena_disk::Disk;
 
 use crate::node::{METADATA, Node};
@@ -39,12 +39,10 @@ pub fn deposed_leaders_stop(node: &Node) -> Check {
 /// A replica that it had at its start is not new, because its log may be in a directory that has failed.
 pub fn new_replicas_get_logs(node: &mut Node) -> Check {
     let broker_id = node.id();
-    let Some(live) = &mut node.live else {
+    // A starting broker publishes metadata before it opens any log.
+    let Some(live) = node.live.as_mut().filter(|live| live.unfenced) else {
         return Ok(());
     };
-    if live.broker.view.published_offset() < Offset::ZERO {
-        return Ok(());
-    }
     let image = live.broker.view.image();
     let first_image = live.first_image.get_or_insert(image.clone()).clone();
     let is_idle = live.next_step(METADATA).is_none() && !live.slots[METADATA].is_finished;

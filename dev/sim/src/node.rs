@@ -213,7 +213,7 @@ pub struct Live {
     pub unfenced: bool,
     /// It has left the cluster: only the quorum runs on.
     pub has_left: bool,
-    /// The first metadata that it has applied.
+    /// The first metadata that it has applied as an unfenced broker.
     pub first_image: Option<Arc<Image>>,
 }
 
