@@ -303,6 +303,11 @@ final class KnownDifferences {
                             && errorCodes(finding.milena())
                                     .equals(Collections.nCopies(2, "TOPIC_AUTHORIZATION_FAILED"))),
             harmless(
+                    "An unauthorized change of configs repeats a key",
+                    "IncrementalAlterConfigs /responses/errorCode: INVALID_REQUEST, Milena CLUSTER_AUTHORIZATION_FAILED",
+                    finding -> finding.exchange().isFromGuest()
+                            && finding.kafka().toString().contains("duplicate config keys")),
+            harmless(
                     "An OffsetFetch request repeats a group, and only the earlier entry fails",
                     "OffsetFetch /groups/topics/partitions: Milena has fewer",
                     GroupConditions::repeatsFailedEntry),

@@ -242,6 +242,7 @@ operators see during a failure.
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
+| An unauthorized change of configs repeats a key | returns INVALID_REQUEST | checks the permission first, and returns its error |
 
 ### Client metrics
 
