@@ -172,6 +172,62 @@ fn a_move_resumes_if_its_log_or_its_copy_opens_late_for_lack_of_space() {
 }
 
 #[test]
+fn a_request_cancels_or_continues_a_move_whose_copy_opens_late() {
+    for (requested_dirs, strays) in [(&[0][..], 1), (&[1], 0), (&[0, 1], 0)] {
+        let disk = SimDisk::new(1);
+        let node = stalled_move(&disk, &[1], 100);
+        let files = format!("{TARGET}/{TOPIC}-0");
+        disk.fail(Op::SetLen, &files, ErrorKind::StorageFull, u32::MAX);
+        let mut node = restart(node, &disk, &[SOURCE, TARGET]);
+        node.advance_ms(3000);
+
+        disk.heal();
+        for dir in requested_dirs {
+            assert_eq!(move_replica(&mut node, 0, *dir), 0);
+            assert!(folders(&disk, "-future") <= 1, "{requested_dirs:?}");
+        }
+        node.advance_ms(5000);
+        let last_dir = DirIndex(*requested_dirs.last().unwrap());
+        assert_eq!(hosted(&node, TOPIC).dir(), last_dir, "{requested_dirs:?}");
+        assert_eq!(folders(&disk, "-future"), 0);
+        assert_eq!(folders(&disk, "-stray"), strays);
+        assert_eq!(log_end(&node), Offset(RECORDS));
+    }
+}
+
+#[test]
+fn a_move_that_has_filled_its_target_takes_no_freed_space_until_the_rest_fits() {
+    const MIB: u64 = 1 << 20;
+    let disk = SimDisk::new(1);
+    let mut node = start_with_dirs(&disk, &[SOURCE, TARGET]);
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    for _ in 0..32 {
+        produce(&mut node, "k", Some(&vec![0; MIB as usize / 2]));
+    }
+    let used_bytes = || {
+        let space = disk.space(Path::new(TARGET)).unwrap();
+        space.total - space.free
+    };
+    let quota = used_bytes() + 2 * MIB;
+    disk.set_quota(Some(quota));
+    assert_eq!(move_replica(&mut node, 0, 1), 0);
+    node.advance_ms(5000);
+
+    disk.set_quota(Some(quota + 8 * MIB));
+    let copy_bytes = || {
+        let segment = copy_path(&disk).join("00000000000000000000.log");
+        disk.stat(&segment).unwrap().unwrap().len
+    };
+    let before = copy_bytes();
+    node.advance_ms(10_000);
+    assert_eq!(copy_bytes(), before);
+
+    disk.set_quota(Some(quota + 32 * MIB));
+    node.advance_ms(10_000);
+    assert_eq!(hosted(&node, TOPIC).dir(), DirIndex(1));
+}
+
+#[test]
 fn a_found_copy_is_set_aside_if_its_replica_is_removed_before_the_move_resumes() {
     let disk = SimDisk::new(1);
     let mut node = start_with_unopened_copy(&disk);

@@ -75,6 +75,8 @@ struct ReplicaMove {
     next_step_at: Instant,
     /// Whether the copy began empty or far behind, and has not caught up since.
     is_incomplete: bool,
+    /// Whether the copy has filled its directory, and the rest of the log has not fit there since.
+    lacks_space: bool,
     /// The directory that was last reported to the controller, and when.
     last_report: Option<(DirIndex, Instant)>,
 }
@@ -97,6 +99,29 @@ impl ReplicaMove {
         rest.is_ok_and(|rest| {
             !rest.has_later_segment && rest.file.is_none_or(|it| it.length < CAUGHT_UP_BYTES)
         })
+    }
+
+    /// Whether the target has space for what is left to copy.
+    fn fits(&self, partitions: &Partitions) -> bool {
+        let log_bytes = self.hosted.partition.reader().size_bytes();
+        let rest_bytes = log_bytes.saturating_sub(self.future.reader.size_bytes());
+        rest_bytes
+            <= partitions
+                .dirs
+                .get(self.future.dir)
+                .free_bytes_for_records()
+    }
+
+    fn note_if_target_is_full(&mut self, error: &CopyError, partitions: &Partitions) {
+        let is_full = matches!(error, CopyError::Fault(fault) if fault.is_full());
+        if is_full && !self.fits(partitions) {
+            self.lacks_space = true;
+            warn!(
+                partition = %self.hosted.partition.name,
+                "the move waits until {} has space for the rest of the log; free some space, or cancel the move",
+                partitions.dirs.get(self.future.dir).log_dir.path().display()
+            );
+        }
     }
 
     /// Reports the source if the metadata still names the directory of an earlier copy, which was cancelled or emptied.
@@ -182,6 +207,7 @@ impl Moves {
             sequence: self.next_sequence,
             next_step_at: Instant::ZERO,
             is_incomplete: is_empty,
+            lacks_space: false,
             last_report: None,
         };
         dir_move.is_incomplete |= !dir_move.is_near_end();
@@ -289,6 +315,14 @@ impl Moves {
             return StepResult::Interrupted;
         }
 
+        // Otherwise the copy would take all space that is freed, such as that of segments that `retention.on.full` drops.
+        dir_move.lacks_space = dir_move.lacks_space && !dir_move.fits(&partitions);
+        if dir_move.lacks_space {
+            return StepResult::ContinueAt(
+                now.mono + partitions.view.settings.replica_fetch_backoff,
+            );
+        }
+
         // The throttle applies to all moves together.
         if self.throttled_until <= now.mono && partitions.throttles.dir_moves.is_exceeded(now) {
             self.throttled_until = now.mono + THROTTLED_BACKOFF;
@@ -325,7 +359,10 @@ impl Moves {
                     StepResult::ContinueAt(now.mono)
                 }
             }
-            Err(error) => self.on_error(dir_move, error, now, out),
+            Err(error) => {
+                dir_move.note_if_target_is_full(&error, &partitions);
+                self.on_error(dir_move, error, now, out)
+            }
         }
     }
 
@@ -545,7 +582,7 @@ impl Mailbox for Moves {
         match event {
             MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
             MovesEvent::FutureReplicaFound { name, dir, path } => {
-                self.on_future_replica_found(FoundCopy { name, dir, path }, now, out)
+                self.on_future_replica_found(FoundCopy::new(name, dir, path), now, out)
             }
             MovesEvent::RecheckMoves => {
                 let all = self.moves.values_mut();

@@ -24,9 +24,22 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The directory of a future replica that the start has found.
 pub(super) struct FoundCopy {
-    pub name: TopicPartition,
-    pub dir: DirIndex,
-    pub path: PathBuf,
+    name: TopicPartition,
+    dir: DirIndex,
+    path: PathBuf,
+    /// Whether the replica was sent elsewhere while the copy was postponed.
+    is_cancelled: bool,
+}
+
+impl FoundCopy {
+    pub(super) fn new(name: TopicPartition, dir: DirIndex, path: PathBuf) -> FoundCopy {
+        FoundCopy {
+            name,
+            dir,
+            path,
+            is_cancelled: false,
+        }
+    }
 }
 
 /// The found copies that wait for their replica's log to be opened, or for free space.
@@ -40,6 +53,16 @@ impl PostponedCopies {
     fn add(&mut self, copy: FoundCopy, now: Now) {
         self.copies.push(copy);
         self.retry_at = now.mono + RETRY_BACKOFF;
+    }
+
+    /// Cancels a partition's copies outside `target_dir`. Returns whether one waits there.
+    pub(super) fn retarget(&mut self, name: &TopicPartition, target_dir: DirIndex) -> bool {
+        let mut waits_in_target = false;
+        for copy in self.copies.iter_mut().filter(|copy| copy.name == *name) {
+            copy.is_cancelled = copy.dir != target_dir;
+            waits_in_target |= copy.dir == target_dir;
+        }
+        waits_in_target
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -60,9 +83,10 @@ impl Moves {
         let topic = partitions.view.topic_id(&copy.name.topic);
         let id = topic.map(|topic| TopicIdPartition::new(topic, copy.name.partition));
         let result = match id.and_then(|id| partitions.hosted(id)) {
+            _ if copy.is_cancelled => self.set_aside(&copy, "its move was cancelled"),
             Some(hosted) => self.resume_or_discard(&copy, hosted, now, out),
             None if self.is_assigned_here(id) => return self.postponed_copies.add(copy, now),
-            None => self.set_aside_unassigned(&copy),
+            None => self.set_aside(&copy, "its replica has left this broker"),
         };
         if let Err(fault) = result {
             if fault.is_transient() {
@@ -156,14 +180,11 @@ impl Moves {
         assigned.is_some_and(|it| it.replicas.contains(&view.node()))
     }
 
-    /// Keeps a copy whose replica has been removed since the copy was found.
-    fn set_aside_unassigned(&mut self, copy: &FoundCopy) -> Result<(), Fault> {
+    /// Keeps a copy that is no longer needed, but was never compared with the log.
+    fn set_aside(&mut self, copy: &FoundCopy, reason: &str) -> Result<(), Fault> {
         let log_dir = &self.partitions.dirs.get(copy.dir).log_dir;
         if let Some(stray) = log_dir.set_future_aside(&copy.name, Uuid::random(&mut self.prng))? {
-            warn!(
-                "{} was set aside: its replica has left this broker",
-                stray.display()
-            );
+            warn!("{} was set aside: {reason}", stray.display());
         }
         Ok(())
     }

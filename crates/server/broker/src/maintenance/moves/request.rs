@@ -116,6 +116,13 @@ impl Moves {
             return Err(ErrorCode::KafkaStorageError);
         }
 
+        // A postponed copy resumes by itself, so the replica stays until then. A second copy in the same directory could
+        // replace the log after a crash.
+        let target_dir = if self.postponed_copies.retarget(name, target_dir) {
+            dir
+        } else {
+            target_dir
+        };
         let work =
             move |moves: &mut Moves, out: &mut Outbox| moves.retarget(id, target_dir, now, out);
         let result = self.call(
