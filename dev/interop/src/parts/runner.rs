@@ -157,13 +157,16 @@ fn attempt(part: &'static str, command: &mut Command) -> io::Result<Attempt> {
     })
 }
 
-/// The beginning of the part's error, which names the reason, or else the end of the output.
+/// The beginning of the part's error, and as much of the output before it as fits. Many errors only refer to that
+/// output, and the summary may be all that is kept of a run.
 fn failure_lines<'a>(lines: &'a [&'a str]) -> &'a [&'a str] {
     let error = lines
         .iter()
         .rposition(|line| line.starts_with(ERROR_PREFIX));
-    let start = error.unwrap_or(lines.len().saturating_sub(FAILURE_LINES_MAX));
-    &lines[start..lines.len().min(start + FAILURE_LINES_MAX)]
+    let end = error.map_or(lines.len(), |error| {
+        lines.len().min(error + FAILURE_LINES_MAX)
+    });
+    &lines[end.saturating_sub(FAILURE_LINES_MAX)..end]
 }
 
 fn summary(outcomes: &[Outcome]) -> String {
@@ -193,6 +196,16 @@ mod tests {
         assert!(summary(&outcomes).contains("NOT RUN image, first failure:\nit needs root\n"));
         let error = require_all_passed(&outcomes).unwrap_err();
         assert!(error.ends_with("image (NOT RUN)"), "{error}");
+    }
+
+    #[test]
+    fn the_excerpt_of_a_short_error_includes_the_output_before_it() {
+        let error = format!("{ERROR_PREFIX}see above");
+        let output = [vec!["progress"; 100], vec!["a difference", &error]].concat();
+        assert!(failure_lines(&output).ends_with(&["a difference", &error]));
+
+        let output = [output, vec!["a line of a log"; 100]].concat();
+        assert_eq!(failure_lines(&output)[0], error);
     }
 
     #[test]
