@@ -302,8 +302,7 @@ impl Deferred for CloseSessionsTask {
 impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
-        let has_sessions = !self.sessions.members_of(connection).is_empty();
-        has_sessions.then(|| {
+        self.sessions.on_disconnect(connection).then(|| {
             Action::Deferred(Box::new(CloseSessionsTask {
                 shares: self.clone(),
                 connection,

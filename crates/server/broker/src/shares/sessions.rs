@@ -57,6 +57,9 @@ struct Session {
 struct SessionTable {
     sessions: BTreeMap<Member, Session>,
     by_connection: BTreeSet<(ConnectionId, Member)>,
+    /// The members whose connection has closed. Their sessions end on another thread, which a new session can overtake,
+    /// so they no longer count toward the limit.
+    disconnected: BTreeSet<Member>,
 }
 
 impl SessionTable {
@@ -64,7 +67,21 @@ impl SessionTable {
         let session = self.sessions.remove(member)?;
         self.by_connection
             .remove(&(session.connection, member.clone()));
+        self.disconnected.remove(member);
         Some(session)
+    }
+
+    fn members_of(&self, connection: ConnectionId) -> Vec<Member> {
+        let lower_bound = Member {
+            group: Str::EMPTY,
+            id: Str::EMPTY,
+            principal: Str::EMPTY,
+        };
+        let entries = self.by_connection.range((connection, lower_bound)..);
+        entries
+            .take_while(|(id, _)| *id == connection)
+            .map(|(_, member)| member.clone())
+            .collect()
     }
 
     fn advance_epoch(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
@@ -151,7 +168,7 @@ impl Sessions {
             FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
             INITIAL_EPOCH => {
                 table.end_session(member);
-                if table.sessions.len() >= self.sessions_max {
+                if table.sessions.len() - table.disconnected.len() >= self.sessions_max {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
 
@@ -199,6 +216,7 @@ impl Sessions {
                 .remove(&(previous_connection, member.clone()));
             let entry = (change.connection, member.clone());
             table.by_connection.insert(entry);
+            table.disconnected.remove(member);
         }
         Ok(rotated)
     }
@@ -247,17 +265,16 @@ impl Sessions {
 
     /// The members that fetch over a connection.
     pub fn members_of(&self, connection: ConnectionId) -> Vec<Member> {
-        let table = self.table();
-        let lower_bound = Member {
-            group: Str::EMPTY,
-            id: Str::EMPTY,
-            principal: Str::EMPTY,
-        };
-        let entries = table.by_connection.range((connection, lower_bound)..);
-        entries
-            .take_while(|(id, _)| *id == connection)
-            .map(|(_, member)| member.clone())
-            .collect()
+        self.table().members_of(connection)
+    }
+
+    /// Makes room for new sessions in place of those of a closed connection. Returns whether it had any.
+    pub fn on_disconnect(&self, connection: ConnectionId) -> bool {
+        let mut table = self.table();
+        let members = table.members_of(connection);
+        let has_sessions = !members.is_empty();
+        table.disconnected.extend(members);
+        has_sessions
     }
 }
 
@@ -303,6 +320,32 @@ mod tests {
             fetched.unwrap()[0].partition
         });
         assert_eq!(first_partitions, [0, 1, 2, 0]);
+    }
+
+    #[test]
+    fn a_closed_connection_makes_room_before_its_session_ends() {
+        let sessions = Sessions::new(1, BytePool::new(u64::MAX));
+        let fetch = |id, epoch, connection| {
+            let update = SessionUpdate {
+                connection: ConnectionId(connection),
+                ..session_update(epoch, &[])
+            };
+            sessions.apply_fetch(&member(id), &update).err()
+        };
+        let refused = Some(ErrorCode::ShareSessionLimitReached);
+        assert_eq!(fetch("a", 0, 1), None);
+        assert_eq!(fetch("b", 0, 2), refused);
+
+        // A session that continues on another connection counts again.
+        assert!(sessions.on_disconnect(ConnectionId(1)));
+        assert_eq!(fetch("a", 1, 3), None);
+        assert_eq!(fetch("b", 0, 2), refused);
+
+        assert!(sessions.on_disconnect(ConnectionId(3)));
+        assert_eq!(fetch("b", 0, 2), None);
+        assert_eq!(fetch("c", 0, 4), refused);
+        sessions.end_session(&member("a"));
+        assert_eq!(fetch("c", 0, 4), refused);
     }
 
     #[test]
