@@ -138,6 +138,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | A transaction marker arrives after its retry, before `transaction.version` 2 | ends the producer's next transaction | [rejects it](docs/durability.md#exactly-once) if the coordinator is Milena too |
+| A transaction ends while one of its partitions has no leader | never writes that partition's marker, so the transaction stays open there and stops `read_committed` consumers | writes it once there is a leader, if the coordinator is Milena |
 | A commit reaches a coordinator that does not yet know that it was replaced | can return INVALID_TXN_STATE or PRODUCER_FENCED, which end the producer | returns a retriable error |
 | A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785) | returns INVALID_TXN_STATE in `transaction.version` 2 | returns PRODUCER_FENCED |
 | InitProducerId names the previous epoch after the coordinator has moved (KAFKA-20357) | returns PRODUCER_FENCED | recognizes the retry, unless `transaction.version` is 0 or Apache Kafka wrote the last record |
