@@ -213,9 +213,14 @@ impl Repair {
         let Some(since) = self.track_exclusion(assigned, now) else {
             return Outcome::Continues(None);
         };
-        // The controller may have elected another replica than the one that allowed the withdrawal.
-        match sources.check(assigned.leader, &self.name, since, now, out) {
-            Ok(size) if now.since(since) >= SETTLE_TIME => {
+        let settled_at = since + SETTLE_TIME;
+        if now < settled_at {
+            return Outcome::Continues(None);
+        }
+        // The controller may have elected another replica than the one that allowed the withdrawal, and any leader may
+        // have found damage since then.
+        match sources.check(assigned.leader, &self.name, settled_at, now, out) {
+            Ok(size) => {
                 if let Err(obstacle) = DiskCheck::new(&self.broker, self.dir, out).check(size) {
                     return Outcome::Cancelled(obstacle);
                 }
@@ -224,7 +229,7 @@ impl Repair {
                 };
                 Outcome::Continues(Some(RepairEffect::ReplaceLog(damaged)))
             }
-            Ok(_) | Err(Obstacle::UncheckedSource) => Outcome::Continues(None),
+            Err(Obstacle::UncheckedSource) => Outcome::Continues(None),
             Err(obstacle) => Outcome::Cancelled(obstacle),
         }
     }

@@ -133,6 +133,18 @@ fn the_folder_is_renamed_only_after_another_response_of_the_leader() {
 }
 
 #[test]
+fn damage_that_the_leader_finds_during_the_withdrawal_cancels_the_repair() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
+    cluster.advance_to("withdrawing");
+    cluster.node.advance_ms(500);
+    assert!(cluster.is_withdrawn() && cluster.strays().is_empty());
+
+    cluster.node.peer_responder = with_finding;
+    cluster.node.advance_ms(2_000);
+    assert!(!cluster.is_withdrawn() && cluster.strays().is_empty());
+}
+
+#[test]
 fn a_replica_is_no_source_until_its_repair_is_complete() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
     assert!(replica_in(&mut cluster.describe()).may_lack_records);
