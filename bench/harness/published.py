@@ -49,7 +49,7 @@ ENTRIES = (
         ("core_percent", "unmonitored_core_percent"),
     ),
     Entry("cold-start", "A new node", ("ready_s", "rss_mb"), ("ready_s", "rss_mb")),
-    Entry("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", VOLUME),
+    Entry("replicated-java-2ms", "2 ms between brokers, Java's default producer at full speed", VOLUME, VOLUME),
     Entry("replicated-java-256k-2ms", "2 ms between brokers, Java's producer with 256 KiB batches", VOLUME),
     Entry("pipelining-50ms", "50 ms between brokers, 1 producer with five requests in flight", ("small", "large")),
     Entry("remote-transactions-2ms", "2 ms between brokers, 1 producer", ("rate",)),
