@@ -28,7 +28,7 @@ CPU_PER_RECORD, CPU_PER_GB = "cpu_per_million", "cpu_per_gb"
 VOLUME = ("MBps", CPU_PER_GB)
 # The rows are measured in this order. Those with the same setup are adjacent, so that they share warm brokers.
 ENTRIES = (
-    Entry("replicated-java", "Three nodes, Java's default producer at full speed", VOLUME, VOLUME),
+    Entry("replicated-java", "Three nodes, Java's default producer at full speed", VOLUME),
     Entry("replicated-java-256k", "Three nodes, Java's producer with 256 KiB batches", VOLUME),
     Entry("replicated-java-fixed", "Three nodes, Java's default producer at 5 MB/s", (CPU_PER_GB, "e2e_p99")),
     Entry(
