@@ -67,10 +67,17 @@ final class ConfigSteps extends Steps {
                     "name",
                     words[0],
                     "value",
-                    odd() ? null : words[percent(40) ? 1 : between(1, words.length - 1)],
+                    odd() ? null : value(words),
                     "configOperation",
                     pick(0, 0, 0, 0, 0, 1, 2, 3));
         });
+    }
+
+    /** If a topic's limit is below the size of a marker, Apache Kafka never ends a transaction that has written to it. */
+    private String value(String[] words) {
+        String value = words[percent(40) ? 1 : between(1, words.length - 1)];
+        boolean rejectsMarkers = words[0].equals("max.message.bytes") && value.equals("0");
+        return rejectsMarkers && !session.producers.isEmpty() ? words[1] : value;
     }
 
     List<Map<String, Object>> resources() {

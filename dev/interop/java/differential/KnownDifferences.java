@@ -41,6 +41,11 @@ final class KnownDifferences {
                     "Fetch /errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
                     ReadConditions::sessionHasTopicWithoutId),
             harmless(
+                    "A request with a value that client libraries do not send",
+                    "Metadata /(brokers: Milena has more|clusterId: null only in Kafka|controllerId"
+                            + "|topics/errorCode: UNKNOWN_SERVER_ERROR, Milena UNKNOWN_TOPIC_ID)",
+                    KnownDifferences::failsOnTopicWithoutNameOrId),
+            harmless(
                     "Another client replaces a static member of a classic group",
                     "(DescribeGroups|ConsumerGroupDescribe) /groups/members/clientId",
                     GroupConditions::namesReplacingClient),
@@ -242,10 +247,6 @@ final class KnownDifferences {
                     "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
                     "DescribeShareGroupOffsets /groups/topics/partitions/(startOffset|lag)",
                     ShareConditions::followsResetOfMissingPartitions),
-            harmless(
-                    "AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later",
-                    "DescribeShareGroupOffsets /groups/topics: Milena has more",
-                    ShareConditions::repeatsTopicOfFailedReset),
             diverging(
                     "AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted",
                     "DeleteGroups /results/errorCode: UNKNOWN_SERVER_ERROR, Milena NONE",
@@ -303,10 +304,12 @@ final class KnownDifferences {
                             && errorCodes(finding.milena())
                                     .equals(Collections.nCopies(2, "TOPIC_AUTHORIZATION_FAILED"))),
             harmless(
-                    "An unauthorized change of configs repeats a key",
-                    "IncrementalAlterConfigs /responses/errorCode: INVALID_REQUEST, Milena CLUSTER_AUTHORIZATION_FAILED",
+                    "An unauthorized change of configs repeats a key or a resource, or sets a null value",
+                    "IncrementalAlterConfigs /responses/errorCode: INVALID_REQUEST,"
+                            + " Milena (CLUSTER|GROUP)_AUTHORIZATION_FAILED",
                     finding -> finding.exchange().isFromGuest()
-                            && finding.kafka().toString().contains("duplicate config keys")),
+                            && finding.theirEntry().path("errorMessage").asText()
+                                    .matches(".*(duplicate config keys|at most once|Null value not supported).*")),
             harmless(
                     "An OffsetFetch request repeats a group, and only the earlier entry fails",
                     "OffsetFetch /groups/topics/partitions: Milena has fewer",
@@ -421,6 +424,13 @@ final class KnownDifferences {
                 && wasDeleted
                 && finding.theirEntry().get("configSource").asInt() == TOPIC_CONFIG_SOURCE
                 && finding.ourEntry().get("configSource").asInt() != TOPIC_CONFIG_SOURCE;
+    }
+
+    /** Apache Kafka's response to a failed Metadata request does not describe the cluster. */
+    private static boolean failsOnTopicWithoutNameOrId(Finding finding) {
+        return errorCodes(finding.kafka()).contains("UNKNOWN_SERVER_ERROR")
+                && stream(finding.request().path("topics")).anyMatch(topic -> topic.path("name").isNull()
+                        && topic.path("topicId").asText().equals(Uuid.ZERO_UUID.toString()));
     }
 
     private static List<String> errorCodes(JsonNode response) {

@@ -98,10 +98,12 @@ public final class Main {
     }
 
     private Run play(Sequence sequence, int slowness) {
-        try (var run = new Run(kafka, milena, slowness)) {
+        var run = new Run(kafka, milena, slowness);
+        try (run) {
             run.play(sequence.steps);
             return run;
         } catch (IllegalStateException error) {
+            run.transcript().forEach(System.out::println);
             throw new IllegalStateException(sequence.origin + " could not be played", error);
         }
     }

@@ -13,12 +13,14 @@ import java.util.regex.Pattern;
 import org.apache.kafka.common.protocol.ApiKeys;
 
 /**
- * If a request repeats an entry, Apache Kafka can repeat its description, and Milena returns it once. The repeats are
- * merged before the comparison, so that the fields of the description are still compared.
+ * If a request repeats an entry, Apache Kafka can repeat its description, and Milena returns it once. For a topic in
+ * DescribeShareGroupOffsets, it is the reverse. The repeats are merged before the comparison, so that the fields of the
+ * description are still compared.
  */
 final class Repeats {
-    /** The first cell of the row in KAFKA.md. */
-    static final String SITUATION = "A request for configs, groups, offsets, transactions or producers repeats an entry";
+    /** The first cells of the rows in KAFKA.md. */
+    private static final String IN_KAFKA = "A request for configs, groups, offsets, transactions or producers repeats an entry",
+            IN_MILENA = "A request about offsets or transactions has a duplicate, or a topic without partitions";
 
     private static final Pattern APIS = Pattern.compile(
             "Describe(Configs|Groups|Producers|ShareGroupOffsets|Transactions)|\\w+GroupDescribe|OffsetFetch");
@@ -26,9 +28,21 @@ final class Repeats {
 
     private Repeats() {}
 
-    /** Whether a response, as {@link View} shows it, has repeats that Milena omits. */
-    static boolean occurIn(ApiKeys api, JsonNode response) {
-        return APIS.matcher(api.name).matches() && !merge(response).equals(response);
+    /** The known situation that explains the repeats in the responses, as {@link View} shows them, or null. */
+    static String situation(Exchange exchange, JsonNode kafka, JsonNode milena) {
+        if (APIS.matcher(exchange.api.name).matches() && occurIn(kafka)) return IN_KAFKA;
+        boolean repeatsShareTopic = exchange.api == ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS
+                && Values.stream(exchange.request.path("groups")).anyMatch(Repeats::namesTopicTwice);
+        return repeatsShareTopic && occurIn(milena) ? IN_MILENA : null;
+    }
+
+    private static boolean occurIn(JsonNode response) {
+        return !merge(response).equals(response);
+    }
+
+    private static boolean namesTopicTwice(JsonNode group) {
+        List<String> names = group.findValuesAsText("topicName");
+        return names.stream().distinct().count() < names.size();
     }
 
     static JsonNode merge(JsonNode structure) {

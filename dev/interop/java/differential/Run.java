@@ -93,8 +93,9 @@ final class Run implements AutoCloseable {
     private void compare(Exchange exchange, JsonNode theirs, JsonNode ours) {
         exchange.shownResponse = theirs;
         compared.add(exchange);
-        if (!theirs.equals(ours) && Repeats.occurIn(exchange.api, theirs)) {
-            known.add(Repeats.SITUATION);
+        String repeats = theirs.equals(ours) ? null : Repeats.situation(exchange, theirs, ours);
+        if (repeats != null) {
+            known.add(repeats);
             theirs = Repeats.merge(theirs);
             ours = Repeats.merge(ours);
         }
@@ -120,8 +121,13 @@ final class Run implements AutoCloseable {
         }
     }
 
+    /** The requests so far, with Apache Kafka's responses. */
+    List<String> transcript() {
+        return Values.map(transcript, Supplier::get);
+    }
+
     private void report(Finding finding) {
-        var lines = new ArrayList<>(Values.map(transcript, Supplier::get));
+        var lines = new ArrayList<>(transcript());
         lines.add("  Kafka:  " + brief(finding.mismatch().kafka(), 300) + " in " + brief(finding.kafka(), 900));
         lines.add("  Milena: " + brief(finding.mismatch().milena(), 300) + " in " + brief(finding.milena(), 900));
         differences.putIfAbsent(finding.signature(), new Difference(finding.signature(), played, lines));

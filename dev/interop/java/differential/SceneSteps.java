@@ -13,6 +13,7 @@ import static org.apache.kafka.common.protocol.ApiKeys.DELETE_TOPICS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_SHARE_GROUP_OFFSETS;
 import static org.apache.kafka.common.protocol.ApiKeys.DESCRIBE_USER_SCRAM_CREDENTIALS;
 import static org.apache.kafka.common.protocol.ApiKeys.FETCH;
+import static org.apache.kafka.common.protocol.ApiKeys.INCREMENTAL_ALTER_CONFIGS;
 import static org.apache.kafka.common.protocol.ApiKeys.JOIN_GROUP;
 import static org.apache.kafka.common.protocol.ApiKeys.METADATA;
 import static org.apache.kafka.common.protocol.ApiKeys.OFFSET_COMMIT;
@@ -40,6 +41,7 @@ final class SceneSteps extends GroupSteps {
     static final List<String> ONE_NODE = List.of(
             "allowDescribing createIllegalTopicAsGuest",
             "deleteGroupTwiceAsGuest finalGroups",
+            "changeGroupTwiceAsGuest setNullValueAsGuest describeTopicWithoutNameOrId finalMetadata",
             "allowCommits commitTopicTwiceAsGuest finalGroups",
             "addInternalAndMissingPartitions finalMetadata",
             "joinWithMalformedSubscription joinStaticMember upgrade joinDynamicMember finalMetadata",
@@ -56,6 +58,7 @@ final class SceneSteps extends GroupSteps {
             "openQueue acquireRecord fetchAndAcknowledgeNegativeOffset finalGroups",
             "openQueue acquireRecord deleteAcquiredRecord releaseDeletedRecord finalGroups",
             "openQueue acquireRecord deleteAcquiredRecord acquireRecord",
+            "openQueue acquireRecord deleteAcquiredRecord describeQueueTwice finalMetadata",
             "upgradeAndDowngrade joinUnknownMember joinNeighbouringGroup finalGroups deleteOffsets finalMetadata",
             "upgradeAndDowngrade joinUnknownMember deleteGroups finalMetadata",
             "leaveAndJoinWithRegex finalGroups",
@@ -104,6 +107,25 @@ final class SceneSteps extends GroupSteps {
     void deleteGroupTwiceAsGuest() {
         session.odd = true;
         for (int version : List.of(2, 3)) call(DELETE_GROUPS, version, "groupsNames", names("g", "g"));
+    }
+
+    void changeGroupTwiceAsGuest() {
+        session.odd = true;
+        Object resource = Values.of("resourceType", GROUP, "resourceName", prefix + "g",
+                "configs", one("name", "consumer.session.timeout.ms", "value", "50000"));
+        call(INCREMENTAL_ALTER_CONFIGS, 1, "resources", List.of(resource, resource));
+    }
+
+    void setNullValueAsGuest() {
+        session.odd = true;
+        call(INCREMENTAL_ALTER_CONFIGS, 1, "resources", one("resourceType", CLIENT_METRICS, "resourceName", prefix + "g",
+                "configs", one("name", "metrics", "value", null)));
+    }
+
+    /** Only version 13 has an error code for the whole response. */
+    void describeTopicWithoutNameOrId() {
+        session.odd = true;
+        for (int version : List.of(12, 13)) call(METADATA, version, "topics", one("name", null));
     }
 
     void deleteOneOfTwoUsers() {
@@ -235,6 +257,12 @@ final class SceneSteps extends GroupSteps {
         for (String name : names("none", "a"))
             call(DESCRIBE_SHARE_GROUP_OFFSETS, 1, "groups", one("groupId", "", "topics", List.of(topic(name, null, List.of(0)))));
         call(DESCRIBE_SHARE_GROUP_OFFSETS, 1, "groups", one("groupId", "", "topics", null));
+    }
+
+    void describeQueueTwice() {
+        session.odd = true;
+        Object topic = topic(prefix + "a", null, List.of(0));
+        call(DESCRIBE_SHARE_GROUP_OFFSETS, 1, "groups", one("groupId", prefix + "g", "topics", List.of(topic, topic)));
     }
 
     void changeOffsetsWithoutGroup() {

@@ -175,16 +175,6 @@ final class ShareConditions {
                 && failedResets(finding).anyMatch(topic -> PartitionEntry.topic(topic, "").equals(finding.topic()));
     }
 
-    /** The request also names that topic twice, which only Milena's response does too. */
-    static boolean repeatsTopicOfFailedReset(Finding finding) {
-        JsonNode ours = finding.mismatch().milena();
-        return finding.exchange().odd
-                && ours.size() == 2
-                && ours.get(0).equals(ours.get(1))
-                && ours.findPath("startOffset").asLong() == -1
-                && failedResets(finding).anyMatch(topic -> topic.get("topicName").equals(ours.findPath("topicName")));
-    }
-
     /** The topics of which a reset of the group's offsets has changed no partition. */
     static Stream<JsonNode> failedResets(Finding finding) {
         return finding.inGroup(ALTER_SHARE_GROUP_OFFSETS)

@@ -139,6 +139,7 @@ operators see during a failure.
 |---|---|---|
 | A transaction marker arrives after its retry, before `transaction.version` 2 | ends the producer's next transaction | [rejects it](docs/durability.md#exactly-once) if the coordinator is Milena too |
 | A transaction ends while one of its partitions has no leader | never writes that partition's marker, so the transaction stays open there and stops `read_committed` consumers | writes it once there is a leader, if the coordinator is Milena |
+| A topic's `max.message.bytes` is below the 78 bytes of a transaction marker | gives up on the marker, so the transaction stays open and stops `read_committed` consumers | writes the marker |
 | A commit reaches a coordinator that does not yet know that it was replaced | can return INVALID_TXN_STATE or PRODUCER_FENCED, which end the producer | returns a retriable error |
 | A producer commits a transaction that was aborted, as after its timeout (KAFKA-20785) | returns INVALID_TXN_STATE in `transaction.version` 2 | returns PRODUCER_FENCED |
 | InitProducerId names the previous epoch after the coordinator has moved (KAFKA-20357) | returns PRODUCER_FENCED | recognizes the retry, unless `transaction.version` is 0 or Apache Kafka wrote the last record |
@@ -243,7 +244,7 @@ operators see during a failure.
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
-| An unauthorized change of configs repeats a key | returns INVALID_REQUEST | checks the permission first, and returns its error |
+| An unauthorized change of configs repeats a key or a resource, or sets a null value | returns INVALID_REQUEST | checks the permission first, and returns its error |
 
 ### Client metrics
 
