@@ -48,7 +48,6 @@ TITLES = {
 MAIN_FIGURES = {
     "flood-acks-1": ("recovery",),
     "flood-100": ("rate", "duplicates", "removed"),
-    "flood-100-one-partition": ("rate", "removed"),
     "cold-reads": ("rate", "producer"),
 }
 

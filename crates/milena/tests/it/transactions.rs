@@ -96,6 +96,22 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
 }
 
 #[test]
+fn a_marker_may_exceed_the_topics_size_limit() {
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    // A marker has 78 bytes.
+    wire.create_topic("t", 1, &[("max.message.bytes", "77")]);
+    let mut producer = Producer::start(&node, "small", TV1, 60_000);
+    producer.send_ok("t", "v");
+
+    assert_eq!(producer.end(true), 0);
+
+    wait_for_state(&mut producer.coordinator, "small", "CompleteCommit");
+    assert_eq!(committed(&mut wire, "t"), ["v"]);
+}
+
+#[test]
 fn a_fenced_producer_can_do_nothing() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();

@@ -23,7 +23,8 @@ final class ConfigSteps extends Steps {
                         "retention.ms|-1|86400000| 9999999 |-2|1e9",
                         "min.insync.replicas|1|2|0",
                         "compression.type|gzip|producer|uncompressed|none",
-                        "max.message.bytes|200|0|2147483648|+5000",
+                        // Below the size of a marker, Apache Kafka would never end a transaction.
+                        "max.message.bytes|200|78|2147483648|+5000",
                         "min.compaction.lag.ms|0|5000",
                         "max.compaction.lag.ms|1000|9000|0",
                         "min.cleanable.dirty.ratio|0.50|1|.1|1.5|1e-4",
@@ -67,17 +68,10 @@ final class ConfigSteps extends Steps {
                     "name",
                     words[0],
                     "value",
-                    odd() ? null : value(words),
+                    odd() ? null : words[percent(40) ? 1 : between(1, words.length - 1)],
                     "configOperation",
                     pick(0, 0, 0, 0, 0, 1, 2, 3));
         });
-    }
-
-    /** If a topic's limit is below the size of a marker, Apache Kafka never ends a transaction that has written to it. */
-    private String value(String[] words) {
-        String value = words[percent(40) ? 1 : between(1, words.length - 1)];
-        boolean rejectsMarkers = words[0].equals("max.message.bytes") && value.equals("0");
-        return rejectsMarkers && !session.producers.isEmpty() ? words[1] : value;
     }
 
     List<Map<String, Object>> resources() {

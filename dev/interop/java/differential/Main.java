@@ -98,12 +98,10 @@ public final class Main {
     }
 
     private Run play(Sequence sequence, int slowness) {
-        var run = new Run(kafka, milena, slowness);
-        try (run) {
+        try (var run = new Run(kafka, milena, slowness)) {
             run.play(sequence.steps);
             return run;
         } catch (IllegalStateException error) {
-            run.transcript().forEach(System.out::println);
             throw new IllegalStateException(sequence.origin + " could not be played", error);
         }
     }

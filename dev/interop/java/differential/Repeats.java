@@ -19,8 +19,10 @@ import org.apache.kafka.common.protocol.ApiKeys;
  */
 final class Repeats {
     /** The first cells of the rows in KAFKA.md. */
-    private static final String IN_KAFKA = "A request for configs, groups, offsets, transactions or producers repeats an entry",
-            IN_MILENA = "A request about offsets or transactions has a duplicate, or a topic without partitions";
+    private static final String IN_KAFKA =
+            "A request for configs, groups, offsets, transactions or producers repeats an entry";
+    private static final String IN_MILENA =
+            "A request about offsets or transactions has a duplicate, or a topic without partitions";
 
     private static final Pattern APIS = Pattern.compile(
             "Describe(Configs|Groups|Producers|ShareGroupOffsets|Transactions)|\\w+GroupDescribe|OffsetFetch");

@@ -43,7 +43,7 @@ final class Run implements AutoCloseable {
     void play(List<Step> steps) {
         for (Step step : steps) {
             if (diverged) return;
-            List<Exchange> ours = milena.play(step), theirs = kafka.play(step);
+            List<Exchange> ours = play(milena, step), theirs = play(kafka, step);
             diverged = kafka.session.isUnpredictable && milena.session.isUnpredictable;
             for (int i = 0; i < Math.min(ours.size(), theirs.size()); i++)
                 open.add(new Pair(theirs.get(i), ours.get(i)));
@@ -52,6 +52,15 @@ final class Run implements AutoCloseable {
             diverged |= ours.size() != theirs.size();
             played++;
             if (diverged) deleteAcls();
+        }
+    }
+
+    private List<Exchange> play(Player player, Step step) {
+        try {
+            return player.play(step);
+        } catch (IllegalStateException error) {
+            String earlier = String.join("\n", transcript());
+            throw new IllegalStateException(step.method() + " failed after these requests:\n" + earlier, error);
         }
     }
 
@@ -122,7 +131,7 @@ final class Run implements AutoCloseable {
     }
 
     /** The requests so far, with Apache Kafka's responses. */
-    List<String> transcript() {
+    private List<String> transcript() {
         return Values.map(transcript, Supplier::get);
     }
 

@@ -43,6 +43,7 @@ final class SceneSteps extends GroupSteps {
             "deleteGroupTwiceAsGuest finalGroups",
             "changeGroupTwiceAsGuest setNullValueAsGuest describeTopicWithoutNameOrId finalMetadata",
             "allowCommits commitTopicTwiceAsGuest finalGroups",
+            "appendBeyondLimitOfZero finalMetadata",
             "addInternalAndMissingPartitions finalMetadata",
             "joinWithMalformedSubscription joinStaticMember upgrade joinDynamicMember finalMetadata",
             "deleteOneOfTwoUsers describeRemainingUser",
@@ -118,14 +119,19 @@ final class SceneSteps extends GroupSteps {
 
     void setNullValueAsGuest() {
         session.odd = true;
-        call(INCREMENTAL_ALTER_CONFIGS, 1, "resources", one("resourceType", CLIENT_METRICS, "resourceName", prefix + "g",
-                "configs", one("name", "metrics", "value", null)));
+        call(INCREMENTAL_ALTER_CONFIGS, 1, "resources", one("resourceType", CLIENT_METRICS,
+                "resourceName", prefix + "g", "configs", one("name", "metrics", "value", null)));
     }
 
     /** Only version 13 has an error code for the whole response. */
     void describeTopicWithoutNameOrId() {
         session.odd = true;
         for (int version : List.of(12, 13)) call(METADATA, version, "topics", one("name", null));
+    }
+
+    void appendBeyondLimitOfZero() {
+        set(TOPIC, prefix + "a", "max.message.bytes=0");
+        appendRecord();
     }
 
     void deleteOneOfTwoUsers() {

@@ -262,7 +262,7 @@ operators see during a failure.
 | A request with a value that client libraries do not send | can return UNKNOWN_SERVER_ERROR, close the connection, or not respond | returns a specific error, or a result |
 | A request about offsets or transactions has a duplicate, or a topic without partitions | | returns the same results for the partitions, but can group or repeat them differently |
 | A malformed subscription prevents the upgrade of a classic group while JoinGroup requests wait | fails them with REBALANCE_IN_PROGRESS | lets them wait for the rebalance |
-| A request for configs, groups, offsets, transactions or producers repeats an entry | can repeat the result | returns it once |
+| A request for configs, groups, offsets, transactions or producers repeats an entry | can repeat the result | returns it once, except for a topic in DescribeShareGroupOffsets |
 | An OffsetFetch request repeats a group, and only the earlier entry fails | returns all partitions of the later entry | omits the repeated ones, which bounds the size of the response |
 | The error messages of ElectLeaders or AlterPartitionReassignments exceed 1 MiB | returns all | returns only the codes of further partitions |
 | The ACLs that DeleteAcls matches have more than 16 MiB of text | deletes them | returns INVALID_REQUEST |
