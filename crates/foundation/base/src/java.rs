@@ -22,6 +22,9 @@ pub fn grown_capacity(capacity: usize, len: usize) -> usize {
 }
 
 /// Reorders keys from insertion order to the iteration order of a map with the initial `capacity`.
+///
+/// In Java 25, a `HashSet` that copies a collection has the same table as one that grows from the default capacity.
+/// Java 17 gives it twice the size for exactly 12, 24, 48, … elements, and so another order.
 pub fn in_order<K>(keys: Vec<K>, capacity: usize, hash: impl Fn(&K) -> i32) -> Vec<K> {
     let capacity = grown_capacity(capacity, keys.len());
     let bin = |key: &K| {

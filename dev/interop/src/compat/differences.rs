@@ -182,6 +182,7 @@ operators see during a failure.
 | A member of a consumer or streams group joins again with another instance id | changes its instance id, or replaces the owner of that id | returns INVALID_REQUEST |
 | The leader of a classic group leaves | chooses the next one by the hash of its random id | may choose another member |
 | A consumer group with several classic members becomes a classic group | chooses the leader by the hash of its random id | may choose another member |
+| An assignor chooses between equally good assignments | follows the order of Java's hash tables, which can differ between Java 17 and 25 | chooses as Apache Kafka does on Java 25 |
 | A member is removed or joins again while its JoinGroup or SyncGroup waits | can leave that request without a response | returns UNKNOWN_MEMBER_ID or REBALANCE_IN_PROGRESS |
 | SyncGroup reaches a coordinator that is loading (KAFKA-21468) | returns COORDINATOR_LOAD_IN_PROGRESS | returns REBALANCE_IN_PROGRESS, so the member joins again |
 | A member without topics joins a consumer group whose assignment is pending | can give it partitions that it does not consume, also while its regular expression is unresolved | gives it none |

@@ -22,12 +22,6 @@ pub(crate) fn signed_halves(id: Uuid) -> (i64, i64) {
     ((bits >> 64) as i64, bits as i64)
 }
 
-/// The table size of a `HashSet` that is constructed from a collection.
-pub(crate) fn hash_set_capacity(len: usize) -> usize {
-    let needed = (len as f32 / 0.75) as usize + 1;
-    needed.max(DEFAULT_CAPACITY).next_power_of_two()
-}
-
 /// Fibonacci hashing: the highest bits are a name's slot in a `TimelineHashMap` of any size. So names sorted by this are
 /// in its order, except for those that share a slot.
 pub(crate) fn timeline_hash(name: &str) -> u64 {

@@ -87,6 +87,5 @@ fn indices_in_hash_order(members: &[MemberSpec]) -> Vec<usize> {
 /// A topic's partitions in the iteration order of a set that was read from a record.
 fn partitions_in_order(partitions: &BTreeSet<i32>) -> Vec<i32> {
     let keys: Vec<i32> = partitions.iter().copied().collect();
-    let capacity = java::hash_set_capacity(keys.len());
-    java::in_order(keys, capacity, |&partition| partition)
+    java::in_order(keys, java::DEFAULT_CAPACITY, |&partition| partition)
 }

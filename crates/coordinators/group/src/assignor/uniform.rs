@@ -39,8 +39,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
 
 impl<'a> HomogeneousBuilder<'a> {
     fn new(group: &'a GroupSpec<'a>, topics: Vec<Uuid>) -> HomogeneousBuilder<'a> {
-        let capacity = java::hash_set_capacity(topics.len());
-        let topics = java::in_order(topics, capacity, |id| java::uuid_hash(*id));
+        let topics = java::in_order(topics, java::DEFAULT_CAPACITY, |id| java::uuid_hash(*id));
         let mut unassigned_partitions = Vec::new();
         let mut total = 0;
         for &topic in &topics {

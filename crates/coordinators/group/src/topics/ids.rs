@@ -44,8 +44,9 @@ impl<'a> TopicIdResolver<'a> {
             return ids.clone();
         }
         let sorted: Vec<&Str> = names.iter().collect();
-        let capacity = java::hash_set_capacity(sorted.len());
-        let ordered = java::in_order(sorted, capacity, |name| java::string_hash(name));
+        let ordered = java::in_order(sorted, java::DEFAULT_CAPACITY, |name| {
+            java::string_hash(name)
+        });
         let mut ids = Vec::with_capacity(ordered.len());
         for name in ordered {
             if let (Some(id), Some(count)) = (self.topics.id(name), self.topics.partitions(name)) {
