@@ -1,6 +1,6 @@
 # A Milena image that supports the paths and variables of wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and apache/kafka.
 #   docker build -t milena -f docker/Dockerfile .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .

@@ -7,6 +7,10 @@ mod parts;
 
 use std::process::ExitCode;
 
+// Cargo would report it as unused, because it only selects features.
+#[cfg(test)]
+use milena_test_features as _;
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let result = match arguments.split_first() {

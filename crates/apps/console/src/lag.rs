@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use milena_admin::unread_deletions::deleted_unread;
 use milena_client::consumer::Fetched;
 use milena_client::share::{self, Backlog, BacklogRecords};
@@ -127,7 +127,7 @@ impl Lag {
         self.records > 0 || self.known_partitions > 0 && !self.is_partial()
     }
 
-    pub fn time_lag_cell(&self) -> Markup {
+    pub fn time_lag_cell(&self) -> Html {
         html! { (self.age_ms.map_or("–".into(), format_duration)) }
     }
 
@@ -140,9 +140,9 @@ impl Lag {
     }
 }
 
-impl Render for Lag {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for Lag {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             @let (qualifier, records) = self.bound();
             @if self.is_known() { (qualifier) (format_count(records)) }
             @else if self.partitions_beyond_end == 0 { "–" }
@@ -151,7 +151,7 @@ impl Render for Lag {
             @if self.uncommitted_partitions > 0 {
                 " " span.badge.warn { (pluralize(self.uncommitted_partitions, "partition")) " without a commit" }
             }
-        }
+        });
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use maud::Markup;
+use maud::Html;
 use milena_base::Prng;
 use milena_client::Client;
 use milena_web::{ChunkSender, Pairs, Response};
@@ -103,9 +103,9 @@ pub type StreamBody = Box<dyn FnOnce(ChunkSender) -> Pin<Box<dyn Future<Output =
 /// The response of a page.
 pub enum PageResponse {
     /// A title and a body.
-    Page(String, Markup),
+    Page(String, Html),
     /// A status, a title and a body that shows a form again, so that its input is not lost.
-    Rejected(u16, String, Markup),
+    Rejected(u16, String, Html),
     Redirect(String),
     /// A title and a streamed body. Streaming stops when the browser closes the page.
     Streamed(String, StreamBody),
@@ -114,7 +114,7 @@ pub enum PageResponse {
 }
 
 impl PageResponse {
-    pub fn page(title: impl Into<String>, body: Markup) -> Result<PageResponse, PageError> {
+    pub fn page(title: impl Into<String>, body: Html) -> Result<PageResponse, PageError> {
         Ok(PageResponse::Page(title.into(), body))
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use maud::Markup;
+use maud::Html;
 use milena_client::consumer::ConsumerRecord;
 use milena_registry::resolver::Resolver;
 use milena_registry::service::{Local, LocalUser, Registry};
@@ -83,7 +83,7 @@ impl RegistryApi {
     }
 
     /// The equivalent command line. `arguments` is a template with `values`, as for Kafka's tools.
-    pub fn curl_command(&self, target: &str, arguments: &str, values: &[(&str, &str)]) -> Markup {
+    pub fn curl_command(&self, target: &str, arguments: &str, values: &[(&str, &str)]) -> Html {
         let url = shell_quoted(&format!("{}{target}", self.url), "url");
         let start = match &self.login {
             Some(user) => format!("curl -u {} {url}", shell_quoted(user, "user")),

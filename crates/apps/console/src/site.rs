@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::Markup;
+use maud::Html;
 use milena_config::{NodeConfig, keys};
 use milena_registry::service::Login;
 use milena_web::{Body, Pairs, Request, Response, ResponseFuture};
@@ -239,7 +239,7 @@ impl Site {
                 // A random marker cannot occur in the page by accident.
                 let marker = random::token().unwrap_or_default();
                 streamed_response(
-                    &layout(&title).wrap(&maud::html! { (marker) }),
+                    layout(&title).wrap(&maud::html! { (marker) }),
                     &marker,
                     stream,
                 )
@@ -257,13 +257,14 @@ impl Site {
         }
     }
 
-    fn counted_page(&self, session: &Session, page: Markup) -> Response {
-        if page.0.len() <= SMALL_PAGE_BYTES {
-            return html(200, page);
+    fn counted_page(&self, session: &Session, page: Html) -> Response {
+        let page = page.into_string();
+        if page.len() <= SMALL_PAGE_BYTES {
+            return html(200, Html::from_already_escaped(page));
         }
-        match self.memory.hold(page.0.len()) {
+        match self.memory.hold(page.len()) {
             Ok(held) => {
-                let body = Body::with_guard(page.into_string().into(), held);
+                let body = Body::with_guard(page.into(), held);
                 with_security_headers(Response::new(200, "text/html; charset=utf-8", body))
             }
             Err(error) => self.error_page(Some(session), &error),
@@ -298,7 +299,7 @@ async fn show_again(
 }
 
 /// The error. If something was not found, a link leads to the list that it would be in.
-fn error_body(error: &PageError, page: Option<&Page>) -> Markup {
+fn error_body(error: &PageError, page: Option<&Page>) -> Html {
     let path = page.map_or("", |page| page.path);
     let list = navigation()
         .filter(|(list, _)| path != list.path && path.starts_with(list.path))
@@ -339,7 +340,7 @@ fn is_cross_site(request: &Request, hosts: &[String]) -> bool {
 }
 
 /// An HTML response with the security headers.
-pub fn html(status: u16, page: Markup) -> Response {
+pub fn html(status: u16, page: Html) -> Response {
     with_security_headers(Response::new(
         status,
         "text/html; charset=utf-8",
@@ -348,8 +349,9 @@ pub fn html(status: u16, page: Markup) -> Response {
 }
 
 /// A streamed page whose content replaces the marker `marker` in its frame.
-fn streamed_response(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
-    let (head, tail) = layout.0.split_once(marker).unwrap_or((&layout.0, ""));
+fn streamed_response(layout: Html, marker: &str, stream: StreamBody) -> Response {
+    let layout = layout.into_string();
+    let (head, tail) = layout.split_once(marker).unwrap_or((&layout, ""));
     let head = head.to_owned();
     let tail = tail.to_owned();
     let body = Body::from_task(|chunks| async move {

@@ -350,7 +350,7 @@ impl<'a> Shared<'a> {
     /// Releases records to the target once every schema that existed when they were fetched is there.
     async fn copy_schemas(&self) -> Infallible {
         let Some(copier) = &self.schemas else {
-            return std::future::pending().await;
+            match std::future::pending::<Infallible>().await {}
         };
         // After a failover, the source can no longer be compared.
         self.warn_of_global_settings().await;

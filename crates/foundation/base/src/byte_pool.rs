@@ -68,7 +68,7 @@ impl HeldBytes {
             (total <= self.pool.limit_bytes.max(used)).then_some(total)
         };
         let used_bytes = &self.pool.used_bytes;
-        let result = used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resize);
+        let result = used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, resize);
         if result.is_ok() {
             self.bytes = bytes;
         }

@@ -184,7 +184,7 @@ impl Layers {
         ];
         let mut add = |name: &str, value: String, source| {
             let is_hidden = sensitive || self.fixed.secret_keys.contains(name);
-            let value = Some(value).filter(|_| !is_hidden);
+            let value = (!is_hidden).then_some(value);
             found.push(EntrySynonym {
                 name: name.to_owned(),
                 value,

@@ -73,7 +73,7 @@ impl ReadLimit {
         let begin = |count: u64| count.is_multiple_of(2).then_some(count + 1);
         let mut slots = self.slots[first_slot..].iter();
         let taken = slots.find(|slot| {
-            slot.fetch_update(Ordering::SeqCst, Ordering::SeqCst, begin)
+            slot.try_update(Ordering::SeqCst, Ordering::SeqCst, begin)
                 .is_ok()
         });
         taken.map(|count| ReadSlot { limit: self, count })

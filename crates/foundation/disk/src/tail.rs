@@ -66,7 +66,7 @@ impl State {
     /// Returns false if the process has too many tails.
     fn allocate(&mut self) -> bool {
         let increment = |count| (count < TAILS_MAX).then_some(count + 1);
-        let count = || TAIL_COUNT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment);
+        let count = || TAIL_COUNT.try_update(Ordering::Relaxed, Ordering::Relaxed, increment);
         if self.bytes.capacity() == 0 && count().is_ok() {
             self.bytes.reserve_exact(TAIL_BYTES_MAX);
         }

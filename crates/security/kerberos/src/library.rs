@@ -158,7 +158,7 @@ pub fn functions() -> Result<&'static Functions, KerberosError> {
     let open = || {
         let (names, missing) = LIBRARY;
         // SAFETY: the library's initializers are harmless. They also run in every program that links to it.
-        let load = |name| Some((name, unsafe { Library::new(name) }.ok()?));
+        let load = |&name| Some((name, unsafe { Library::new(name) }.ok()?));
         let loaded = names.iter().find_map(load);
         let (name, library) = loaded.ok_or_else(|| KerberosError::Unavailable(missing.into()))?;
         let library = Box::leak(Box::new(library));

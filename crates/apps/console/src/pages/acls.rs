@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_auth::{
     AccessRequest, Authorizer, AuthorizerOptions, Groups, Operation, Principal, Resource,
     StandardAuthorizer, pattern_warning,
@@ -133,7 +133,7 @@ fn operation_options() -> Vec<(&'static str, &'static str)> {
     named.map(|name| (name, name)).collect()
 }
 
-fn access_form(ctx: &PageContext) -> Markup {
+fn access_form(ctx: &PageContext) -> Html {
     let fields = html! {
         (field("User", "who", ctx.field("who"), "alice"))
         (field("Groups", "groups", ctx.field("groups"), "separated by commas"))
@@ -159,7 +159,7 @@ fn checked_principal(ctx: &PageContext) -> Result<Principal, PageError> {
 }
 
 /// Evaluates the current ACLs with the brokers' authorizer.
-fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
+fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Html, PageError> {
     let principal = checked_principal(ctx)?;
     let operation = OPERATIONS
         .into_iter()
@@ -211,7 +211,7 @@ fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<
 fn acls_table<'a>(
     ctx: &PageContext,
     acls: impl Iterator<Item = &'a AccessControlEntryRecord>,
-) -> Markup {
+) -> Html {
     let row = |acl: &AccessControlEntryRecord| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
@@ -237,7 +237,7 @@ fn acls_table<'a>(
     table(&columns, acls.map(row))
 }
 
-fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
+fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Html {
     let codes = [
         acl.resource_type,
         acl.pattern_type,
@@ -258,7 +258,7 @@ fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
     )
 }
 
-fn add_form(ctx: &PageContext) -> Markup {
+fn add_form(ctx: &PageContext) -> Html {
     let permissions = [("allow", "Allow"), ("deny", "Deny")];
     let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
     // The form that removes an ACL has fields with the same names.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
@@ -86,7 +86,7 @@ async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result
     planned.map_err(|failure| failure.to_string())
 }
 
-fn progress_section(status: &Status) -> Markup {
+fn progress_section(status: &Status) -> Html {
     let row = |transfer: &Transfer| {
         vec![
             html! { (name(&transfer.partition)) },
@@ -121,7 +121,7 @@ fn progress_section(status: &Status) -> Markup {
 }
 
 /// The brokers that are cordoned, and the chosen one.
-fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Markup {
+fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Html {
     let shown = state
         .snapshot
         .brokers
@@ -137,7 +137,7 @@ fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Markup {
     }
 }
 
-fn plan_section(proposal: &Proposal) -> Markup {
+fn plan_section(proposal: &Proposal) -> Html {
     let format_change =
         |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
     let row = |BrokerChange { id, before, after }: &BrokerChange| {

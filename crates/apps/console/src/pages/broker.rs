@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir, Partition};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
@@ -73,7 +73,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(format!("Broker {name}"), body)
 }
 
-fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
+fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Html {
     let leaders = hosted
         .iter()
         .filter(|(_, _, partition)| partition.leader == Some(broker.id));
@@ -92,7 +92,7 @@ fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Markup {
     }
 }
 
-fn log_dirs_table(dirs: &[LogDir]) -> Markup {
+fn log_dirs_table(dirs: &[LogDir]) -> Html {
     let row = |dir: &LogDir| {
         let if_online = |text: String| html! { @if dir.error.is_none() { (text) } @else { "–" } };
         vec![
@@ -113,7 +113,7 @@ fn log_dirs_table(dirs: &[LogDir]) -> Markup {
     table(&columns, dirs.iter().map(row))
 }
 
-fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
+fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Html {
     let (defaults, configured): (Vec<_>, Vec<_>) =
         configs.partition(|it| it.config_source == DEFAULT_CONFIG_SOURCE);
     let row = |config: &&Config| {
@@ -149,7 +149,7 @@ fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
 fn partitions_table<'a>(
     broker: &Broker,
     hosted: impl Iterator<Item = &'a HostedPartition<'a>>,
-) -> Markup {
+) -> Html {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {

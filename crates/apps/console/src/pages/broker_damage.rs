@@ -1,13 +1,13 @@
 //! The damaged files and the repairs on a broker's page. A broker without any has no such sections.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::damage::{DamageReport, DamagedFile, Repair};
 use milena_base::TopicPartition;
 use milena_web::path;
 
 use crate::parts::{table, text_column};
 
-pub fn damage_sections(damage: &DamageReport) -> Markup {
+pub fn damage_sections(damage: &DamageReport) -> Html {
     html! {
         @if !damage.replicas.is_empty() {
             h2 id="damage" { "Damaged files" }
@@ -25,11 +25,11 @@ pub fn damage_sections(damage: &DamageReport) -> Markup {
     }
 }
 
-fn partition_link(partition: &TopicPartition) -> Markup {
+fn partition_link(partition: &TopicPartition) -> Html {
     html! { a href=(path(&["topics", partition.topic.as_str()])) { (partition.to_string()) } }
 }
 
-fn files_table(damage: &DamageReport) -> Markup {
+fn files_table(damage: &DamageReport) -> Html {
     let replicas = damage.replicas.iter();
     let rows = replicas
         .flat_map(|(partition, files)| files.iter().map(move |file| file_row(partition, file)));
@@ -37,7 +37,7 @@ fn files_table(damage: &DamageReport) -> Markup {
     table(&columns, rows)
 }
 
-fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Markup> {
+fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Html> {
     vec![
         partition_link(partition),
         html! { code { (file.path) } },
@@ -46,7 +46,7 @@ fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Markup> {
     ]
 }
 
-fn repairs_table(repairs: &[Repair]) -> Markup {
+fn repairs_table(repairs: &[Repair]) -> Html {
     let row = |repair: &Repair| {
         vec![
             partition_link(&repair.partition),

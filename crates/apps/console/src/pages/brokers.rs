@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::Snapshot;
 use milena_admin::demotion::MANUAL;
 use milena_admin::snapshot::{Broker, LogDir};
@@ -33,11 +33,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page("Brokers", body)
 }
 
-pub fn link(id: BrokerId) -> Markup {
+pub fn link(id: BrokerId) -> Html {
     html! { a href={ (PAGE.path) "/" (id) } { (id) } }
 }
 
-pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
+pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Html {
     let mut leaders = BTreeMap::new();
     let mut replicas = BTreeMap::new();
     for (_, _, partition) in snapshot.partitions() {
@@ -76,7 +76,7 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Markup {
     table(&columns, snapshot.brokers.values().map(row))
 }
 
-pub fn broker_state(broker: &Broker) -> Markup {
+pub fn broker_state(broker: &Broker) -> Html {
     html! {
         @if broker.is_fenced { span.bad { "fenced" } }
         @else if let Some(demotion) = &broker.demotion {
@@ -90,7 +90,7 @@ pub fn broker_state(broker: &Broker) -> Markup {
     }
 }
 
-pub fn disk_usage_cell(dir: &LogDir) -> Markup {
+pub fn disk_usage_cell(dir: &LogDir) -> Html {
     html! {
         div.disk title=(dir.path) {
             @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }

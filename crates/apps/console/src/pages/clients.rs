@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::clients::{CLOSED_NOT_SHOWN, ClientList, Filter, Identity, Usage};
 use milena_client::{Client, Error};
 use milena_web::path;
@@ -69,7 +69,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-pub async fn producers_section(client: &mut Client, topic: &str) -> Markup {
+pub async fn producers_section(client: &mut Client, topic: &str) -> Html {
     let filter = Filter {
         topic: Some(topic.into()),
         ..Filter::default()
@@ -84,7 +84,7 @@ pub async fn producers_section(client: &mut Client, topic: &str) -> Markup {
     }
 }
 
-fn producers(list: &ClientList, topic: &str) -> Markup {
+fn producers(list: &ClientList, topic: &str) -> Html {
     let mut clients = list.busiest_first();
     clients.retain(|(_, usage)| usage.has_more_topics || usage.written_topics.contains(topic));
     html! {
@@ -100,11 +100,11 @@ fn producers(list: &ClientList, topic: &str) -> Markup {
     }
 }
 
-fn warnings(list: &ClientList) -> Markup {
+fn warnings(list: &ClientList) -> Html {
     html! { @for warning in list.warnings() { p.caution { (warning) } } }
 }
 
-fn clients_table<'a>(clients: impl Iterator<Item = &'a (&'a Identity, &'a Usage)>) -> Markup {
+fn clients_table<'a>(clients: impl Iterator<Item = &'a (&'a Identity, &'a Usage)>) -> Html {
     let row = |(identity, usage): &(&Identity, &Usage)| {
         let mut cells = Vec::from(identity.cells().map(|text| html! { (text) }));
         cells.extend([
@@ -132,7 +132,7 @@ fn clients_table<'a>(clients: impl Iterator<Item = &'a (&'a Identity, &'a Usage)
     table(&columns, clients.map(row))
 }
 
-fn topics_cell(usage: &Usage, topics: &BTreeSet<String>) -> Markup {
+fn topics_cell(usage: &Usage, topics: &BTreeSet<String>) -> Html {
     html! {
         @for topic in topics.iter().take(TOPICS_PER_CELL_MAX) { a href=(path(&["topics", topic])) { (topic) } " " }
         @if topics.len() > TOPICS_PER_CELL_MAX { "and " (topics.len() - TOPICS_PER_CELL_MAX) " more " }

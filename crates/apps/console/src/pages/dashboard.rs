@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::Snapshot;
 use milena_admin::health::{self, Level, Report, VoterStatus};
 use milena_admin::snapshot::{Quorum, ReplicaState};
@@ -144,7 +144,7 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     Ok(lags)
 }
 
-fn findings_section(report: &Report) -> Markup {
+fn findings_section(report: &Report) -> Html {
     html! {
         @if report.is_healthy() { p.well { (report.summary()) "." } }
         ul.problems {
@@ -165,7 +165,7 @@ fn details_section(
     snapshot: &Snapshot,
     load: &LoadHistory,
     lags: &Result<LargestLags, Error>,
-) -> Markup {
+) -> Html {
     html! {
         (totals_tiles(snapshot))
         (charts_section(load, lags))
@@ -183,7 +183,7 @@ fn details_section(
     }
 }
 
-fn totals_tiles(snapshot: &Snapshot) -> Markup {
+fn totals_tiles(snapshot: &Snapshot) -> Html {
     let online = snapshot
         .live_brokers()
         .filter(|broker| broker.connectivity.is_ok())
@@ -226,7 +226,7 @@ fn totals_tiles(snapshot: &Snapshot) -> Markup {
     }
 }
 
-fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Markup {
+fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Html {
     let single_series = |name, points| {
         [Series {
             name,
@@ -260,7 +260,7 @@ fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Mark
     }
 }
 
-fn controllers_table(quorum: &Quorum) -> Markup {
+fn controllers_table(quorum: &Quorum) -> Html {
     let row = |voter: &ReplicaState| {
         let state = match health::voter_status(quorum, voter) {
             VoterStatus::Leader => html! { "leader" },

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, Group, Member};
 use milena_client::{Client, Error};
@@ -27,7 +27,7 @@ pub const PAGE: Page = Page {
 /// The pages of a group, by the last part of their path.
 const TABS: [(&str, &str); 2] = [("", "Members and lag"), ("offsets", "Reset offsets")];
 
-pub fn tabs(group: &str, active: &str) -> Markup {
+pub fn tabs(group: &str, active: &str) -> Html {
     parts::tabs("This group", &["groups", group], &TABS, active)
 }
 
@@ -94,7 +94,7 @@ async fn describe_group(client: &mut Client, id: &str) -> Result<Group, Error> {
     })
 }
 
-fn state_section(group: &Group) -> Markup {
+fn state_section(group: &Group) -> Html {
     let (host, port, id) = &group.coordinator;
     html! {
         dl {
@@ -105,7 +105,7 @@ fn state_section(group: &Group) -> Markup {
     }
 }
 
-fn members_table(members: &[Member]) -> Markup {
+fn members_table(members: &[Member]) -> Html {
     let row = |member: &Member| {
         let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (topic, partition) in &member.assigned {
@@ -127,7 +127,7 @@ fn members_table(members: &[Member]) -> Markup {
     table(&columns, members.iter().map(row))
 }
 
-fn lag_summary(id: &str, total: &Lag) -> Markup {
+fn lag_summary(id: &str, total: &Lag) -> Html {
     let (qualifier, records) = total.bound();
     html! {
         p.lead {
@@ -156,7 +156,7 @@ fn lag_summary(id: &str, total: &Lag) -> Markup {
     }
 }
 
-fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> Markup {
+fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> Html {
     if offsets.topics.is_empty() {
         let link =
             html! { a.button href=(path(&["groups", &group.id, "offsets"])) { "Set its offsets" } };
@@ -216,7 +216,7 @@ fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> M
     }
 }
 
-fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Markup {
+fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Html {
     let values = |value_of: fn(&groups::Lag) -> i64| -> Vec<(i16, i64)> {
         lags.iter()
             .map(|(ago, lag)| (*ago, value_of(lag)))
@@ -234,7 +234,7 @@ fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Markup {
     }
 }
 
-fn delete_form(ctx: &PageContext, id: &str) -> Markup {
+fn delete_form(ctx: &PageContext, id: &str) -> Html {
     let line = ctx.commands.text(
         "kafka-consumer-groups",
         "--delete --group {group}",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::groups;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
@@ -108,7 +108,7 @@ async fn next_record(
     StoredRecord::read_from(ctx, topic, *index, offset).await
 }
 
-fn deletion_warning(group: &str) -> Markup {
+fn deletion_warning(group: &str) -> Html {
     html! {
         p.caution {
             "The committed offset is before the start of the log, so the group may never have received this record. To keep it, "
@@ -117,7 +117,7 @@ fn deletion_warning(group: &str) -> Markup {
     }
 }
 
-fn skip_section(ctx: &PageContext, group: &str, committed: i64, next: &StoredRecord) -> Markup {
+fn skip_section(ctx: &PageContext, group: &str, committed: i64, next: &StoredRecord) -> Html {
     let record = &next.record;
     let command = ctx.commands.text(
         "kafka-consumer-groups",

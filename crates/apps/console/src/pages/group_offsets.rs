@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_base::ErrorCode;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, groups, now_millis};
@@ -232,7 +232,7 @@ async fn partitions_to_reset(
     Ok(committed.keys().cloned().collect())
 }
 
-fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Markup {
+fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Html {
     let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
         let shift = before.map(|before| after - before);
         vec![

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, group_batches};
 use milena_web::path;
@@ -80,7 +80,7 @@ fn groups_table(
     shown: &[GroupListing],
     offsets: &BTreeMap<String, GroupOffsets>,
     lags: &LagLookup,
-) -> Markup {
+) -> Html {
     let row = |group: &GroupListing| {
         let offsets = offsets.get(&group.id);
         let lag = offsets.map(|it| lags.total(it)).unwrap_or_default();

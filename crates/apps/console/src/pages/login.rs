@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::Error;
 use milena_registry::service::{Credentials, Login};
 use milena_web::{Pairs, Request, Response};
@@ -102,7 +102,7 @@ fn login_page(site: &Site, user: &str, error: Option<&PageError>) -> Response {
     site::html(error.map_or(200, |error| error.status), layout.wrap(&body))
 }
 
-fn user_fields(user: &str) -> Markup {
+fn user_fields(user: &str) -> Html {
     html! {
         p { "Log in as a Kafka user. That user's ACLs apply. With OAuth, the password can be a token." }
         label { "User" input name="user" value=(user) autocomplete="username" autocapitalize="none" required autofocus[user.is_empty()]; }
@@ -110,7 +110,7 @@ fn user_fields(user: &str) -> Markup {
     }
 }
 
-fn token_field() -> Markup {
+fn token_field() -> Html {
     html! {
         p { "Enter the value of console.token or, if that is not set, the token that the server printed at startup. It is also in the file console-token in its metadata directory." }
         label { "Token" input name="token" type="password" autocomplete="off" required autofocus; }

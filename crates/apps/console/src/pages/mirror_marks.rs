@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error};
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
@@ -47,12 +47,12 @@ impl Mirrors {
     }
 
     /// Follows a topic's name in a list.
-    pub fn badge(&self, topic: &str) -> Markup {
+    pub fn badge(&self, topic: &str) -> Html {
         html! { @if self.contains(topic) { " " span.badge { "mirror" } } }
     }
 
     /// Explains why a topic rejects producers, if it is a mirror.
-    pub fn notice(&self, topic: &str) -> Markup {
+    pub fn notice(&self, topic: &str) -> Html {
         html! {
             @if let Some(source) = self.sources.get(topic) {
                 p {
@@ -65,7 +65,7 @@ impl Mirrors {
     }
 
     /// Says that a topic without a badge may still be a mirror.
-    pub fn failure_notice(&self) -> Markup {
+    pub fn failure_notice(&self) -> Html {
         html! {
             @if let Some(error) = &self.failure {
                 p.soft { "A topic is not marked as a mirror if its configs cannot be read: " (error) }

@@ -1,6 +1,6 @@
 //! One share group: its backlog in each partition, and the age of the oldest record.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::now_millis;
 use milena_client::share::{Backlog, BacklogRecords};
 use milena_web::path;
@@ -61,7 +61,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Markup> {
+fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Html> {
     let Some(backlog) = backlog else {
         // An Apache Kafka broker leads the partition.
         return vec![html! { "–" }; 4];

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
 use milena_client::share::Backlog;
 use milena_protocol::TopicPartition;
@@ -81,7 +81,7 @@ fn sum_backlogs<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
 fn row(
     group: &GroupListing,
     backlogs: Option<&BTreeMap<TopicPartition, Option<Backlog>>>,
-) -> Vec<Markup> {
+) -> Vec<Html> {
     let totals = backlogs.map(|all| sum_backlogs(all.values().flatten()));
     let is_partial = backlogs.is_some_and(|all| all.values().any(Option::is_none));
     let mut cells = vec![

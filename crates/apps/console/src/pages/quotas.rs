@@ -1,6 +1,6 @@
 //! Lists and sets the quotas of users, client ids and IP addresses.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::{Client, Error, Target, users};
 use milena_protocol::DescribeClientQuotasRequest;
 use milena_protocol::describe_client_quotas_response::EntryData;
@@ -82,7 +82,7 @@ async fn describe_quotas(client: &mut Client) -> Result<Vec<EntryData>, Error> {
     Ok(response.entries.unwrap_or_default())
 }
 
-fn quotas_table(all: &[EntryData]) -> Markup {
+fn quotas_table(all: &[EntryData]) -> Html {
     let label = |key: &str| {
         let found = QUOTA_KEYS.iter().find(|(found, _)| *found == key);
         found.map_or(key.to_owned(), |(_, label)| (*label).to_owned())

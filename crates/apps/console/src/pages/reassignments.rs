@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::reassignments::{self, Reassignment, Reassignments};
 use milena_base::BrokerId;
 use milena_protocol::TopicPartition;
@@ -120,7 +120,7 @@ fn reported_replicas(
     })
 }
 
-fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
+fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Html {
     let row = |(copy, (copied, total)): (&ReplicaCopy, &(i64, i64))| {
         let (broker, (topic, partition), is_dir_move) = copy;
         let bytes_per_interval = before.get(copy).map_or(0, |(earlier, _)| copied - earlier);
@@ -145,7 +145,7 @@ fn copies_table(before: &CopyProgress, after: &CopyProgress) -> Markup {
     table(&columns, after.iter().map(row))
 }
 
-fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Markup {
+fn reassignments_table(ctx: &PageContext, moves: &Reassignments) -> Html {
     let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
         let topic = &key.topic;
         let partition = key.partition;

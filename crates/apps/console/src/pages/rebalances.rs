@@ -1,6 +1,6 @@
 //! The section of a group's page that shows why the group has rebalanced.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::{Client, Error, Target};
 use milena_protocol::list_groups_response::Rebalance;
 use milena_protocol::{ListGroupsRequest, Str};
@@ -10,7 +10,7 @@ use crate::parts::{format_duration, number_column, table, text_column};
 const ROWS_MAX: usize = 10;
 
 /// The section is empty if the coordinator does not report rebalances, as Apache Kafka does not.
-pub async fn section(client: &mut Client, id: &str) -> Markup {
+pub async fn section(client: &mut Client, id: &str) -> Html {
     let body = match fetch(client, id).await {
         Ok(None) => return html! {},
         Ok(Some(all)) if all.is_empty() => {
@@ -36,7 +36,7 @@ async fn fetch(client: &mut Client, id: &str) -> Result<Option<Vec<Rebalance>>, 
     Ok(group.and_then(|group| group.rebalances))
 }
 
-fn latest_table(rebalances: &[Rebalance]) -> Markup {
+fn latest_table(rebalances: &[Rebalance]) -> Html {
     let columns = [
         text_column("When"),
         number_column("Epoch"),
@@ -47,7 +47,7 @@ fn latest_table(rebalances: &[Rebalance]) -> Markup {
     table(&columns, rebalances.iter().rev().take(ROWS_MAX).map(row))
 }
 
-fn row(it: &Rebalance) -> Vec<Markup> {
+fn row(it: &Rebalance) -> Vec<Html> {
     vec![
         html! { (format_duration(it.age_ms)) " ago" },
         html! { (it.epoch) },

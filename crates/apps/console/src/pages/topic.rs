@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_base::BrokerId;
 use milena_client::{Client, topics};
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -39,7 +39,7 @@ const TABS: [(&str, &str); 6] = [
 ];
 
 /// Links to all pages of a topic.
-pub fn tabs(topic: &str, active: &str) -> Markup {
+pub fn tabs(topic: &str, active: &str) -> Html {
     parts::tabs("This topic", &["topics", topic], &TABS, active)
 }
 
@@ -144,7 +144,7 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Pa
     details
 }
 
-fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
+fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete = details.start_offsets.len() == partitions.len()
@@ -171,7 +171,7 @@ fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> M
     ])
 }
 
-fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Markup {
+fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
     const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| format_count(*n))) };
@@ -213,7 +213,7 @@ fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -
     table(&columns, topic.partitions.iter().map(row))
 }
 
-fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup {
+fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Html {
     let in_sync = partition.isr_nodes.contains(&replica);
     html! { @if in_sync { (replica) } @else { span.bad { (replica) " (not in sync)" } } }
 }

@@ -1,6 +1,6 @@
 //! A topic's configuration: the value and source of each key, and forms that change one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::Target;
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_config::ConfigSource;
@@ -64,7 +64,7 @@ pub fn display_value(config: &DescribeConfigsResourceResult) -> &str {
     }
 }
 
-fn configs_table(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
+fn configs_table(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Html {
     let page = path(&["topics", topic, TAB]);
     let row = |config: &DescribeConfigsResourceResult| {
         let key = Pairs(vec![("key".into(), config.name.to_string())]).encode();
@@ -85,7 +85,7 @@ fn configs_table(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Mark
 }
 
 /// Forms for one key.
-fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
+fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Html {
     let page = path(&["topics", topic, TAB]);
     let names = html! { (hidden_field("topic", topic)) (hidden_field("key", &config.name)) };
     let value = ctx.entered("value", display_value(config));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::configs::Configs;
 use milena_base::BrokerId;
 use milena_client::configs::{self, Detail, TOPIC};
@@ -114,7 +114,7 @@ async fn preview(
     name: &str,
     topic: &MetadataResponseTopic,
     configs: &Configs,
-) -> Result<Markup, PageError> {
+) -> Result<Html, PageError> {
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
     let partitions = Vec::from_iter(indexes.map(|index| (Str::copy(name), index)));
     let start_offsets =
@@ -148,7 +148,7 @@ async fn preview(
     })
 }
 
-fn consequences(configs: &Configs) -> Markup {
+fn consequences(configs: &Configs) -> Html {
     let is_compacted = configs
         .value("cleanup.policy")
         .is_some_and(|it| it.contains("compact"));
@@ -167,7 +167,7 @@ fn consequences(configs: &Configs) -> Markup {
     }
 }
 
-fn command(ctx: &PageContext, end_offsets: &Offsets) -> Markup {
+fn command(ctx: &PageContext, end_offsets: &Offsets) -> Html {
     let partitions = end_offsets.iter().map(|((topic, partition), offset)| {
         json!({ "topic": topic.as_str(), "partition": partition, "offset": offset })
     });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, Error};
 use milena_web::path;
@@ -33,7 +33,7 @@ struct ConsumingGroups {
     unchecked: usize,
 }
 
-pub async fn section(client: &mut Client, commands: &CommandLines, topic: &str) -> Markup {
+pub async fn section(client: &mut Client, commands: &CommandLines, topic: &str) -> Html {
     let readers = timeout(TIMEOUT, find_consuming_groups(client, topic)).await;
     let readers =
         readers.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
@@ -115,7 +115,7 @@ async fn look_up_share_group(
     })
 }
 
-fn groups_table(readers: &[ConsumingGroup]) -> Markup {
+fn groups_table(readers: &[ConsumingGroup]) -> Html {
     let row = |ConsumingGroup {
                    group,
                    partitions,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_admin::configs::Configs;
 use milena_admin::topic_policy::{read, topic_keys, violations};
 use milena_client::Client;
@@ -57,14 +57,14 @@ impl PolicyMarks {
     }
 
     /// Follows a topic's name in a list.
-    pub fn badges(&self, topic: &str) -> Markup {
+    pub fn badges(&self, topic: &str) -> Html {
         html! {
             @if self.is_protected(topic) { " " span.badge { "protected" } }
             @if !self.violations(topic).is_empty() { " " span.badge { "outside the policy" } }
         }
     }
 
-    pub fn notices(&self, topic: &str) -> Markup {
+    pub fn notices(&self, topic: &str) -> Html {
         html! {
             @if self.is_protected(topic) {
                 p {

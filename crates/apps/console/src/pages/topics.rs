@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::Client;
 use milena_client::configs::{self, Detail};
 use milena_protocol::metadata_response::MetadataResponseTopic;
@@ -185,7 +185,7 @@ fn to_topic_row(
     }
 }
 
-fn topics_table(topics: &[TopicRow], details: &Details) -> Markup {
+fn topics_table(topics: &[TopicRow], details: &Details) -> Html {
     const SIZE_COLUMN: usize = 3;
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let row = |topic: &TopicRow| {

@@ -1,6 +1,6 @@
 //! Lists SCRAM users, sets their passwords and deletes them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_auth::scram_name_warning;
 use milena_base::ScramMechanism;
 use milena_client::users::{self, Credentials};
@@ -64,7 +64,7 @@ fn mechanism_names((_, credentials): &Credentials) -> String {
         .join(", ")
 }
 
-fn users_table(all: &[Credentials]) -> Markup {
+fn users_table(all: &[Credentials]) -> Html {
     let row = |credentials: &Credentials| {
         let query = Pairs(vec![("user".into(), credentials.0.clone())]).encode();
         vec![
@@ -78,7 +78,7 @@ fn users_table(all: &[Credentials]) -> Markup {
     )
 }
 
-fn password_form(ctx: &PageContext, user: &str) -> Markup {
+fn password_form(ctx: &PageContext, user: &str) -> Html {
     // The command omits the password, which would remain in the shell's history.
     let secret = "[password=PASSWORD]";
     let mechanism = ctx.entered("mechanism", MECHANISMS[0].0);
@@ -100,7 +100,7 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
     )
 }
 
-fn delete_form(ctx: &PageContext, credentials: &Credentials) -> Markup {
+fn delete_form(ctx: &PageContext, credentials: &Credentials) -> Html {
     let user = &*credentials.0;
     // The command fails if it names a mechanism that the user does not have.
     let mechanisms = mechanism_names(credentials).replace(' ', "");

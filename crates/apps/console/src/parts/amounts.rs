@@ -1,6 +1,6 @@
 //! Formats numbers and times for display.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_base::{BrokerId, Timestamp, UtcTime};
 
 /// `1.5 GiB`.
@@ -58,7 +58,7 @@ pub fn format_duration(millis: i64) -> String {
 }
 
 /// A time in milliseconds since 1970, in UTC; the page's script converts it to the browser's zone.
-pub fn time_element(millis: i64) -> Markup {
+pub fn time_element(millis: i64) -> Html {
     if Timestamp(millis) == Timestamp::NONE {
         return html! { "no timestamp" };
     }

@@ -1,6 +1,6 @@
 //! A bar chart of the last hour, with one bar per minute.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const CHART_MINUTES: i16 = 60;
 const HEIGHT: f64 = 100.0;
@@ -8,7 +8,7 @@ const HEIGHT: f64 = 100.0;
 const BAR_HEIGHT_MIN: f64 = 2.0;
 
 /// `values` are pairs of minutes ago and value. `format` writes a value with its unit.
-pub fn last_hour_chart(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) -> Markup {
+pub fn last_hour_chart(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) -> Html {
     let peak = values.iter().map(|(_, value)| *value).max().unwrap_or(0);
     let summary = format!("{title}: peak {}", format(peak));
     let height = |value: i64| {

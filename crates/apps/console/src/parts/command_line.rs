@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_cli::output::{printable_shell_word, shell_word};
 
 /// Writes command lines of Kafka's tools for this cluster.
@@ -34,7 +34,7 @@ impl CommandLines {
     }
 
     /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
-    pub fn line(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> Markup {
+    pub fn line(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> Html {
         following_line(&self.command_prefix(tool), template, values)
     }
 
@@ -59,7 +59,7 @@ impl CommandLines {
 }
 
 /// Like [`CommandLines::line`], for any program. `start` is not a template.
-pub fn following_line(start: &str, template: &str, values: &[(&str, &str)]) -> Markup {
+pub fn following_line(start: &str, template: &str, values: &[(&str, &str)]) -> Html {
     html! {
         div.line {
             code data-start=(start) data-rest=(template) { (fill_line(start, template, values)) }

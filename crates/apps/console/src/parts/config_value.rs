@@ -1,6 +1,6 @@
 //! The value of a config, followed by its meaning: `604800000` is `7 days`.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{format_byte_rate, format_bytes, pluralize};
 
@@ -15,7 +15,7 @@ const DURATION_UNITS: [(i64, &str); 5] = [
     (1, "millisecond"),
 ];
 
-pub fn config_value(key: &str, value: &str) -> Markup {
+pub fn config_value(key: &str, value: &str) -> Html {
     html! {
         code { (value) }
         @if let Some(meaning) = config_meaning(key, value) { " " span.meaning { (meaning) } }

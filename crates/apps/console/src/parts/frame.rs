@@ -1,6 +1,6 @@
 //! The layout around every page: the navigation, the current user, and the result of the last action.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::page::Page;
 use crate::page_error::PageError;
@@ -17,7 +17,7 @@ pub struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    pub fn wrap(&self, body: &Markup) -> Markup {
+    pub fn wrap(&self, body: &Html) -> Html {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -44,7 +44,7 @@ impl Layout<'_> {
         }
     }
 
-    fn header(&self, session: &Session) -> Markup {
+    fn header(&self, session: &Session) -> Html {
         let path = self.page.map_or("", |page| page.path);
         // A topic's pages highlight the entry for topics.
         let is_active = |entry_path: &str| {
@@ -70,6 +70,6 @@ impl Layout<'_> {
     }
 }
 
-pub fn error_banner(error: &PageError) -> Markup {
+pub fn error_banner(error: &PageError) -> Html {
     html! { p."trouble" role="alert" { (error.message) } }
 }

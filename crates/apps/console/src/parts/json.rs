@@ -1,9 +1,9 @@
 //! Colors JSON, and makes its objects and arrays foldable. Neither changes its text, and neither needs a script.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Colors the names, strings and other values of JSON text, which may be truncated.
-pub fn colored_json(text: &str) -> Markup {
+pub fn colored_json(text: &str) -> Html {
     let mut rest = text;
     let tokens = std::iter::from_fn(|| {
         let (class, length) = first_token(rest)?;
@@ -45,12 +45,12 @@ fn string_length(text: &str) -> usize {
 }
 
 /// `indented` must be valid JSON with one member or item on each line.
-pub fn foldable_json(indented: &str) -> Markup {
+pub fn foldable_json(indented: &str) -> Html {
     html! { div.json { (lines_until_closed(&mut indented.lines())) } }
 }
 
 /// The lines up to the end of the current object or array. The JSON parser has limited their depth.
-fn lines_until_closed(lines: &mut std::str::Lines<'_>) -> Markup {
+fn lines_until_closed(lines: &mut std::str::Lines<'_>) -> Html {
     let mut parts = Vec::new();
     while let Some(line) = lines.next() {
         if line.ends_with(['{', '[']) {

@@ -1,6 +1,6 @@
 //! Tables and pagination. On narrow screens, the style sheet shows each row as a card with labeled values.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_web::Pairs;
 
 use super::format_count;
@@ -29,7 +29,7 @@ pub fn number_column(heading: &'static str) -> Column {
 }
 
 /// A table whose first column names the row.
-pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Markup>>) -> Markup {
+pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Html>>) -> Html {
     let class = |index: usize| {
         columns
             .get(index)
@@ -60,7 +60,7 @@ pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Markup>>) ->
 
 /// Links to the previous and next page. The query parameter `start` holds the index of the first row. `path` may
 /// end in a fragment.
-pub fn pagination(query: &Pairs, path: &str, start: usize, total: usize) -> Markup {
+pub fn pagination(query: &Pairs, path: &str, start: usize, total: usize) -> Html {
     let (path, fragment) = path.split_at(path.find('#').unwrap_or(path.len()));
     let link_to = |start: usize| {
         let mut query = query.clone();

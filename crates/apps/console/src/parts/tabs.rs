@@ -1,10 +1,10 @@
 //! Links between the pages of one object, such as a topic.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_web::path;
 
 /// `base` is the path of the first page, and `pages` holds the path suffix and label of each page.
-pub fn tabs(label: &str, base: &[&str], pages: &[(&str, &str)], active: &str) -> Markup {
+pub fn tabs(label: &str, base: &[&str], pages: &[(&str, &str)], active: &str) -> Html {
     let href_of = |part: &str| match part {
         "" => path(base),
         part => path(&[base, &[part]].concat()),

@@ -1,7 +1,7 @@
 //! A row of key figures.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub fn tiles(values: &[(&str, Markup)]) -> Markup {
+pub fn tiles(values: &[(&str, Html)]) -> Html {
     html! { dl.tiles { @for (name, value) in values { div { dt { (name) } dd { (value) } } } } }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format_bytes;
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
@@ -21,7 +21,7 @@ pub struct Series<'a> {
 }
 
 /// `format` writes a value with its unit.
-pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> Markup {
+pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> Html {
     let points = || all.iter().flat_map(|series| &series.points);
     let peak = points().map(|(_, value)| *value).max();
     let oldest = points().map(|(ago, _)| *ago).max().unwrap_or(0);
@@ -75,7 +75,7 @@ pub fn format_byte_rate(bytes_per_second: i64) -> String {
 }
 
 /// The bytes that producers wrote and that consumers read, without replication.
-pub fn throughput_chart(load: &LoadHistory) -> Markup {
+pub fn throughput_chart(load: &LoadHistory) -> Html {
     let series = |name, points| Series {
         name,
         points,
@@ -103,7 +103,7 @@ pub fn format_latency(micros: i64) -> String {
 }
 
 /// The highest 99th percentile among the brokers.
-pub fn produce_latency_chart(load: &LoadHistory, name: &str) -> Markup {
+pub fn produce_latency_chart(load: &LoadHistory, name: &str) -> Html {
     let series = Series {
         name,
         points: load.series(|sample| sample.produce_p99_micros, i64::max),

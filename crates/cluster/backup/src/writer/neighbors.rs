@@ -268,7 +268,7 @@ mod tests {
                 neighbors.is_running(&bucket.layout, Timestamp(NOW + HOUR), &mut observations);
             let is_running = bucket.runtime.run(is_running).unwrap();
             observations.finish_check();
-            Some(is_running).filter(|_| !observations.is_undecided())
+            (!observations.is_undecided()).then_some(is_running)
         };
         let verdicts = [2, 2, 3, 3].map(|hours| check(NOW + hours * HOUR));
         assert_eq!(verdicts, [None, Some(false), Some(true), Some(false)]);

@@ -360,7 +360,7 @@ impl Parser<'_> {
             digits += 1;
         }
         // An invalid code point cannot match.
-        Some(char::from_u32(code).unwrap_or('\u{fffd}')).filter(|_| code <= 0x0010_ffff)
+        (code <= 0x0010_ffff).then(|| char::from_u32(code).unwrap_or('\u{fffd}'))
     }
 
     /// Parses a bracketed class. The opening bracket has been consumed.

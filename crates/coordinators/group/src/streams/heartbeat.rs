@@ -411,7 +411,7 @@ impl StreamsGroups {
         // After a lost response, the member reports its tasks again. Its epoch need not have changed (KAFKA-21255).
         let reported = ReportedTasks::from_request(state.request);
         let is_outdated = reported.is_some_and(|tasks| !tasks.is_same_as(&new.assigned));
-        let assigned = Some(&new.assigned).filter(|_| is_joining || tasks_changed || is_outdated);
+        let assigned = (is_joining || tasks_changed || is_outdated).then_some(&new.assigned);
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: new.id.clone(),
             member_epoch: new.epoch,

@@ -587,7 +587,7 @@ fn fetch_request(command: &Command, group: Str) -> GroupRequest {
             .into_iter()
             .map(|group_id| OffsetFetchRequestGroup {
                 group_id,
-                topics: Some(topics.clone()).filter(|_| !fetches_all),
+                topics: (!fetches_all).then(|| topics.clone()),
                 ..Default::default()
             })
             .collect(),
@@ -605,7 +605,7 @@ fn legacy_fetch(command: &Command, group: Str) -> GroupRequest {
         });
     OffsetFetchRequest {
         group_id: group,
-        topics: Some(topics.collect()).filter(|_| !command.words().is_empty()),
+        topics: (!command.words().is_empty()).then(|| topics.collect()),
         require_stable: command.find("stable").unwrap_or(false),
         ..Default::default()
     }

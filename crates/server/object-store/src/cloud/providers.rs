@@ -123,8 +123,12 @@ fn no_retries() -> RetryConfig {
 fn s3(settings: &CloudSettings, http: Http) -> BuildResult {
     use AmazonS3ConfigKey as Key;
     let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+    // The URL for incomplete uploads, below, would not follow a dual-stack endpoint.
     let entries = entries::<Key>(settings, "aws_", |key| {
-        !matches!(key, Key::Client(_) | Key::Bucket)
+        !matches!(
+            key,
+            Key::Client(_) | Key::Bucket | Key::UseDualstackEndpoint
+        )
     })?;
     let has = |expected: Key| entries.iter().any(|(key, _)| *key == expected);
     let has_endpoint = has(Key::Endpoint) || has(Key::S3Endpoint);
@@ -184,9 +188,10 @@ fn s3(settings: &CloudSettings, http: Http) -> BuildResult {
 
 fn gcs(settings: &CloudSettings, http: Http) -> BuildResult {
     use GoogleConfigKey as Key;
-    let mut builder = GoogleCloudStorageBuilder::new();
+    // A batch would hide each deletion's status in a successful response, and compatible servers may lack that API.
+    let mut builder = GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true);
     for (key, value) in entries::<Key>(settings, "google_", |key| {
-        !matches!(key, Key::Client(_) | Key::Bucket)
+        !matches!(key, Key::Client(_) | Key::Bucket | Key::DisableBulkDelete)
     })? {
         let is_file = matches!(key, Key::ServiceAccount | Key::ApplicationCredentials);
         builder = match is_file.then(|| marked_text(&value)).flatten() {

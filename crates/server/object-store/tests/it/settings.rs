@@ -63,6 +63,10 @@ fn wrong_settings_are_refused_without_secrets() {
             "remote.storage.option.proxy_url=http://127.0.0.1",
             "not an option",
         ),
+        (
+            "remote.storage.option.use_dualstack_endpoint=true",
+            "not an option",
+        ),
         ("remote.storage.option.region=a b", "not a region"),
         (
             "remote.storage.option.part_bytes=1",

@@ -464,7 +464,7 @@ impl LogLoader<'_> {
             let stored = StoredBatches::new(&self.segments, self.gaps_allowed_to, self.options);
             stored.end_compacted_txns(&mut producers)?;
         }
-        Ok(Some(producers).filter(|_| is_intact))
+        Ok(is_intact.then_some(producers))
     }
 
     /// The producer states at the beginning of a segment that will be recovered.

@@ -71,7 +71,7 @@ impl Extent {
 
     /// Extends the verified range, or replaces it if there is a gap between the two.
     fn mark_verified(&self, range: Range<u32>) {
-        let _always_updated = self.verified.fetch_update(Relaxed, Relaxed, |old| {
+        let _always_updated = self.verified.try_update(Relaxed, Relaxed, |old| {
             let old = unpack(old);
             let mut new = range.clone();
             if old.start <= new.end && new.start <= old.end {

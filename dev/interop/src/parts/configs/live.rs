@@ -220,7 +220,7 @@ impl Cluster {
                 (
                     key.to_string(),
                     *op,
-                    Some(value.to_string()).filter(|_| *op != AlterOp::Delete),
+                    (*op != AlterOp::Delete).then(|| value.to_string()),
                 )
             })
             .collect();

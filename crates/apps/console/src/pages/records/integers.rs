@@ -1,7 +1,7 @@
 //! Shows and searches keys, values and headers as the numbers that Kafka's integer serializers wrote.
 
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter::{is_error_text, signed_big_endian};
 use milena_records::Header;
@@ -53,7 +53,7 @@ impl IntegerParts {
     }
 }
 
-pub fn checkboxes(ctx: &PageContext) -> Markup {
+pub fn checkboxes(ctx: &PageContext) -> Html {
     html! { @for (name, label) in FIELDS { (checkbox(label, name, !ctx.field(name).is_empty())) } }
 }
 

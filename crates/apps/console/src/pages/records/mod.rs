@@ -20,7 +20,7 @@ mod writer;
 
 use std::io;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::dead_letter;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_web::{ChunkSender, Pairs, path};
@@ -71,7 +71,7 @@ async fn start_search(
     ctx: PageContext,
     name: String,
     topic: &MetadataResponseTopic,
-    head: Markup,
+    head: Html,
 ) -> Result<PageResponse, PageError> {
     let filter = RecordFilter::from_page(&ctx)?;
     let format = Format::from_name(ctx.field("as"));
@@ -115,7 +115,7 @@ async fn stream_results(
     topic: &str,
     format: Format,
     resume: &Resume,
-    replay_hint: Markup,
+    replay_hint: Html,
     chunks: &ChunkSender,
 ) -> io::Result<()> {
     chunks.send(TABLE_START).await?;
@@ -142,7 +142,7 @@ async fn stream_results(
     chunks.send(footer.into_string()).await
 }
 
-fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
+fn filter_form(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Html {
     let mut numbers: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
     numbers.sort_unstable();
     let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
@@ -174,7 +174,7 @@ fn consumer_command(
     filter: &RecordFilter,
     search: &RecordSearch,
     registry: &str,
-) -> Markup {
+) -> Html {
     let partition = filter
         .partition
         .map(|id| id.to_string())
@@ -201,7 +201,7 @@ fn consumer_command(
 }
 
 /// Names the parts of the form for which the console consumer has no option.
-fn command_limits(filter: &RecordFilter) -> Markup {
+fn command_limits(filter: &RecordFilter) -> Html {
     html! {
         @let ignores_start = filter.start.is_entered() && filter.partition.is_none();
         @let ignores_filters = filter.has_search_text() || !filter.integers.is_empty();
@@ -221,7 +221,7 @@ struct Resume {
 }
 
 impl Resume {
-    fn button(&self, path: &str, positions: String, label: &str, is_download: bool) -> Markup {
+    fn button(&self, path: &str, positions: String, label: &str, is_download: bool) -> Html {
         let mut query = self.query.clone();
         let is_kept = |name: &str| !["positions", "done", "form-token"].contains(&name);
         query.0.retain(|(name, _)| is_kept(name));
@@ -243,7 +243,7 @@ impl Resume {
 }
 
 /// It names the start offsets, so that records that arrive later do not displace those on the page.
-fn download_button(search: &RecordSearch, topic: &str, resume: &Resume) -> Markup {
+fn download_button(search: &RecordSearch, topic: &str, resume: &Resume) -> Html {
     let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
@@ -257,7 +257,7 @@ fn search_summary(
     stop_reason: StopReason,
     topic: &str,
     resume: &Resume,
-) -> Markup {
+) -> Html {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
     let continuation = search

@@ -1,7 +1,7 @@
 //! Produces one record.
 
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::producer::Record;
 use milena_protocol::Str;
 use milena_web::{Response, path};
@@ -52,7 +52,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-fn partition_field(partition_count: usize, chosen: &str) -> Markup {
+fn partition_field(partition_count: usize, chosen: &str) -> Html {
     let mut numbers = Vec::from_iter((0..partition_count).map(|index| index.to_string()));
     if !chosen.is_empty() && numbers.iter().all(|number| number != chosen) {
         numbers.push(chosen.to_owned());
@@ -70,8 +70,8 @@ async fn produce_form(
     ctx: &PageContext,
     topic: &str,
     partition_count: usize,
-    message: Markup,
-) -> Markup {
+    message: Html,
+) -> Html {
     let registry = schemas::url(&ctx.session);
     let key_subject = schema_subject(ctx, topic, "key").await;
     let value_subject = schema_subject(ctx, topic, "value").await;

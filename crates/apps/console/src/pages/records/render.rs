@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter;
 use milena_schemas::text::unescaped;
@@ -64,7 +64,7 @@ impl Format {
 }
 
 /// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(record: &ConsumerRecord, outcome: Option<TransactionOutcome>, format: Format) -> Markup {
+pub fn row(record: &ConsumerRecord, outcome: Option<TransactionOutcome>, format: Format) -> Html {
     let key = record.key.as_deref();
     let value = record.value.as_deref();
     let page = record_path(&record.topic, record.partition, record.offset);
@@ -107,7 +107,7 @@ pub fn position(topic: &str, partition: i32, offset: i64) -> String {
     format!("{topic}, partition {partition}, offset {offset}")
 }
 
-fn too_large(bytes: u32) -> Markup {
+fn too_large(bytes: u32) -> Html {
     html! { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
 }
 
@@ -117,7 +117,7 @@ pub fn contents(
     outcome: Option<TransactionOutcome>,
     format: Format,
     limits: Limits,
-) -> Markup {
+) -> Html {
     if let Some(bytes) = record.omitted_bytes {
         return too_large(bytes);
     }
@@ -137,7 +137,7 @@ pub fn contents(
     }
 }
 
-fn header_entries(record: &ConsumerRecord, mut remaining_bytes: usize) -> Markup {
+fn header_entries(record: &ConsumerRecord, mut remaining_bytes: usize) -> Html {
     let mut entries = Vec::new();
     for (index, header) in record.headers.iter().enumerate().take(HEADERS_MAX) {
         let number = dead_letter::header_number(header).map(|number| number.to_string());
@@ -162,7 +162,7 @@ fn header_entries(record: &ConsumerRecord, mut remaining_bytes: usize) -> Markup
     }
 }
 
-fn outcome_badge(outcome: TransactionOutcome) -> Markup {
+fn outcome_badge(outcome: TransactionOutcome) -> Html {
     html! {
         @match outcome {
             TransactionOutcome::Committed => {},
@@ -173,12 +173,12 @@ fn outcome_badge(outcome: TransactionOutcome) -> Markup {
     }
 }
 
-fn null_marker() -> Markup {
+fn null_marker() -> Html {
     html! { span.soft { "null" } }
 }
 
 /// The beginning of a key or value. The style sheet keeps it on one line.
-fn preview(content: Option<&[u8]>, format: Format) -> Markup {
+fn preview(content: Option<&[u8]>, format: Format) -> Html {
     let Some(content) = content else {
         return null_marker();
     };
@@ -204,7 +204,7 @@ fn starts_like_json(text: &str) -> bool {
 }
 
 /// The lines of a hex dump must not wrap.
-fn content_block(content: &[u8], format: Format, bytes_max: usize) -> Markup {
+fn content_block(content: &[u8], format: Format, bytes_max: usize) -> Html {
     if is_hex(content, format) {
         return html! { pre.hex { (hex_dump(content)) } };
     }
@@ -227,7 +227,7 @@ fn part_block(
     content: Option<&[u8]>,
     format: Format,
     bytes_max: usize,
-) -> Markup {
+) -> Html {
     let Some(content) = content else {
         return null_marker();
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_client::configs::{self, Detail};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::originals::{Originals, Outcome};
@@ -25,7 +25,7 @@ use crate::{queries, random};
 const FORM_ID_FIELD: &str = "form-id";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub async fn section(ctx: &mut PageContext, stored: &StoredRecord) -> Markup {
+pub async fn section(ctx: &mut PageContext, stored: &StoredRecord) -> Html {
     let record = &stored.record;
     if record.omitted_bytes.is_some() {
         return html! {};
@@ -94,7 +94,7 @@ async fn compaction_warning(client: &mut Client, topic: &str) -> Option<String> 
 }
 
 /// Names the command that sends all dead letters of a topic.
-pub fn replay_hint(commands: &CommandLines, topic: &str) -> Markup {
+pub fn replay_hint(commands: &CommandLines, topic: &str) -> Html {
     html! {
         p.soft { "This topic has dead letters. To see what sending all of them again would do:" }
         (following_line(&commands.milena_command("replay"), "--topic {topic}", &[("topic", topic)]))

@@ -1,6 +1,6 @@
 //! One record on a page of its own.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_base::Uuid;
 use milena_client::consumer::ConsumerRecord;
 use milena_web::path;
@@ -73,7 +73,7 @@ impl StoredRecord {
     }
 
     /// Ties a form to this record.
-    pub fn identity_field(&self) -> Markup {
+    pub fn identity_field(&self) -> Html {
         hidden_field(IDENTITY_FIELD, &self.identity())
     }
 
@@ -82,7 +82,7 @@ impl StoredRecord {
         ctx.field(IDENTITY_FIELD) == self.identity()
     }
 
-    pub fn heading(&self) -> Markup {
+    pub fn heading(&self) -> Html {
         let ConsumerRecord {
             topic,
             partition,
@@ -100,7 +100,7 @@ impl StoredRecord {
     }
 
     /// The key, value and headers, decoded with their schemas.
-    pub async fn contents(&self, ctx: &PageContext) -> Markup {
+    pub async fn contents(&self, ctx: &PageContext) -> Html {
         let mut record = self.record.clone();
         if let Some(mut resolver) = schemas::resolver(&ctx.session) {
             schemas::decode(&mut resolver, &mut record).await;

@@ -1,6 +1,6 @@
 //! Shows and changes the compatibility level of a subject or of the whole registry.
 
-use maud::Markup;
+use maud::Html;
 use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 
@@ -43,7 +43,7 @@ pub fn level_form(
     subject: Option<&str>,
     level: &str,
     path: &str,
-) -> Markup {
+) -> Html {
     let level = ctx.entered("level", level);
     let options = LEVELS.map(|level| (level, level));
     let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{{level}}"}}'"#);

@@ -3,7 +3,7 @@
 mod compatibility;
 pub mod register;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
@@ -37,7 +37,7 @@ const DIFF_LINE_PAIRS_MAX: usize = 1 << 20;
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
 const TABS: [(&str, &str); 2] = [("", "Versions"), (register::TAB, "New version")];
 
-fn tabs(subject: &str, active: &str) -> Markup {
+fn tabs(subject: &str, active: &str) -> Html {
     parts::tabs("This subject", &["schemas", subject], &TABS, active)
 }
 
@@ -94,7 +94,7 @@ async fn show_list(ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page("Schemas", body)
 }
 
-async fn subject_row(api: &RegistryApi, subject: &str) -> Vec<Markup> {
+async fn subject_row(api: &RegistryApi, subject: &str) -> Vec<Html> {
     let latest = fetch_version(api, subject, "").await.ok();
     let cell = |text: Option<String>| html! { (text.unwrap_or("–".into())) };
     vec![
@@ -175,7 +175,7 @@ fn schema_text(version: &Json) -> String {
     pretty_json_within(schema.as_bytes(), INDENTED_BYTES_MAX).unwrap_or_else(|| schema.into())
 }
 
-fn schema_markup(version: &Json) -> Markup {
+fn schema_markup(version: &Json) -> Html {
     let schema = version.text("schema").unwrap_or_default();
     match pretty_json_within(schema.as_bytes(), INDENTED_BYTES_MAX) {
         Some(json) => html! { pre { (reference_lines(version)) } (foldable_json(&json)) },
@@ -200,7 +200,7 @@ fn reference_lines(version: &Json) -> String {
     text
 }
 
-fn render_diff(old: &str, new: &str) -> Markup {
+fn render_diff(old: &str, new: &str) -> Html {
     let old: Vec<_> = old.lines().collect();
     let new: Vec<_> = new.lines().collect();
     html! {

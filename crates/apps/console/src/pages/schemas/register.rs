@@ -1,6 +1,6 @@
 //! Tests a schema for compatibility, and registers it as a new subject or version.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
@@ -115,7 +115,7 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
         (Some(_), _) => test_compatibility(&api, &draft).await,
     };
     let title = ctx.params.first().map_or("New schema", String::as_str);
-    let body = |message: Markup| {
+    let body = |message: Html| {
         html! {
             @if let Some(subject) = ctx.params.first() { (tabs(subject, TAB)) }
             (message)
@@ -132,7 +132,7 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-fn editor_form(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Markup {
+fn editor_form(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Html {
     let (action, subject) = match ctx.params.first() {
         Some(subject) => (path(&["schemas", subject, TAB]), subject.as_str()),
         None => (NEW_SUBJECT_PAGE.path.to_owned(), "SUBJECT"),
@@ -164,7 +164,7 @@ async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, Page
 }
 
 /// Checks against the versions that the subject's level requires, as a registration does.
-async fn test_compatibility(api: &RegistryApi, draft: &SchemaDraft) -> Result<Markup, PageError> {
+async fn test_compatibility(api: &RegistryApi, draft: &SchemaDraft) -> Result<Html, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)

@@ -43,7 +43,7 @@ impl CheckTimer {
         let next = |state| next_state(state, is_alone, || self.clock.mono());
         let updated = self
             .state
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, next);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, next);
         if updated.is_ok() {
             self.timer.set(CHECK_INTERVAL);
         }
