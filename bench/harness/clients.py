@@ -16,7 +16,7 @@ COORDINATOR_ERRORS = (14, 15, 16)
 GROUP_KEY, TRANSACTION_KEY, GROUP_RESOURCE = 0, 1, 32
 
 # A client yields a request, and receives its response. It yields None when it has completed an operation.
-Client = Generator[tuple[Connection, bytes] | None, bytes, None]
+Client = Generator[tuple[Connection, bytes] | None, bytes]
 
 
 def run(clients: list[Client], seconds: float) -> int:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 import launcher
 import secure
@@ -81,9 +81,9 @@ class Setup:
     # Further lines of the properties file.
     properties: str = ""
     # Returns further lines for one node of a cluster.
-    node_properties: Callable[["Cluster", int], str] | None = None
+    node_properties: Callable[[Cluster, int], str] | None = None
     # Returns the options that users would put into KAFKA_OPTS for one node.
-    java_options: Callable[["Cluster", int], str] | None = None
+    java_options: Callable[[Cluster, int], str] | None = None
     # Further environment variables of the nodes.
     variables: tuple[tuple[str, str], ...] = ()
     # The release of Apache Kafka, unless the command line names one.
@@ -104,9 +104,6 @@ class Client(Protocol):
     """A client that keeps running between rounds."""
 
     def disconnect(self) -> None: ...
-
-
-AnyClient = TypeVar("AnyClient", bound=Client)
 
 
 def heap_gib(nodes: int) -> int:
@@ -298,7 +295,7 @@ class Cluster(ProcessGroup):
         self._cluster.stop(how)
         self.processes.clear()
 
-    def client(self, kind: Callable[["Cluster"], AnyClient]) -> AnyClient:
+    def client[AnyClient: Client](self, kind: Callable[[Cluster], AnyClient]) -> AnyClient:
         """Returns the cluster's only client of this kind, which runs from its first use until `close`."""
         if kind not in self._clients:
             self._clients[kind] = kind(self)

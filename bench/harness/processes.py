@@ -15,8 +15,8 @@ from pathlib import Path
 from . import BenchError
 
 COMPILER_PRIORITY_STEPS = 10
-# Python's library has no names for these.
-PIDFD_GETFD, SO_ATTACH_FILTER = 438, 26
+# Python's library has no names for these. A build for an old glibc also lacks `os.pidfd_open`.
+PIDFD_OPEN, PIDFD_GETFD, SO_ATTACH_FILTER = 434, 438, 26
 # A classic BPF program with the single instruction `ret #0`.
 DROP_EVERY_PACKET = struct.pack("HBBI", 6, 0, 0, 0)
 
@@ -96,14 +96,20 @@ def idle_cores_s() -> float:
     return ticks / os.sysconf("SC_CLK_TCK") / len(cores)
 
 
+def _new_descriptor(system_call: int, *arguments: int) -> int:
+    """Makes a system call whose last argument is its flags, and sets none."""
+    descriptor = ctypes.CDLL(None, use_errno=True).syscall(system_call, *arguments, 0)
+    if descriptor < 0:
+        raise BenchError(f"cannot access a node's sockets: {os.strerror(ctypes.get_errno())}")
+    return descriptor
+
+
 def _copy_sockets(pid: int) -> Iterator[socket.socket]:
-    libc, pidfd = ctypes.CDLL(None, use_errno=True), os.pidfd_open(pid)
+    pidfd = _new_descriptor(PIDFD_OPEN, pid)
     try:
         for path in Path(f"/proc/{pid}/fd").iterdir():
             if path.is_socket():
-                if (copy := libc.syscall(PIDFD_GETFD, pidfd, int(path.name), 0)) < 0:
-                    raise BenchError(f"cannot access a node's sockets: {os.strerror(ctypes.get_errno())}")
-                yield socket.socket(fileno=copy)
+                yield socket.socket(fileno=_new_descriptor(PIDFD_GETFD, pidfd, int(path.name)))
     finally:
         os.close(pidfd)
 

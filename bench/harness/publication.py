@@ -21,7 +21,7 @@ class Publication:
     survey_loads: list[loads.Load]
 
     @staticmethod
-    def load() -> "Publication":
+    def load() -> Publication:
         return Publication(
             comparison=Results(PUBLISHED),
             survey=Results(BENCH / "survey.json"),

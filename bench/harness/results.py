@@ -114,7 +114,7 @@ class Summary:
     high: float
 
     @staticmethod
-    def of(measured: dict[str, Any], metric: Metric) -> "Summary | None":
+    def of(measured: dict[str, Any], metric: Metric) -> Summary | None:
         """Returns `None` if the broker failed in any round, or if the results are older than the metric."""
         if "error" in measured or not measured["rounds"] or metric.key not in measured["rounds"][0]:
             return None
@@ -130,7 +130,7 @@ class Comparison:
     verdict: str
 
     @staticmethod
-    def of(other: Summary | None, milena: Summary | None, metric: Metric) -> "Comparison | None":
+    def of(other: Summary | None, milena: Summary | None, metric: Metric) -> Comparison | None:
         if not metric.is_compared or other is None or milena is None or min(other.median, milena.median) <= 0:
             return None
         ratio = milena.median / other.median if metric.higher_is_better else other.median / milena.median
@@ -138,7 +138,7 @@ class Comparison:
         return Comparison(ratio, "tie") if ranges_overlap else Comparison.of_ratio(ratio)
 
     @staticmethod
-    def of_ratio(ratio: float) -> "Comparison":
+    def of_ratio(ratio: float) -> Comparison:
         if 1 / TIE < ratio < TIE:
             return Comparison(ratio, "tie")
         return Comparison(ratio, "better" if ratio > 1 else "worse")

@@ -278,7 +278,7 @@ func prepareRegex(c *raw) func() {
 	var members []*subscriber
 	for i, group := range numbered("group", sized(100)) {
 		member := newSubscriber(c, group, "member", nil)
-		member.request.SubscribedTopicRegex = kmsg.StringPtr(fmt.Sprintf("%s-(topic-0|new|.*-other-%d)", *topic, i))
+		member.request.SubscribedTopicRegex = new(fmt.Sprintf("%s-(topic-0|new|.*-other-%d)", *topic, i))
 		members = append(members, member)
 	}
 	awaitTopics(members, len(members))

@@ -40,7 +40,7 @@ def _prepare(binary: Path) -> tuple[Path, Path]:
         if not library.exists():
             if sites.write_bytes(b"\n".join(_sites(binary))) == 0:
                 raise LaunchError(f"MILENA_PAUSES needs the symbols of {binary}")
-            run(["cc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SOURCE])
+            run(["cc", "-std=c23", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, SOURCE])
     return library, sites
 
 

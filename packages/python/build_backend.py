@@ -3,8 +3,6 @@
 `--config-settings binary=FILE` packages a binary of the same commit instead of compiling one.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -24,7 +24,7 @@ Metadata-Version: 2.4
 Name: milena
 Version: {version}
 Summary: A real Kafka broker for each test, without Docker
-Requires-Python: >=3.9
+Requires-Python: >=3.15
 Classifier: Framework :: Pytest
 Classifier: Private :: Do Not Upload
 Classifier: Typing :: Typed

@@ -41,7 +41,7 @@ def check_requirements() -> None:
         raise BenchError("the row typical needs the Python package confluent-kafka")
 
 
-def clients_of(session: Session) -> "Clients":
+def clients_of(session: Session) -> Clients:
     from ..librdkafka import Clients
 
     return session.cluster.client(Clients)

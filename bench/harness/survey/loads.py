@@ -65,7 +65,7 @@ class Load:
     def title_at(self, size: int) -> str:
         return re.sub(r"\bN\b", f"{size:,}", self.title)
 
-    def scaled(self, factor: float) -> "Load":
+    def scaled(self, factor: float) -> Load:
         return dataclasses.replace(self, size=max(1, round(self.size * factor))) if self.size else self
 
 

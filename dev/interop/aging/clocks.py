@@ -16,7 +16,7 @@ CLOCK_REALTIME_COARSE = 5
 class Clock:
     def __init__(self, folder: Path) -> None:
         library = folder / "clock.so"
-        run(["cc", "-O1", "-shared", "-fPIC", Path(__file__).with_name("clock.c"), "-o", library, "-ldl"])
+        run(["cc", "-std=c23", "-O1", "-shared", "-fPIC", Path(__file__).with_name("clock.c"), "-o", library, "-ldl"])
         steps = folder / "clock"
         steps.write_bytes(bytes(FILE_BYTES))
         with steps.open("r+b") as file:

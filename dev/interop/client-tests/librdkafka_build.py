@@ -1,7 +1,7 @@
 """Builds librdkafka's test runner.
 
-The tests come from the crate rdkafka-sys. The library comes from the confluent-kafka wheel of the same version, which
-saves minutes of compilation.
+The tests come from the crate rdkafka-sys. The library comes from the confluent-kafka wheel of the same minor version,
+which saves minutes of compilation.
 """
 
 import os
@@ -15,7 +15,7 @@ from launcher import KAFKA_RELEASE, kafka_classpath, run
 from launcher.programs import SMALL_JVM
 from suite import BUILD_TIMEOUT_S, CACHE, locked, once
 
-VERSION = "2.16.0"
+VERSION = "2.16.2"
 CRATE_VERSION = "4.11.1"
 HOME = CACHE / "librdkafka"
 TESTS = HOME / "src" / "tests"

@@ -77,7 +77,7 @@ class Records:
         for message in messages:
             self.committed[message.topic()][message.offset()] = message.value()
 
-    def consumer(self, group: str) -> "closing[Consumer]":
+    def consumer(self, group: str) -> closing[Consumer]:
         settings = {
             "group.id": group,
             "check.crcs": True,

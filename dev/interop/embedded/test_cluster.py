@@ -291,14 +291,14 @@ def test_a_paused_node_ends_when_its_supervisor_is_killed(tmp_path):
     # The kernel continues a stopped orphan, unless a process of its session adopts it, as a container's shell does.
     reaper = """
 import ctypes, json, os, select, signal, subprocess
-PR_SET_CHILD_SUBREAPER = 36
+PR_SET_CHILD_SUBREAPER, PIDFD_OPEN = 36, 434
 assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
 supervisor = subprocess.Popen(["milena", "--port=0", "--json"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 pid = json.loads(supervisor.stdout.readline())["nodes"][0]["pid"]
 print("pause 1", file=supervisor.stdin, flush=True)
 assert "done" in supervisor.stdout.readline()
 supervisor.kill()
-exited, _, _ = select.select([os.pidfd_open(pid)], [], [], 60)
+exited, _, _ = select.select([ctypes.CDLL(None).syscall(PIDFD_OPEN, pid, 0)], [], [], 60)
 os.kill(pid, signal.SIGKILL)
 assert exited
 """

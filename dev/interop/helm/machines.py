@@ -35,7 +35,7 @@ class Log:
 class Pod:
     """One incarnation of a pod. Its properties show the current state."""
 
-    def __init__(self, kubelets: "Kubelets", manifest: Object) -> None:
+    def __init__(self, kubelets: Kubelets, manifest: Object) -> None:
         self.kubelets, self.namespace, self.manifest, self.spec = kubelets, kubelets.namespace, manifest, manifest["spec"]
         self.name, self.uid = manifest["metadata"]["name"], manifest["metadata"]["uid"]
         self.log = Log(kubelets.home / "logs" / f"{self.namespace.name}_{self.name}_{self.uid}")

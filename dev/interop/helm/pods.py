@@ -30,6 +30,8 @@ class Machine:
         for library in re.findall(r"/\S+", run("ldd", milena)):
             self.touch(library)
             shutil.copy(library, f"{self.root}{library}")
+        # The loader needs this for libraries outside the default directories, such as those of another compiler.
+        shutil.copy("/etc/ld.so.cache", self.touch("/etc/ld.so.cache"))
         self.touch("/etc/host.conf").write_text("multi on\n")
         self.touch("/etc/nsswitch.conf").write_text("hosts: files\n")
         self.hosts.touch()

@@ -31,7 +31,7 @@ _reassigning = threading.Lock()
 
 
 @contextmanager
-def _holding(*locks: "threading.Lock") -> Iterator[bool]:
+def _holding(*locks: threading.Lock) -> Iterator[bool]:
     """Yields whether all locks were free. A fault never waits for another."""
     with ExitStack() as stack:
         yield all(lock.acquire(blocking=False) and stack.callback(lock.release) is not None for lock in locks)

@@ -54,7 +54,7 @@ class History:
         self.is_complete = bool(self.of("complete")) and all(event["who"] != "final" for event in self.of("stuck"))
 
     @staticmethod
-    def load(folder: Path) -> "History":
+    def load(folder: Path) -> History:
         """A running process may have written only a part of its last line."""
         files = sorted(folder.glob("*.jsonl"))
         lines = (line for file in files for line in file.read_text().splitlines(keepends=True))

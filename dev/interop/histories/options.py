@@ -82,7 +82,7 @@ class Options:
         (directory / "options.json").write_text(json.dumps(dataclasses.asdict(self)))
 
     @staticmethod
-    def load(directory: Path) -> "Options":
+    def load(directory: Path) -> Options:
         return Options(**json.loads((directory / "options.json").read_text()))
 
 

@@ -42,7 +42,7 @@ class Disk(machines.Disk):
 class Machine:
     """A node with its disks and its clock."""
 
-    def __init__(self, testbed: "Testbed", node_id: int) -> None:
+    def __init__(self, testbed: Testbed, node_id: int) -> None:
         options, network = testbed.options, testbed.network
         self.id = node_id
         self.disks = [Disk(f"disk{node_id}{letter}") for letter in "ab"[: options.disks]]

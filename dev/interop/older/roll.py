@@ -15,7 +15,6 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from clusters import (
     CASES,
@@ -44,10 +43,9 @@ from workload import Workload, WrongResultError, require
 RETRIABLE = 75
 RETRY_TIMEOUT_S = 120
 BUG = re.compile(r"(panicked|an invariant is violated|failed to encode).*")
-Result = TypeVar("Result")
 
 
-def repeat(step: Callable[[], Result]) -> Result:
+def repeat[Result](step: Callable[[], Result]) -> Result:
     """Repeats a command that may fail while a node catches up or a leader is elected."""
     deadline = time.monotonic() + RETRY_TIMEOUT_S
     while time.monotonic() < deadline:

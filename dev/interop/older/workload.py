@@ -32,7 +32,7 @@ def require(condition: object, description: str) -> None:
         raise WrongResultError(description)
 
 
-def open_consumer(cluster: Cluster, group: str) -> "closing[Consumer]":
+def open_consumer(cluster: Cluster, group: str) -> closing[Consumer]:
     settings = {"group.id": group, "enable.auto.commit": "false", "isolation.level": "read_committed"}
     return closing(Consumer({**client_settings(cluster.bootstrap), **settings}))
 

@@ -10,7 +10,7 @@
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka</artifactId>
-      <version>4.0.0</version>
+      <version>4.2.1</version>
       <exclusions>
         <exclusion>
           <groupId>org.apache.kafka</groupId>

@@ -9,12 +9,12 @@ use milena_xtask::files;
 use milena_xtask::release::{run_checked, target_dir};
 
 /// mypy reads pytest's types for the fixture.
-const PYTHON_TOOLS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0"];
+const PYTHON_TOOLS: &[&str] = &["ruff==0.17.9", "mypy==2.5.0", "pytest==9.2.0"];
 const NODE_TOOLS: &[&str] = &[
     "eslint@10.17.0",
     "@eslint/js@10.0.1",
-    "typescript@5.9.3",
-    "@types/node@20.19.0",
+    "typescript@7.1.2",
+    "@types/node@26.6.13",
 ];
 /// The published Python package, which mypy checks as a whole and strictly.
 const PYTHON_PACKAGE: &str = "packages/python/milena";
@@ -25,7 +25,7 @@ const HISTORIES: &str = "dev/interop/histories";
 const TYPED_HARNESSES: [&str; 3] = [HISTORIES, "dev/interop/client-tests", "dev/interop/damage"];
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
-/// Before Python 3.12, `python3 -m unittest` succeeds if it finds no test.
+/// `python3 -m unittest` would succeed if every test were skipped.
 const RUN_PYTHON_TESTS: &str = "\
 import sys, unittest
 tests = unittest.defaultTestLoader.discover(sys.argv[1], 'test_*.py', sys.argv[1])
@@ -78,7 +78,7 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
     let tools = install_python_tools()?;
     run_checked(
         Command::new(tools.join("ruff"))
-            .args(["check", "--no-cache"])
+            .args(["check", "--no-cache", "--target-version=py315"])
             .args(paths),
     )?;
     let mut strict = Command::new(tools.join("mypy"));
@@ -127,9 +127,9 @@ fn lint_javascript() -> Result<(), String> {
         "--allowJs",
         "--checkJs",
         "--module",
-        "node16",
+        "nodenext",
         "--lib",
-        "es2022",
+        "esnext",
     ]);
     tsc.arg("--typeRoots").arg(modules.join("@types"));
     run_checked(tsc.args(["--types", "node", "packages/node/index.js"]))

@@ -1,7 +1,5 @@
 """Runs `milena --json`, which owns the nodes, their ports and their directory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

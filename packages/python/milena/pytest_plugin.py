@@ -1,8 +1,6 @@
 """The fixtures, and the brokers' logs in the report of a failed test. pytest loads this through an entry point."""
 
 # pytest 6 loads this module too, and does not export the types in the annotations.
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Mapping
 from typing import Any
 
@@ -16,7 +14,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport() -> Generator[None, Any, None]:
+def pytest_runtest_makereport() -> Generator[None, Any]:
     report = (yield).get_result()
     if report.failed:
         for cluster in running_clusters():

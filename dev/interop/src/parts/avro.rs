@@ -14,7 +14,7 @@ use super::java;
 const PAIRS: u64 = 4000;
 const POM: &str = "<project><modelVersion>4.0.0</modelVersion><groupId>x</groupId><artifactId>x</artifactId>\
     <version>1</version><dependencies><dependency><groupId>org.apache.avro</groupId><artifactId>avro</artifactId>\
-    <version>1.12.0</version></dependency></dependencies></project>";
+    <version>1.12.2</version></dependency></dependencies></project>";
 /// The column of an operation that failed.
 const FAILED: &str = "!";
 

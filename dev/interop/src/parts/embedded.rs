@@ -10,8 +10,8 @@ use milena_xtask::release::{Platform, version, without_package_variables};
 use super::server::milena;
 use super::{archive, java, python};
 
-const NODE_PACKAGES: [&str; 2] = ["kafkajs@2.2.4", "typescript@5.9.3"];
-const OLDEST_PYTEST: &str = "pytest==6.2.5";
+const NODE_PACKAGES: [&str; 2] = ["kafkajs@2.2.4", "typescript@7.1.2"];
+const OLDEST_PYTEST: &str = "pytest==7.3.2";
 /// The timeout for each test runner, in seconds.
 const TIMEOUT_SECONDS: &str = "900";
 
@@ -46,7 +46,7 @@ pub fn run_long() -> Result<(), String> {
     run_tests(
         dir,
         &bin,
-        "tsc --noEmit --strict --module node16 typed.mts typed.cts",
+        "tsc --noEmit --strict --module nodenext typed.mts typed.cts",
     )?;
     run_tests(dir, &bin, "node --test-reporter=dot cluster.test.mjs")
 }

@@ -29,7 +29,7 @@ pub fn check_prerequisites() -> Result<(), String> {
         let command = command.stdout(Stdio::null()).stderr(Stdio::null());
         command.status().is_ok_and(|status| status.success())
     };
-    let programs = [("javac", "-version", "a JDK 17"), ("mvn", "-v", "Maven")];
+    let programs = [("javac", "-version", "a JDK 25"), ("mvn", "-v", "Maven")];
     let missing = programs.iter().filter(|(name, flag, _)| !runs(name, flag));
     let missing: Vec<&str> = missing.map(|(_, _, description)| *description).collect();
     if missing.is_empty() {
@@ -202,7 +202,7 @@ pub fn compile(name: &str, version: &str, jars: &str) -> Result<PathBuf, String>
         .arg("-d")
         .args([&classes, &source])
         .status()
-        .map_err(|e| format!("javac: {e}; a JDK 17 is required"))?;
+        .map_err(|e| format!("javac: {e}; a JDK 25 is required"))?;
     if compiled.success() {
         Ok(classes)
     } else {

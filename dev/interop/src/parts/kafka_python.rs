@@ -8,7 +8,7 @@ use super::node_dir::NodeDir;
 use super::server::{End, Vendor};
 use super::{java, python};
 
-const VERSION: &str = "3.0.12";
+const VERSION: &str = "3.0.13";
 const TESTS: &[&str] = &["admin", "consumer", "producer"];
 /// Tests of unsupported features, and one that requires the broker to be node 0.
 const EXCLUDED: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];

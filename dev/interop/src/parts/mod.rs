@@ -1,4 +1,4 @@
-//! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
+//! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 25 and Maven.
 
 mod acls;
 mod aging;

@@ -149,7 +149,7 @@ fn manifest(version: &str, platform: &str, programs: &[String]) -> String {
   "type": "commonjs",
   "main": "index.js",
   "types": "types.d.ts",
-  "engines": {{ "node": ">=18" }},
+  "engines": {{ "node": ">=26" }},
   "os": ["{os}"],
   "cpu": ["{cpu}"],{libc}
   "bin": {{

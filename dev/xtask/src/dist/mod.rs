@@ -67,7 +67,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             "[ $(id -u) = 0 ] && command -v mmdebstrap",
             "root and mmdebstrap",
         ),
-        ("jar", jar::PREREQUISITES, "a JDK 17 and Maven"),
+        ("jar", jar::PREREQUISITES, "a JDK 25 and Maven"),
         ("package", "command -v dpkg-deb", "dpkg-deb"),
     ] {
         let is_built =

@@ -11,7 +11,7 @@ use super::super::{java, python};
 use super::topic::Topic;
 use super::{FAST, NODE};
 
-const AZURITE: &str = "azurite@3.35.0";
+const AZURITE: &str = "azurite@3.38.0";
 
 pub fn run() -> Result<(), String> {
     let server = minio(&["path"])?;

@@ -1,9 +1,9 @@
 package example;
 
+import org.springframework.kafka.annotation.BackOff;
 import org.springframework.kafka.annotation.DltHandler;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.annotation.RetryableTopic;
-import org.springframework.retry.annotation.Backoff;
 import org.springframework.stereotype.Component;
 
 /** A failed order waits in orders-retry, so it does not block later ones. After three attempts, it goes to orders-dlt. */
@@ -15,7 +15,7 @@ public class OrderListener {
         this.warehouse = warehouse;
     }
 
-    @RetryableTopic(attempts = "3", backoff = @Backoff(delay = 500))
+    @RetryableTopic(attempts = "3", backOff = @BackOff(delay = 500))
     @KafkaListener(topics = "orders")
     public void onOrder(String order) {
         warehouse.ship(order);

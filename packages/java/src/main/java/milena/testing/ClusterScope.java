@@ -6,13 +6,12 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
-import org.junit.jupiter.api.extension.ExtensionContext;
 
 /**
  * The run of an annotated class or method. A test can use its cluster before Spring loads a context, which then adopts
- * it. JUnit closes a scope through one of the two interfaces, depending on its version.
+ * it. JUnit closes a scope when its class or method ends.
  */
-final class ClusterScope implements ExtensionContext.Store.CloseableResource, AutoCloseable {
+final class ClusterScope implements AutoCloseable {
     /** Spring passes only the test's class to a customizer. */
     private static final Map<Class<?>, ClusterScope> OF_CLASSES = new ConcurrentHashMap<>();
 

@@ -96,7 +96,7 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
     private static ClusterScope scope(ExtensionContext context) {
         ExtensionContext owner = annotated(context);
         ClusterScope scope =
-                owner.getStore(NAMESPACE).getOrComputeIfAbsent(owner.getUniqueId(), id -> open(owner), ClusterScope.class);
+                owner.getStore(NAMESPACE).computeIfAbsent(owner.getUniqueId(), id -> open(owner), ClusterScope.class);
         if (sharesWithSpring(context)) {
             scope.addSpringTest(context.getRequiredTestClass());
         }
