@@ -31,6 +31,8 @@ jobs:
       - name: Compare the tag with the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup toolchain install
+      - if: runner.os == 'Linux'
+        uses: ./.github/actions/toolchains
       # Each version of Zig accepts other linker arguments, so these two are only updated together.
       - if: runner.os == 'Linux'
         run: |

@@ -1,5 +1,5 @@
 name: Toolchains
-description: Installs Java, Python and Node. rustup and Go download the versions that the project's files name.
+description: Selects Java, Python, Node and a C compiler. rustup and Go download the versions that the project's files name.
 
 runs:
   using: composite
@@ -14,3 +14,6 @@ runs:
     - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
       with:
         node-version: 26
+    # The default compiler of Ubuntu 24.04 does not know C23, in which two test libraries are written.
+    - run: sudo update-alternatives --install /usr/bin/cc cc /usr/bin/gcc-14 100
+      shell: bash

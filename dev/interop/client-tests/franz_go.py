@@ -22,7 +22,7 @@ SETTINGS: dict[str, object] = {
 
 class FranzGo(GoSuite):
     name = "franz-go"
-    module = "github.com/twmb/franz-go@v1.22.3"
+    module = "github.com/twmb/franz-go@v1.22.6"
     packages = ("pkg/kgo",)
     jobs = 2
 

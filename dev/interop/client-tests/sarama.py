@@ -14,7 +14,7 @@ from go_suite import GoSuite, fetch_module, go
 from launcher import KAFKA_RELEASE, Cluster, free_port, replication_settings, spawn
 from suite import CACHE, FOLLOWER_FETCHING, Variables, locked
 
-PROXY_MODULE = "github.com/Shopify/toxiproxy/v2@v2.12.0"
+PROXY_MODULE = "github.com/Shopify/toxiproxy/v2@v2.13.0"
 PROXY_SOURCES = CACHE / "sarama" / "proxy"
 PROXY = CACHE / "sarama" / "toxiproxy"
 # The tests expect each node's proxy at this port plus the node's id.
@@ -34,7 +34,7 @@ SETTINGS: dict[str, object] = {
 
 class Sarama(GoSuite):
     name = "sarama"
-    module = "github.com/IBM/sarama@v1.62.0"
+    module = "github.com/IBM/sarama@v1.63.0"
     build_tags = "functional"
 
     def uses_broker(self, file: Path) -> bool:

@@ -3,32 +3,35 @@
 use std::path::Path;
 use std::process::Command;
 
-/// A program and its Debian package, which is empty for a program that cargo installs.
+/// A program and where it comes from. The latter is empty for a program that cargo installs.
 type Program = (&'static str, &'static str);
 
-const GIT: Program = ("git", "git");
-const JAVAC: Program = ("javac", "openjdk-17-jdk-headless");
-const MAVEN: Program = ("mvn", "maven");
-const PYTHON: Program = ("python3", "python3");
+const GIT: Program = ("git", "Debian's package git");
+const JAVAC: Program = ("javac", "a JDK 25");
+const MAVEN: Program = ("mvn", "Maven 3.10");
+const PYTHON: Program = ("python3", "Python 3.15");
 
 /// Tasks that are not listed need only Rust, or check the prerequisites that their arguments select.
 const TASKS: &[(&str, &[Program])] = &[
     ("book", &[("mdbook", "")]),
     ("check", &[GIT]),
     ("fmt", &[GIT]),
-    ("fuzz", &[("cargo-fuzz", ""), ("c++", "g++")]),
-    ("image", &[PYTHON, ("mmdebstrap", "mmdebstrap")]),
+    ("fuzz", &[("cargo-fuzz", ""), ("c++", "GCC 16")]),
+    (
+        "image",
+        &[PYTHON, ("mmdebstrap", "Debian's package mmdebstrap")],
+    ),
     ("interop", &[JAVAC, MAVEN, PYTHON]),
     ("kafka-diff", &[GIT, JAVAC, MAVEN]),
     (
         "lint",
-        &[JAVAC, MAVEN, PYTHON, ("npm", "npm"), ("go", "golang")],
+        &[JAVAC, MAVEN, PYTHON, ("npm", "Node 26"), ("go", "Go 1.27")],
     ),
     (
         "mutants",
         &[GIT, ("cargo-mutants", ""), ("cargo-nextest", "")],
     ),
-    ("package", &[("dpkg-deb", "dpkg")]),
+    ("package", &[("dpkg-deb", "Debian's package dpkg")]),
     ("replace", &[JAVAC, MAVEN, PYTHON]),
     ("wheel", &[PYTHON]),
 ];
@@ -52,9 +55,9 @@ fn missing_programs(task: &str, is_installed: fn(&str) -> bool) -> Vec<String> {
     let programs = TASKS.iter().filter(|(name, _)| *name == task);
     let programs = programs.flat_map(|(_, programs)| *programs);
     let missing = programs.filter(|(program, _)| !is_installed(program));
-    let describe = |(program, package): &Program| match *package {
+    let describe = |(program, origin): &Program| match *origin {
         "" => format!("{program} (cargo install {program})"),
-        _ => format!("{program} (Debian's package {package})"),
+        _ => format!("{program} ({origin})"),
     };
     missing.map(describe).collect()
 }

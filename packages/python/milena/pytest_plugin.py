@@ -1,6 +1,5 @@
 """The fixtures, and the brokers' logs in the report of a failed test. pytest loads this through an entry point."""
 
-# pytest 6 loads this module too, and does not export the types in the annotations.
 from collections.abc import Generator, Iterator, Mapping
 from typing import Any
 

@@ -164,7 +164,11 @@ pub fn functions() -> Result<&'static Functions, KerberosError> {
         let library = Box::leak(Box::new(library));
         // SAFETY: the library is never unloaded, and the functions have had these types since version 1.15 (2016).
         let functions = unsafe { Functions::of(library) };
-        functions.map_err(|error| KerberosError::Unavailable(format!("{name} is too old: {error}")))
+        functions.map_err(|error| {
+            // Only the source has the loader's message, which names the function.
+            let reason = std::error::Error::source(&error).unwrap_or(&error);
+            KerberosError::Unavailable(format!("{name} is too old: {reason}"))
+        })
     };
     OPENED
         .get_or_init(open)

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error as Pkcs12Error;
+use p12_keystore::{Pkcs12Archive, Pkcs12Limits};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::der::{SEQUENCE, store_of_encrypted_key};
@@ -199,8 +199,14 @@ fn read_jks(file: &[u8], passwords: &Passwords) -> Result<Store, OpenError> {
     Ok(store)
 }
 
+/// Java limits the cost of each key derivation, but not that of a whole store, which may have many keys.
+fn decode_pkcs12(file: &[u8], password: &str) -> Result<Pkcs12Archive, Pkcs12Error> {
+    let limits = Pkcs12Limits::default().max_kdf_cost(u64::MAX);
+    Pkcs12Archive::from_pkcs12_with_limits(file, password, &limits)
+}
+
 fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, OpenError> {
-    let archive = Pkcs12Archive::from_pkcs12(file, password).map_err(|error| match error {
+    let archive = decode_pkcs12(file, password).map_err(|error| match error {
         Pkcs12Error::MacError(_) | Pkcs12Error::Pkcs5Error(_) | Pkcs12Error::UnpadError => {
             OpenError::StorePassword
         }
@@ -276,7 +282,7 @@ pub fn private_key(pem: &str, passphrase: Option<&str>) -> Result<PrivateKeyDer<
 /// Decrypts a PKCS#8 key. It is wrapped in a PKCS12 store because that parser supports all common encryption schemes.
 fn decrypt(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, OpenError> {
     let password = password.ok_or(OpenError::KeyPassword)?;
-    let archive = Pkcs12Archive::from_pkcs12(&store_of_encrypted_key(key), password);
+    let archive = decode_pkcs12(&store_of_encrypted_key(key), password);
     let archive = archive.map_err(|error| match error {
         Pkcs12Error::UnsupportedEncryptionScheme | Pkcs12Error::InvalidParameters => {
             OpenError::Format(FormatError::UnsupportedEncryption)

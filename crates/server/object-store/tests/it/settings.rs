@@ -171,3 +171,21 @@ fn googles_external_accounts_are_refused_with_the_alternatives() {
         assert!(!error.contains(SECRET), "{error}");
     }
 }
+
+#[test]
+fn an_anonymous_write_to_gcs_has_no_token() {
+    let mock = crate::mock::Mock::start();
+    // The key prevents a search for other credentials.
+    let lines = format!(
+        "remote.storage.url=gs://bucket\nremote.storage.option.endpoint=http://127.0.0.1:{}\n\
+         remote.storage.option.skip_signature=true\nremote.storage.option.service_account_key=\
+         {{\"private_key\":\"\",\"private_key_id\":\"\",\"client_email\":\"\",\"disable_oauth\":true}}",
+        mock.port
+    );
+    let opened = open_with(&lines, &[]).unwrap();
+
+    let written = opened.block_on(opened.store.put("key", "value".into()));
+
+    written.unwrap();
+    assert!(!mock.state().requests[0].contains("authorization:"));
+}
