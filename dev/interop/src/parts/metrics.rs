@@ -67,6 +67,9 @@ const ABSENT: &[&str] = &[
 /// Metrics that Apache Kafka registers on first use.
 const LAZY: &[&str] = &["kafka_server_delayedfetchmetrics_expires_total"];
 
+/// Apache Kafka has a total without labels, and a series for each network thread. Milena has only the total.
+const TOTAL_ONLY: &str = "kafka_network_requestchannel_responsequeuesize";
+
 /// Families whose per-topic and per-node series must have equal values.
 const EQUAL: &[&str] = &[
     "kafka_cluster_partition_",
@@ -86,6 +89,8 @@ pub fn run() -> Result<(), String> {
     for (name, labels) in &kafka_families {
         match milena_families.get(name) {
             None if !is_absent(name) => differences.push(format!("{name} is missing")),
+            Some(actual) if name == TOTAL_ONLY && actual.is_empty() && kafka.contains_key(name) => {
+            }
             Some(actual) if actual != labels => {
                 differences.push(format!(
                     "{name} has the labels {actual:?} and not {labels:?}"

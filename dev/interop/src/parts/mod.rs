@@ -651,7 +651,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "takeover-login",
-        "migration and rollback with inter-broker and ZooKeeper authentication, including certificates",
+        "migration and rollback with inter-broker and ZooKeeper authentication, including certificates; needs Java 17",
         takeover::secured::run,
     ),
     (

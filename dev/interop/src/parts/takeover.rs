@@ -1,6 +1,7 @@
 //! Migrates ZooKeeper-mode clusters: real Apache Kafka brokers write data and stop, and Milena continues on their
 //! directories.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -34,6 +35,8 @@ pub struct OldBroker {
     pub port: u16,
     /// Options in the format of `KAFKA_OPTS`.
     pub options: String,
+    /// The `PATH` of Apache Kafka's process, which selects its JVM.
+    pub path: Option<OsString>,
     running: Option<Server>,
 }
 
@@ -65,6 +68,7 @@ impl OldBroker {
             dir: dir.to_owned(),
             port,
             options: String::new(),
+            path: None,
             running: None,
         })
     }
@@ -86,7 +90,8 @@ impl OldBroker {
         let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
         command
             .args([version, "class", "kafka.Kafka"])
-            .arg(self.file());
+            .arg(self.file())
+            .envs(self.path.iter().map(|path| ("PATH", path)));
         let command = with_options(command, &self.options);
         let log = self.dir.join("old.log");
         self.running = Some(Server::spawn(Vendor::Kafka, command, self.port, &log)?);

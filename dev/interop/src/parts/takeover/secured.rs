@@ -1,6 +1,7 @@
 //! Migrates secured clusters: brokers that authenticate to each other with SCRAM and to ZooKeeper with a password, and
 //! a ZooKeeper that requires a certificate. No other client may modify the znodes.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +11,7 @@ use crate::parts::server::{milena, with_options};
 use crate::parts::tool_host::ToolHost;
 use crate::parts::zookeeper::{NEW, OLD, tool, wait};
 use crate::parts::zookeeper_login::{BY_SASL, DIGEST, PASSWORD, Secure, start};
+use crate::parts::{java, prerequisites};
 
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const KEYS: &str = "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\nzookeeper.set.acl=true\n\
@@ -35,7 +37,34 @@ fn write_jaas(dir: &Path, name: &str, sections: &[(&str, String)]) -> Result<Str
     Ok(format!("-Djava.security.auth.login.config={file}"))
 }
 
+/// The SASL code of Apache Kafka 2.5.0 calls `Subject.getSubject`, which fails on Java 25.
+fn path_with_java_17() -> Result<OsString, String> {
+    let homes = fs::read_dir("/usr/lib/jvm").into_iter().flatten().flatten();
+    let mut bins = homes
+        .filter(|home| home.file_name().to_string_lossy().contains("-17-"))
+        .map(|home| home.path().join("bin"));
+    let bin = bins.find(|bin| bin.join("java").exists());
+    let bin = bin.ok_or_else(|| prerequisites::not_run("it needs Java 17 in /usr/lib/jvm"))?;
+    let mut path = bin.into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    Ok(path)
+}
+
+/// Waits until the tool of 2.5.0 can log in with the properties of a delegation token.
+fn wait_for_token(at: &str, properties: &str) -> Result<(), String> {
+    let mut list = Command::new(java::root().join("dev/interop/apache-kafka"));
+    list.args(["2.5.0", "tool", "kafka-topics", "--list"])
+        .args(["--bootstrap-server", at, "--command-config", properties])
+        .env("PATH", path_with_java_17()?);
+    wait("the token is known", || {
+        let output = list.output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("plain"))
+    })
+}
+
 fn by_password() -> Result<(), String> {
+    let path = path_with_java_17()?;
     let temp_dir = milena_testkit::temp_dir();
     let dir = temp_dir.path();
     let server = format!("{DIGEST} user_kafka=\"{PASSWORD}\";");
@@ -62,6 +91,7 @@ fn by_password() -> Result<(), String> {
         inner.push(format!("127.0.0.1:{port}"));
         node.listen(&format!("INNER://127.0.0.1:{port}"))?;
         node.options.clone_from(&options);
+        node.path = Some(path.clone());
         nodes.push(node);
     }
     start_all("2.5.0", &mut nodes)?;
@@ -92,13 +122,7 @@ fn by_password() -> Result<(), String> {
         .try_for_each(|node| roll_back(node, &options))?;
     start_all("2.5.0", &mut nodes)?;
     read(&at, 300)?;
-    let token = client_file(dir, "token.properties", &token)?;
-    let list = ["--list", "--bootstrap-server", &inner[0]];
-    let listed = [&list[..], &["--command-config", &token]].concat();
-    wait("the token is known", || {
-        let output = old_tools.run("kafka-topics", &listed, "");
-        output.is_ok_and(|output| output.out.contains("plain"))
-    })?;
+    wait_for_token(&inner[0], &client_file(dir, "token.properties", &token)?)?;
     println!("  they go back, with a delegation token that was made meanwhile");
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)
 }
