@@ -86,7 +86,8 @@ def build(tests: list[str], runner: Path) -> None:
     objects = sorted(path.with_suffix(".o") for path in sources)
 
     libraries = HOME / "wheel" / "confluent_kafka.libs"
-    flags = ["CPPFLAGS=-w -pipe -I../src -I../src-cpp", "CXXFLAGS=-std=c++11"]
+    # Debian's RapidJSON has an error in a template that is never instantiated.
+    flags = ["CPPFLAGS=-w -pipe -I../src -I../src-cpp", "CXXFLAGS=-std=c++11 -Wno-template-body"]
     link = [*libraries.glob("librdkafka*"), f"-Wl,-rpath,{libraries}", "-lm", "-lpthread", "-ldl"]
     with locked(HOME):
         targets = [path.relative_to(TESTS) for path in objects]
