@@ -87,11 +87,10 @@ pub fn run() -> Result<(), String> {
     let (kafka_families, milena_families) = (families(&kafka), families(&milena));
     let mut differences = Vec::new();
     for (name, labels) in &kafka_families {
+        let has_only_total = name == TOTAL_ONLY && kafka.contains_key(name);
         match milena_families.get(name) {
             None if !is_absent(name) => differences.push(format!("{name} is missing")),
-            Some(actual) if name == TOTAL_ONLY && actual.is_empty() && kafka.contains_key(name) => {
-            }
-            Some(actual) if actual != labels => {
+            Some(actual) if actual != labels && !(has_only_total && actual.is_empty()) => {
                 differences.push(format!(
                     "{name} has the labels {actual:?} and not {labels:?}"
                 ));

@@ -9,7 +9,7 @@ use milena_tiered::store::{Selection, SimRuntime, SimStore};
 use milena_tiered::{Store, StoreError};
 
 use crate::mock::Mock;
-use crate::{open, s3_lines};
+use crate::{gcs_lines, open, s3_lines};
 
 const MIB: usize = 1 << 20;
 
@@ -187,13 +187,7 @@ fn the_s3_store_conforms() {
 #[test]
 fn the_gcs_store_conforms() {
     let mock = Mock::start();
-    let opened = open(&format!(
-        "remote.storage.url=gs://bucket\nremote.storage.option.endpoint=http://127.0.0.1:{}\n\
-         remote.storage.option.service_account_key=\
-         {{\"private_key\":\"\",\"private_key_id\":\"\",\"client_email\":\"\",\"disable_oauth\":true}}\n\
-         remote.storage.option.part_bytes=5242880",
-        mock.port
-    ));
+    let opened = open(&(gcs_lines(mock.port) + "remote.storage.option.part_bytes=5242880"));
     opened.block_on(check(&*opened.store, true));
     assert!(mock.state().uploads.is_empty());
 }

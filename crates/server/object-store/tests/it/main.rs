@@ -65,3 +65,12 @@ fn s3_lines(port: u16, bucket: &str) -> String {
          remote.storage.option.part_bytes=5242880\n"
     )
 }
+
+/// The key prevents a search for other credentials.
+fn gcs_lines(port: u16) -> String {
+    format!(
+        "remote.storage.url=gs://bucket\nremote.storage.option.endpoint=http://127.0.0.1:{port}\n\
+         remote.storage.option.service_account_key=\
+         {{\"private_key\":\"\",\"private_key_id\":\"\",\"client_email\":\"\",\"disable_oauth\":true}}\n"
+    )
+}

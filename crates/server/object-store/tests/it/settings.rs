@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_object_store::Settings;
 use milena_tiered::storage::CompressionMode;
 
-use crate::{SECRET, config, open_with, s3_lines};
+use crate::{SECRET, config, gcs_lines, open_with, s3_lines};
 
 // Sees: remote.log.storage.manager.impl.prefix
 #[test]
@@ -175,13 +175,7 @@ fn googles_external_accounts_are_refused_with_the_alternatives() {
 #[test]
 fn an_anonymous_write_to_gcs_has_no_token() {
     let mock = crate::mock::Mock::start();
-    // The key prevents a search for other credentials.
-    let lines = format!(
-        "remote.storage.url=gs://bucket\nremote.storage.option.endpoint=http://127.0.0.1:{}\n\
-         remote.storage.option.skip_signature=true\nremote.storage.option.service_account_key=\
-         {{\"private_key\":\"\",\"private_key_id\":\"\",\"client_email\":\"\",\"disable_oauth\":true}}",
-        mock.port
-    );
+    let lines = gcs_lines(mock.port) + "remote.storage.option.skip_signature=true";
     let opened = open_with(&lines, &[]).unwrap();
 
     let written = opened.block_on(opened.store.put("key", "value".into()));

@@ -1,7 +1,7 @@
 //! Migrates secured clusters: brokers that authenticate to each other with SCRAM and to ZooKeeper with a password, and
 //! a ZooKeeper that requires a certificate. No other client may modify the znodes.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -52,11 +52,11 @@ fn path_with_java_17() -> Result<OsString, String> {
 }
 
 /// Waits until the tool of 2.5.0 can log in with the properties of a delegation token.
-fn wait_for_token(at: &str, properties: &str) -> Result<(), String> {
+fn wait_for_token(at: &str, properties: &str, path: &OsStr) -> Result<(), String> {
     let mut list = Command::new(java::root().join("dev/interop/apache-kafka"));
     list.args(["2.5.0", "tool", "kafka-topics", "--list"])
         .args(["--bootstrap-server", at, "--command-config", properties])
-        .env("PATH", path_with_java_17()?);
+        .env("PATH", path);
     wait("the token is known", || {
         let output = list.output();
         output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("plain"))
@@ -122,7 +122,8 @@ fn by_password() -> Result<(), String> {
         .try_for_each(|node| roll_back(node, &options))?;
     start_all("2.5.0", &mut nodes)?;
     read(&at, 300)?;
-    wait_for_token(&inner[0], &client_file(dir, "token.properties", &token)?)?;
+    let token = client_file(dir, "token.properties", &token)?;
+    wait_for_token(&inner[0], &token, &path)?;
     println!("  they go back, with a delegation token that was made meanwhile");
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)
 }
