@@ -260,13 +260,10 @@ impl Site {
     fn counted_page(&self, session: &Session, page: Html) -> Response {
         let page = page.into_string();
         if page.len() <= SMALL_PAGE_BYTES {
-            return html(200, Html::from_already_escaped(page));
+            return html_response(200, page);
         }
         match self.memory.hold(page.len()) {
-            Ok(held) => {
-                let body = Body::with_guard(page.into(), held);
-                with_security_headers(Response::new(200, "text/html; charset=utf-8", body))
-            }
+            Ok(held) => html_response(200, Body::with_guard(page.into(), held)),
             Err(error) => self.error_page(Some(session), &error),
         }
     }
@@ -341,11 +338,11 @@ fn is_cross_site(request: &Request, hosts: &[String]) -> bool {
 
 /// An HTML response with the security headers.
 pub fn html(status: u16, page: Html) -> Response {
-    with_security_headers(Response::new(
-        status,
-        "text/html; charset=utf-8",
-        page.into_string(),
-    ))
+    html_response(status, page.into_string())
+}
+
+fn html_response(status: u16, body: impl Into<Body>) -> Response {
+    with_security_headers(Response::new(status, "text/html; charset=utf-8", body))
 }
 
 /// A streamed page whose content replaces the marker `marker` in its frame.
@@ -359,7 +356,7 @@ fn streamed_response(layout: Html, marker: &str, stream: StreamBody) -> Response
         stream(chunks.clone()).await?;
         chunks.send(tail).await
     });
-    with_security_headers(Response::new(200, "text/html; charset=utf-8", body))
+    html_response(200, body)
 }
 
 fn with_security_headers(response: Response) -> Response {
