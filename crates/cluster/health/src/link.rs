@@ -7,6 +7,7 @@ use milena_protocol::DescribeClusterResponse;
 use milena_protocol::broker_heartbeat_request::PeerHealth;
 
 use crate::millis;
+use crate::thresholds::DELAYED;
 use crate::waits::Waits;
 
 /// A probe that waits this long is a stall.
@@ -103,8 +104,20 @@ impl Link {
             broker_id: broker.0,
             disk_stalled_ms: self.status?.disk_stalled_ms,
             stalled_ms: millis(self.waits.stalled(STALL_MIN, now)),
-            delayed_ms: millis(self.waits.delayed(now).saturating_sub(2 * lateness)),
+            delayed_ms: self.delayed_ms(lateness, now),
             replication_stalled_ms: millis(self.replication_stall),
         })
+    }
+
+    /// Only separate delays can make a link bad, but all make it doubtful. In an overload, all links have long delays, and
+    /// chance decides on which of them a few probes pass quickly. If the others counted as good, their ends would be
+    /// credible witnesses against a healthy broker.
+    fn delayed_ms(&self, lateness: Duration, now: Instant) -> i32 {
+        let delayed_ms = millis(self.waits.delayed(now).saturating_sub(2 * lateness));
+        if self.waits.has_separate_delays() {
+            delayed_ms
+        } else {
+            delayed_ms.min(DELAYED.doubtful)
+        }
     }
 }

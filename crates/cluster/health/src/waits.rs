@@ -8,7 +8,8 @@ use milena_base::Instant;
 
 /// A wait is delayed if it exceeds twice the shortest one by this much. Linux retransmits after at least 200 ms.
 const DELAY_MIN: Duration = Duration::from_millis(150);
-/// Delays count only if they alternate with normal waits this often. A link that has become slower for good does not.
+/// Packet loss makes delayed waits alternate with normal ones at least this often. A link that has become slower for
+/// good does not.
 const SEPARATE_DELAYS_MIN: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -59,16 +60,18 @@ impl Waits {
         long.map(|wait| wait.recent_length(now)).sum()
     }
 
-    /// The time spent in delayed waits, if there were several separate delays.
+    /// The time spent in delayed waits.
     pub fn delayed(&self, now: Instant) -> Duration {
+        self.stalled(self.delay_limit(), now)
+    }
+
+    /// Whether delayed waits have alternated with normal ones, as they do on a link that loses packets.
+    pub fn has_separate_delays(&self) -> bool {
         let limit = self.delay_limit();
         let pairs = self.0.iter().zip(self.0.iter().skip(1));
         let recoveries =
             pairs.filter(|(a, b)| a.length() >= limit && b.is_complete && b.length() < limit);
-        if recoveries.count() < SEPARATE_DELAYS_MIN {
-            return Duration::ZERO;
-        }
-        self.stalled(limit, now)
+        recoveries.count() >= SEPARATE_DELAYS_MIN
     }
 
     /// Whether a delayed wait has completed within the last half of the window.
@@ -92,7 +95,7 @@ impl Waits {
 mod tests {
     use super::*;
 
-    /// The largest stalled and delayed milliseconds during probes with these round trips, which are 50 ms apart.
+    /// The most milliseconds of stalls, and of separate delays, during probes with these round trips, 50 ms apart.
     fn worst(round_trips_ms: impl IntoIterator<Item = u64>) -> (u128, u128) {
         let mut waits = Waits::default();
         let mut now = Instant::ZERO;
@@ -105,13 +108,15 @@ mod tests {
             waits.expire(now);
             let stalled = waits.stalled(Duration::from_millis(600), now);
             worst.0 = stalled.as_millis().max(worst.0);
-            worst.1 = waits.delayed(now).as_millis().max(worst.1);
+            if waits.has_separate_delays() {
+                worst.1 = waits.delayed(now).as_millis().max(worst.1);
+            }
         }
         worst
     }
 
     #[test]
-    fn a_steady_latency_is_no_delay_even_when_it_begins_and_ends() {
+    fn a_steady_latency_has_no_separate_delays_even_when_it_begins_and_ends() {
         assert_eq!(worst([[1; 100], [200; 100], [1; 100]].concat()), (0, 0));
         assert_eq!(worst([100, 300].repeat(50)), (0, 0));
     }

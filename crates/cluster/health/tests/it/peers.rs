@@ -61,7 +61,11 @@ impl Script {
                 };
                 epochs(ids).for_each(|epoch| peers.on_measured(epoch, Some(&response), self.now));
             }
-            ["lose-packets", round_trips] => self.lose_packets(round_trips),
+            // Every second round trip takes 300 ms.
+            ["lose-packets", count] => {
+                (0..number(count)).for_each(|round| self.round_trip(1 + 299 * (round % 2)));
+            }
+            ["round-trips", list] => list.split(',').for_each(|it| self.round_trip(number(it))),
             ["report", lateness] => return self.report(millis(lateness)),
             ["unreached"] => {
                 let unreached =
@@ -84,19 +88,17 @@ impl Script {
         String::new()
     }
 
-    /// Every second round trip takes 300 ms.
-    fn lose_packets(&mut self, round_trips: &str) {
+    /// Probes all neighbors, which respond after this time.
+    fn round_trip(&mut self, time_ms: u64) {
         let response = DescribeClusterResponse {
             disk_stalled_ms: 0,
             ..DescribeClusterResponse::default()
         };
-        for round in 0..number(round_trips) {
-            let probes = self.peers.measure(self.now);
-            self.now += Duration::from_millis(1 + 299 * (round % 2));
-            for probe in probes {
-                self.peers
-                    .on_measured(probe.epoch, Some(&response), self.now);
-            }
+        let probes = self.peers.measure(self.now);
+        self.now += Duration::from_millis(time_ms);
+        for probe in probes {
+            self.peers
+                .on_measured(probe.epoch, Some(&response), self.now);
         }
     }
 
