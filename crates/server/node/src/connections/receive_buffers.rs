@@ -3,6 +3,7 @@
 //! may grow on demand, which distant clients need, only while the memory for that is free. Otherwise its size is fixed.
 //!
 //! Every connection that sends much gets Kafka's default size. They divide half of the limit for growth beyond that.
+//! A sender with a [backlog](super::sender_backlog) keeps the default size, so that its backlog waits in the client.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -11,6 +12,7 @@ use milena_broker::monitoring::PoolUsage;
 use rustix::net::sockopt;
 
 use super::memory::{Contribution, Total};
+use super::sender_backlog::SenderBacklog;
 use crate::os::platform;
 
 /// No buffer is made smaller than Kafka's default, which Linux doubles.
@@ -34,6 +36,9 @@ pub struct BulkSender {
     fixed_at: Option<u64>,
     /// What may still arrive within the window of a buffer that was shrunk.
     advertised_bytes: u64,
+    /// The largest size that its buffer has had.
+    largest_bytes: u64,
+    pub backlog: SenderBacklog,
 }
 
 impl BulkSender {
@@ -44,6 +49,12 @@ impl BulkSender {
     /// Whether [`ReceiveBuffers::on_idle`] could free anything.
     pub fn takes_share(&self) -> bool {
         !self.is_idle() || self.grown.amount() > 0
+    }
+
+    fn on_read(&mut self, read_bytes: u64, buffer_bytes: u64) {
+        self.advertised_bytes = self.advertised_bytes.saturating_sub(read_bytes);
+        self.largest_bytes = self.largest_bytes.max(buffer_bytes);
+        self.backlog.on_read(read_bytes, self.largest_bytes);
     }
 }
 
@@ -62,11 +73,16 @@ impl ReceiveBuffers {
             grown: self.grown_bytes.add(0),
             fixed_at: None,
             advertised_bytes: 0,
+            largest_bytes: 0,
+            backlog: SenderBacklog::default(),
         }
     }
 
     /// The size that a sender's buffer may have now.
     fn allowed_bytes(&self, sender: &BulkSender) -> u64 {
+        if sender.backlog.is_present() {
+            return SIZE_BYTES_MIN;
+        }
         let growth_bytes = self.limit_bytes / 2;
         let of_others = self.grown_bytes.get().saturating_sub(sender.grown.amount());
         let share = growth_bytes / self.senders.get().max(1);
@@ -82,16 +98,19 @@ impl ReceiveBuffers {
         read_bytes: usize,
     ) -> io::Result<()> {
         sender.membership.get_or_insert_with(|| self.senders.add(1));
-        let allowed = self.allowed_bytes(sender);
         let mut size = sockopt::socket_recv_buffer_size(socket)? as u64;
-        sender.advertised_bytes = sender.advertised_bytes.saturating_sub(read_bytes as u64);
+        sender.on_read(read_bytes as u64, size);
+
+        let allowed = self.allowed_bytes(sender);
         let may_change = sender.fixed_at.is_none_or(|old| allowed >= 2 * old);
         if may_change && size + GROWTH_STEP_BYTES <= allowed {
             if sender.fixed_at.take().is_some() {
                 // Not every system can resume it.
                 let start = size.max(GROWTH_STEP_BYTES / 4);
                 sockopt::set_socket_recv_buffer_size(socket, start as usize / 2)?;
-                platform::resume_receive_buffer_tuning(socket);
+                let restored = sender.largest_bytes.min(allowed - GROWTH_STEP_BYTES);
+                platform::resume_receive_buffer_tuning(socket, restored);
+                size = sockopt::socket_recv_buffer_size(socket)? as u64;
             }
         } else if may_change || size > allowed {
             sender.advertised_bytes = sender.advertised_bytes.max(size);
@@ -167,6 +186,29 @@ mod tests {
         let (sender, socket) = &mut senders[99];
         buffers.check(sender, socket.as_fd(), 0).unwrap();
         assert_eq!(sender.fixed_at, None);
+    }
+
+    #[test]
+    #[cfg(not(feature = "portable"))]
+    fn a_buffer_has_the_default_size_during_a_backlog_and_grows_again_afterwards() {
+        use std::time::{Duration, Instant};
+
+        let buffers = ReceiveBuffers::new(8 * GROWTH_STEP_BYTES);
+        let (mut sender, socket) = add_sender(&buffers);
+        sender.largest_bytes = GROWTH_STEP_BYTES;
+
+        let start = Instant::now();
+        sender.backlog.begin_wait(start);
+        assert!(sender.backlog.end_wait(|| start + Duration::from_secs(60)));
+        buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
+        assert_eq!(size(&socket), SIZE_BYTES_MIN);
+
+        let read_bytes = 100 << 20;
+        buffers
+            .check(&mut sender, socket.as_fd(), read_bytes)
+            .unwrap();
+        assert_eq!(sender.fixed_at, None);
+        assert!(size(&socket) >= GROWTH_STEP_BYTES / 2, "{}", size(&socket));
     }
 
     #[test]

@@ -26,7 +26,10 @@ pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
 }
 
 /// Lets the kernel size a receive buffer again after its size was set. Before Linux 5.14, it stays fixed.
-pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
+///
+/// The kernel grows a buffer only if a round trip delivers more than any earlier one, which a buffer that was shrunk
+/// cannot. It is therefore first grown to half of `start_bytes`, plus the kernel's overhead for the packets.
+pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>, start_bytes: u64) {
     const SO_BUF_LOCK: i32 = 72;
     const SOCK_SNDBUF_LOCK: i32 = 1;
     let mut locks = 0i32;
@@ -42,6 +45,11 @@ pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
         SO_BUF_LOCK,
         locks & SOCK_SNDBUF_LOCK,
     );
+
+    // The kernel makes room for the low-water mark. Unlike with `SO_RCVBUF`, `net.core.rmem_max` does not limit that.
+    let window_bytes = i32::try_from(start_bytes / 2).unwrap_or(i32::MAX);
+    set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, window_bytes);
+    set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, 1);
 }
 
 /// Sets an option that the kernel may lack. The socket also works without it.
