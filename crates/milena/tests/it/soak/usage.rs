@@ -38,7 +38,8 @@ impl Sample {
         let open = fs::read_dir(format!("/proc/{pid}/fd")).expect("it runs");
         let (files, disk) = on_disk(data);
         Sample {
-            memory: number("VmRSS:"),
+            // The binary's pages do not count, because the kernel can evict and reload tens of megabytes of them.
+            memory: number("RssAnon:") + number("VmSwap:"),
             open_files: open.count() as u64,
             threads: number("Threads:"),
             disk,
