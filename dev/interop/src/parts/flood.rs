@@ -21,7 +21,7 @@ pub fn run_beside_kafka() -> Result<(), String> {
 
 fn run_script(path: &str) -> Result<(), String> {
     prerequisites::root()?;
-    prerequisites::programs(&["ip", "ss", "tc", "unshare"])?;
+    prerequisites::programs(&["ip", "tc", "unshare"])?;
     let mut script = Command::new(examples::python()?);
     script.arg("-B");
     script.arg(java::root().join(path));

@@ -347,7 +347,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "flood",
-        "librdkafka outruns replication on a capped link; its backlog waits in the client, without duplicates",
+        "a librdkafka producer outruns replication on a capped link; each record is stored once",
         flood::run,
     ),
     (

@@ -281,9 +281,6 @@ impl ConnectionTask {
             self.check_timeouts(turn.traffic)
         } else {
             self.awaits_input = may_read || self.watch_empty_socket(turn.context);
-            if !self.awaits_input {
-                self.memory.on_input_left_unread();
-            }
             return Poll::Pending;
         };
         Poll::Ready(Ok(flow))

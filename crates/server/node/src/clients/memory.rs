@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use milena_connection::{IncomingRequest, InputBuffer, READ_AHEAD_BYTES};
 use tokio::time::{Sleep, sleep};
@@ -233,23 +233,9 @@ impl ConnectionMemory {
         }
     }
 
-    /// Records that the connection waits although its socket has bytes.
-    pub fn on_input_left_unread(&mut self) {
-        if let Some(sender) = &mut self.bulk_sender {
-            sender.backlog.begin_wait(Instant::now());
-        }
-    }
-
-    /// Ends such a wait if the connection may read now. Returns whether its waits show a backlog.
-    fn end_unread_wait(&mut self) -> bool {
-        let may_read = !self.is_waiting();
-        let sender = self.bulk_sender.as_mut().filter(|_| may_read);
-        sender.is_some_and(|it| it.backlog.end_wait(Instant::now))
-    }
-
-    /// Keeps the socket's receive buffer within its share. Call this before each read.
+    /// Keeps the socket's receive buffer within its share.
     pub fn check_socket(&mut self, pools: &MemoryPools, socket: BorrowedFd<'_>) -> io::Result<()> {
-        let is_due = self.end_unread_wait() || self.unchecked_received_bytes >= RECEIVE_CHECK_BYTES;
+        let is_due = self.unchecked_received_bytes >= RECEIVE_CHECK_BYTES;
         let Some(buffers) = pools.receive_buffers.as_ref().filter(|_| is_due) else {
             return Ok(());
         };

@@ -7,7 +7,6 @@ pub mod memory;
 pub mod receive_buffers;
 pub mod retention;
 pub mod send_queues;
-pub mod sender_backlog;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,6 @@
 //! may grow on demand, which distant clients need, only while the memory for that is free. Otherwise its size is fixed.
 //!
 //! Every connection that sends much gets Kafka's default size. They divide half of the limit for growth beyond that.
-//! A sender with a [backlog](super::sender_backlog) keeps the default size, so that its backlog waits in the client.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -12,7 +11,6 @@ use milena_broker::monitoring::PoolUsage;
 use rustix::net::sockopt;
 
 use super::memory::{Contribution, Total};
-use super::sender_backlog::SenderBacklog;
 use crate::os::platform;
 
 /// No buffer is made smaller than Kafka's default, which Linux doubles.
@@ -38,7 +36,6 @@ pub struct BulkSender {
     advertised_bytes: u64,
     /// The largest size that its buffer has had.
     largest_bytes: u64,
-    pub backlog: SenderBacklog,
 }
 
 impl BulkSender {
@@ -54,7 +51,6 @@ impl BulkSender {
     fn on_read(&mut self, read_bytes: u64, buffer_bytes: u64) {
         self.advertised_bytes = self.advertised_bytes.saturating_sub(read_bytes);
         self.largest_bytes = self.largest_bytes.max(buffer_bytes);
-        self.backlog.on_read(read_bytes, self.largest_bytes);
     }
 }
 
@@ -74,15 +70,11 @@ impl ReceiveBuffers {
             fixed_at: None,
             advertised_bytes: 0,
             largest_bytes: 0,
-            backlog: SenderBacklog::default(),
         }
     }
 
     /// The size that a sender's buffer may have now.
     fn allowed_bytes(&self, sender: &BulkSender) -> u64 {
-        if sender.backlog.is_present() {
-            return SIZE_BYTES_MIN;
-        }
         let growth_bytes = self.limit_bytes / 2;
         let of_others = self.grown_bytes.get().saturating_sub(sender.grown.amount());
         let share = growth_bytes / self.senders.get().max(1);
@@ -190,23 +182,18 @@ mod tests {
 
     #[test]
     #[cfg(not(feature = "portable"))]
-    fn a_buffer_has_the_default_size_during_a_backlog_and_grows_again_afterwards() {
-        use std::time::{Duration, Instant};
-
+    fn a_shrunk_buffer_grows_again_once_memory_is_free() {
         let buffers = ReceiveBuffers::new(8 * GROWTH_STEP_BYTES);
         let (mut sender, socket) = add_sender(&buffers);
         sender.largest_bytes = GROWTH_STEP_BYTES;
 
-        let start = Instant::now();
-        sender.backlog.begin_wait(start);
-        assert!(sender.backlog.end_wait(|| start + Duration::from_secs(60)));
+        let others = Vec::from_iter((0..100).map(|_| add_sender(&buffers)));
         buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
-        assert_eq!(size(&socket), SIZE_BYTES_MIN);
+        assert!(sender.fixed_at.is_some());
+        assert!(size(&socket) <= 2 * SIZE_BYTES_MIN, "{}", size(&socket));
 
-        let read_bytes = 100 << 20;
-        buffers
-            .check(&mut sender, socket.as_fd(), read_bytes)
-            .unwrap();
+        drop(others);
+        buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
         assert_eq!(sender.fixed_at, None);
         assert!(size(&socket) >= GROWTH_STEP_BYTES / 2, "{}", size(&socket));
     }
