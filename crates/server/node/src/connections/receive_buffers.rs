@@ -36,6 +36,8 @@ pub struct BulkSender {
     advertised_bytes: u64,
     /// The largest size that its buffer has had.
     largest_bytes: u64,
+    /// How much of that size it has regained since it was fixed, while its share prevents the rest.
+    restored_bytes: Option<u64>,
 }
 
 impl BulkSender {
@@ -51,6 +53,23 @@ impl BulkSender {
     fn on_read(&mut self, read_bytes: u64, buffer_bytes: u64) {
         self.advertised_bytes = self.advertised_bytes.saturating_sub(read_bytes);
         self.largest_bytes = self.largest_bytes.max(buffer_bytes);
+    }
+
+    /// Leaves the size to the kernel again, and grows the buffer toward its largest size, as far as `limit_bytes`.
+    fn restore(&mut self, socket: BorrowedFd<'_>, size: u64, limit_bytes: u64) -> io::Result<()> {
+        if self.fixed_at.take().is_some() {
+            // Not every system can resume the tuning.
+            let start = size.max(GROWTH_STEP_BYTES / 4);
+            sockopt::set_socket_recv_buffer_size(socket, start as usize / 2)?;
+            platform::resume_receive_buffer_tuning(socket);
+            self.restored_bytes = Some(0);
+        }
+        let target = self.largest_bytes.min(limit_bytes);
+        if self.restored_bytes.is_some_and(|it| it < target) {
+            platform::grow_receive_buffer(socket, target);
+            self.restored_bytes = (target < self.largest_bytes).then_some(target);
+        }
+        Ok(())
     }
 }
 
@@ -70,6 +89,7 @@ impl ReceiveBuffers {
             fixed_at: None,
             advertised_bytes: 0,
             largest_bytes: 0,
+            restored_bytes: None,
         }
     }
 
@@ -96,12 +116,8 @@ impl ReceiveBuffers {
         let allowed = self.allowed_bytes(sender);
         let may_change = sender.fixed_at.is_none_or(|old| allowed >= 2 * old);
         if may_change && size + GROWTH_STEP_BYTES <= allowed {
-            if sender.fixed_at.take().is_some() {
-                // Not every system can resume it.
-                let start = size.max(GROWTH_STEP_BYTES / 4);
-                sockopt::set_socket_recv_buffer_size(socket, start as usize / 2)?;
-                let restored = sender.largest_bytes.min(allowed - GROWTH_STEP_BYTES);
-                platform::resume_receive_buffer_tuning(socket, restored);
+            if sender.fixed_at.is_some() || sender.restored_bytes.is_some() {
+                sender.restore(socket, size, allowed - GROWTH_STEP_BYTES)?;
                 size = sockopt::socket_recv_buffer_size(socket)? as u64;
             }
         } else if may_change || size > allowed {
@@ -182,19 +198,24 @@ mod tests {
 
     #[test]
     #[cfg(not(feature = "portable"))]
-    fn a_shrunk_buffer_grows_again_once_memory_is_free() {
+    fn a_shrunk_buffer_grows_again_as_memory_becomes_free() {
         let buffers = ReceiveBuffers::new(8 * GROWTH_STEP_BYTES);
         let (mut sender, socket) = add_sender(&buffers);
         sender.largest_bytes = GROWTH_STEP_BYTES;
 
-        let others = Vec::from_iter((0..100).map(|_| add_sender(&buffers)));
+        let mut others = Vec::from_iter((0..100).map(|_| add_sender(&buffers)));
         buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
         assert!(sender.fixed_at.is_some());
         assert!(size(&socket) <= 2 * SIZE_BYTES_MIN, "{}", size(&socket));
 
-        drop(others);
+        // This share is large enough for the kernel's tuning, but not for the former size.
+        others.truncate(2);
         buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
         assert_eq!(sender.fixed_at, None);
+        assert!(size(&socket) < GROWTH_STEP_BYTES / 2, "{}", size(&socket));
+
+        others.clear();
+        buffers.check(&mut sender, socket.as_fd(), 0).unwrap();
         assert!(size(&socket) >= GROWTH_STEP_BYTES / 2, "{}", size(&socket));
     }
 

@@ -26,10 +26,7 @@ pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
 }
 
 /// Lets the kernel size a receive buffer again after its size was set. Before Linux 5.14, it stays fixed.
-///
-/// The kernel grows a buffer only if a round trip delivers more than any earlier one, which a buffer that was shrunk
-/// cannot. It is therefore first grown to half of `start_bytes`, plus the kernel's overhead for the packets.
-pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>, start_bytes: u64) {
+pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
     const SO_BUF_LOCK: i32 = 72;
     const SOCK_SNDBUF_LOCK: i32 = 1;
     let mut locks = 0i32;
@@ -45,9 +42,15 @@ pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>, start_bytes: u64) {
         SO_BUF_LOCK,
         locks & SOCK_SNDBUF_LOCK,
     );
+}
 
+/// Grows a receive buffer that the kernel sizes to half of `bytes`, plus the kernel's overhead for the packets.
+///
+/// By itself, the kernel grows a buffer only if a round trip delivers more than any earlier one, which a buffer that was
+/// shrunk cannot.
+pub fn grow_receive_buffer(socket: BorrowedFd<'_>, bytes: u64) {
     // The kernel makes room for the low-water mark. Unlike with `SO_RCVBUF`, `net.core.rmem_max` does not limit that.
-    let window_bytes = i32::try_from(start_bytes / 2).unwrap_or(i32::MAX);
+    let window_bytes = i32::try_from(bytes / 2).unwrap_or(i32::MAX);
     set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, window_bytes);
     set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, 1);
 }
