@@ -9,6 +9,7 @@ mod nodes;
 mod stream;
 mod table;
 mod usage;
+mod warm_up;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -215,7 +216,7 @@ fn inject_faults(nodes: &mut Nodes, duration: Duration, stream: &Stream) -> BTre
 
     run_half(nodes, Restarts::Allowed);
     // The state grows until its oldest entries expire.
-    thread::sleep(EXPIRY);
+    warm_up::rotate_leaders(&nodes.client(), EXPIRY);
     let early = Sample::of_all(nodes);
     run_half(nodes, Restarts::Forbidden);
     println!("soak: {}", faults.summary());
