@@ -9,3 +9,4 @@ pub mod licenses;
 pub mod macos;
 pub mod package;
 pub mod release;
+mod symbols;

@@ -3,15 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{executable, files};
-
-/// The labels of exception tables, and the instances of the standard library's destructors and B-trees. These names are
-/// a tenth of the binary, which would exceed the image's size limit. A backtrace still names their callers.
-const DISPENSABLE_SYMBOLS: [&str; 3] = [
-    "GCC_except_table*",
-    "_ZN4core3ptr*drop_in_place*",
-    "_ZN5alloc11collections5btree*",
-];
+use crate::{executable, files, symbols};
 
 /// The files of a release run with glibc 2.28 or later, which RHEL 8 and Debian 10 have.
 pub const GLIBC_MINOR: u32 = 28;
@@ -119,8 +111,8 @@ impl Platform {
 
     /// Fails with instructions unless [`Platform::strip`] can work.
     pub fn check_strip(&self) -> Result<(), String> {
-        let mut strip = Command::new(format!("{}-strip", self.gnu));
-        strip.arg("--version").output().map(drop).map_err(|_| {
+        let mut copy = Command::new(format!("{}-objcopy", self.gnu));
+        copy.arg("--version").output().map(drop).map_err(|_| {
             let (arch, gnu) = (self.arch, self.gnu.replace('_', "-"));
             format!("linux/{arch} needs Debian's package binutils-{gnu}")
         })
@@ -205,13 +197,31 @@ impl Platform {
     }
 
     /// Writes a copy without debug information to `output`, and returns that path. Function names stay, for backtraces,
-    /// except the `DISPENSABLE_SYMBOLS`.
+    /// except the dispensable ones.
     pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
-        let mut strip = Command::new(format!("{}-strip", self.gnu));
-        strip.arg("--wildcard");
-        strip.args(DISPENSABLE_SYMBOLS.map(|pattern| format!("--strip-symbol={pattern}")));
-        run_checked(strip.args(["--strip-debug", "-o"]).arg(&output).arg(binary))?;
+        let list = output.with_extension("symbols");
+        let failed = |error| format!("{}: {error}", list.display());
+        // `objcopy` rejects an empty file.
+        std::fs::write(&list, self.dispensable_symbols(binary)? + "\n").map_err(failed)?;
+        let mut copy = Command::new(format!("{}-objcopy", self.gnu));
+        copy.arg(format!("--strip-symbols={}", list.display()));
+        run_checked(copy.arg("--strip-debug").arg(binary).arg(&output))?;
+        std::fs::remove_file(&list).map_err(failed)?;
         Ok(output)
+    }
+
+    /// Returns one name on each line.
+    fn dispensable_symbols(&self, binary: &Path) -> Result<String, String> {
+        let program = format!("{}-nm", self.gnu);
+        let listed = Command::new(&program).arg("--no-sort").arg(binary).output();
+        let listed = listed.map_err(|error| format!("{program}: {error}"))?;
+        if !listed.status.success() {
+            return Err(String::from_utf8_lossy(&listed.stderr).trim().to_owned());
+        }
+        let listed = String::from_utf8_lossy(&listed.stdout);
+        let names = listed.split_whitespace();
+        let dispensable = names.filter(|it| symbols::is_dispensable(it));
+        Ok(Vec::from_iter(dispensable).join("\n"))
     }
 }
 
