@@ -1,7 +1,7 @@
 //! Builds stripped release binaries for a platform.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::{executable, files, symbols};
 
@@ -212,13 +212,8 @@ impl Platform {
 
     /// Returns one name on each line.
     fn dispensable_symbols(&self, binary: &Path) -> Result<String, String> {
-        let program = format!("{}-nm", self.gnu);
-        let listed = Command::new(&program).arg("--no-sort").arg(binary).output();
-        let listed = listed.map_err(|error| format!("{program}: {error}"))?;
-        if !listed.status.success() {
-            return Err(String::from_utf8_lossy(&listed.stderr).trim().to_owned());
-        }
-        let listed = String::from_utf8_lossy(&listed.stdout);
+        let mut nm = Command::new(format!("{}-nm", self.gnu));
+        let listed = output_checked(nm.arg("--no-sort").arg(binary))?;
         let names = listed.split_whitespace();
         let dispensable = names.filter(|it| symbols::is_dispensable(it));
         Ok(Vec::from_iter(dispensable).join("\n"))
@@ -299,6 +294,18 @@ pub fn run_checked(command: &mut Command) -> Result<(), String> {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{program}: {status}")),
         Err(error) => Err(format!("{program}: {error}")),
+    }
+}
+
+/// Returns the standard output of a command that has succeeded.
+pub fn output_checked(command: &mut Command) -> Result<String, String> {
+    command.current_dir(files::root()).stderr(Stdio::inherit());
+    match command.output() {
+        Ok(output) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        }
+        Ok(output) => Err(format!("{command:?}: {}", output.status)),
+        Err(error) => Err(format!("{command:?}: {error}")),
     }
 }
 

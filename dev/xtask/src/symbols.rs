@@ -1,5 +1,5 @@
 //! Selects the symbols that a release's binary does without: the labels of exception tables, and the instances of the
-//! standard library's destructors, iterators and collections. These names are a quarter of the binary, which would exceed
+//! standard library's destructors, iterators and collections. These names are a fifth of the binary, which would exceed
 //! the image's size limit. A backtrace still names their callers.
 
 /// The crates and modules, as Rust's v0 mangling writes them.

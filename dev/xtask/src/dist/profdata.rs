@@ -1,19 +1,18 @@
 //! Finds the `llvm-profdata` that matches rustc, and merges profiles with it.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use crate::files;
-use crate::release::run_checked;
+use crate::release::{output_checked, run_checked};
 
 pub struct Profdata(PathBuf);
 
 impl Profdata {
     /// Looks in the toolchain and on the path. Otherwise, micromamba installs it below `cache`.
     pub fn find(cache: &Path) -> Result<Profdata, String> {
-        let rustc = output(Command::new("rustc").arg("-vV"))?;
+        let rustc = output_checked(Command::new("rustc").arg("-vV"))?;
         let major = llvm_major(&rustc).ok_or("rustc does not name its version of LLVM")?;
-        let libraries = output(Command::new("rustc").args(["--print", "target-libdir"]))?;
+        let libraries = output_checked(Command::new("rustc").args(["--print", "target-libdir"]))?;
         let prefix = cache.join(format!("llvm-{major}"));
         let candidates = [
             Path::new(libraries.trim()).join("../bin/llvm-profdata"),
@@ -23,7 +22,7 @@ impl Profdata {
         ];
         // The format of raw profiles changes between major versions.
         let is_compatible = |program: &&PathBuf| {
-            let version = output(Command::new(program).args(["merge", "--version"]));
+            let version = output_checked(Command::new(program).args(["merge", "--version"]));
             version.is_ok_and(|text| llvm_major(&text) == Some(major))
         };
         let found = candidates.iter().find(is_compatible).or_else(|| {
@@ -71,7 +70,7 @@ impl Profdata {
     }
 
     fn show(&self, option: &str, profile: &Path) -> Result<String, String> {
-        output(Command::new(&self.0).args(["show", option]).arg(profile))
+        output_checked(Command::new(&self.0).args(["show", option]).arg(profile))
     }
 }
 
@@ -80,17 +79,6 @@ fn install(major: u32, prefix: &Path) -> Result<(), String> {
     micromamba.args(["create", "--yes", "--quiet", "--override-channels"]);
     micromamba.args(["--channel", "conda-forge", "--prefix"]);
     run_checked(micromamba.arg(prefix).arg(format!("llvm-tools={major}")))
-}
-
-fn output(command: &mut Command) -> Result<String, String> {
-    command.current_dir(files::root()).stderr(Stdio::inherit());
-    match command.output() {
-        Ok(output) if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
-        Ok(output) => Err(format!("{command:?}: {}", output.status)),
-        Err(error) => Err(format!("{command:?}: {error}")),
-    }
 }
 
 fn llvm_major(text: &str) -> Option<u32> {
