@@ -56,7 +56,8 @@ impl BulkSender {
     }
 
     /// Leaves the size to the kernel again, and grows the buffer toward its largest size, as far as `limit_bytes`.
-    fn restore(&mut self, socket: BorrowedFd<'_>, size: u64, limit_bytes: u64) -> io::Result<()> {
+    /// Returns the resulting size.
+    fn restore(&mut self, socket: BorrowedFd<'_>, size: u64, limit_bytes: u64) -> io::Result<u64> {
         if self.fixed_at.take().is_some() {
             // Not every system can resume the tuning.
             let start = size.max(GROWTH_STEP_BYTES / 4);
@@ -65,11 +66,12 @@ impl BulkSender {
             self.restored_bytes = Some(0);
         }
         let target = self.largest_bytes.min(limit_bytes);
-        if self.restored_bytes.is_some_and(|it| it < target) {
-            platform::grow_receive_buffer(socket, target);
-            self.restored_bytes = (target < self.largest_bytes).then_some(target);
+        if self.restored_bytes.is_none_or(|it| it >= target) {
+            return Ok(size);
         }
-        Ok(())
+        platform::grow_receive_buffer(socket, target);
+        self.restored_bytes = (target < self.largest_bytes).then_some(target);
+        Ok(sockopt::socket_recv_buffer_size(socket)? as u64)
     }
 }
 
@@ -116,10 +118,7 @@ impl ReceiveBuffers {
         let allowed = self.allowed_bytes(sender);
         let may_change = sender.fixed_at.is_none_or(|old| allowed >= 2 * old);
         if may_change && size + GROWTH_STEP_BYTES <= allowed {
-            if sender.fixed_at.is_some() || sender.restored_bytes.is_some() {
-                sender.restore(socket, size, allowed - GROWTH_STEP_BYTES)?;
-                size = sockopt::socket_recv_buffer_size(socket)? as u64;
-            }
+            size = sender.restore(socket, size, allowed - GROWTH_STEP_BYTES)?;
         } else if may_change || size > allowed {
             sender.advertised_bytes = sender.advertised_bytes.max(size);
             sockopt::set_socket_recv_buffer_size(socket, (allowed / 2).min(1 << 29) as usize)?;
