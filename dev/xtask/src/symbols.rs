@@ -16,8 +16,8 @@ pub fn is_dispensable(symbol: &str) -> bool {
     symbol.starts_with("GCC_except_table") || DISPENSABLE_MODULES.into_iter().any(is_in)
 }
 
-/// The start of the first path in a name, which defines the function. Later paths are those of its type arguments.
-/// Only tags and hashes precede it, and an identifier begins with its length.
+/// The start of the first path in a name. It defines the function, or is the type that uses a trait's default method.
+/// Later paths are those of type arguments. Only tags and hashes precede it, and an identifier begins with its length.
 fn first_path(symbol: &str) -> Option<&str> {
     let mut parts = symbol.strip_prefix("_R")?.split('_');
     parts.find(|part| part.starts_with(|first: char| first.is_ascii_digit()))
