@@ -111,6 +111,10 @@ class Growth(Goal):
             return Outcome((f"{cell} (above {GROWTH_MAX}×)",), miss)
         return Outcome((cell,))
 
+    def steep_loads(self, loads: Sequence[Load], results: Results) -> list[Load]:
+        """Those whose measured growth exceeds the limit."""
+        return [load for load in loads if (self._factor(load, results) or 0) > GROWTH_MAX]
+
     def summary(self, loads: Sequence[Load], results: Results) -> str:
         factors = [(factor, load.name) for load in loads if (factor := self._factor(load, results))]
         if not factors:

@@ -54,6 +54,10 @@ class GoalsTest(unittest.TestCase):
         text = goals.markdown(GOALS, [FIRST], recorded({"first@10000": {"milena": measured(302)}}))
         self.assertIn("| 15× from 1,000 to 10,000 (above 15×) |", text)
 
+    def test_only_a_measured_growth_above_the_limit_is_steep(self):
+        for larger, steep in (({"milena": measured(300)}, []), ({"milena": measured(302)}, [FIRST]), (None, [])):
+            self.assertEqual(goals.Growth().steep_loads([FIRST, SECOND], recorded({"first@10000": larger})), steep)
+
 
 class PlanTest(unittest.TestCase):
     def test_the_harness_and_the_generator_agree(self):
