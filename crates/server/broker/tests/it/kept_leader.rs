@@ -22,13 +22,18 @@ pub fn reassign(node: &mut TestNode, replicas: &[i32]) {
 }
 
 pub fn request_reassignment(node: &mut TestNode, replicas: &[i32]) {
+    request_reassignment_of(node, 1, replicas);
+}
+
+pub fn request_reassignment_of(node: &mut TestNode, partitions: i32, replicas: &[i32]) {
+    let partition = |partition_index| ReassignablePartition {
+        partition_index,
+        replicas: Some(replicas.to_vec()),
+    };
     let request = AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
             name: TOPIC.into(),
-            partitions: vec![ReassignablePartition {
-                partition_index: 0,
-                replicas: Some(replicas.to_vec()),
-            }],
+            partitions: (0..partitions).map(partition).collect(),
         }],
         ..Default::default()
     };

@@ -20,7 +20,8 @@ use milena_replica::{
 };
 
 use crate::hung_directories::{DIRS, move_replica};
-use crate::keys::create_topic_on;
+use crate::kept_leader::request_reassignment_of;
+use crate::keys::{LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker};
 use crate::memory::TOPIC;
 use crate::power::{configure, hosted, produce, produce_request, send, start};
 use crate::test_node::TestNode;
@@ -307,4 +308,24 @@ fn an_abandoned_check_leaves_the_rebuilt_index_of_the_new_log() {
         matches!(outcome, Ok(CheckOutcome::Sound { rebuilt_indexes: 1 })),
         "{outcome:?}"
     );
+}
+
+#[test]
+fn replicas_that_return_before_their_topic_ids_are_written_leave_the_directory_online() {
+    const PARTITIONS: i32 = 40;
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, PARTITIONS, &[OTHER_BROKER]);
+    for replicas in [&[OTHER_BROKER, 1][..], &[OTHER_BROKER], &[OTHER_BROKER, 1]] {
+        request_reassignment_of(&mut node, PARTITIONS, replicas);
+        node.advance_ms(10);
+    }
+
+    node.advance_ms(2000);
+    assert!(
+        disk.files(Path::new(FOLDER))
+            .contains_key("partition.metadata")
+    );
+    assert!(!hosted(&node, TOPIC).partition.role().offline);
 }

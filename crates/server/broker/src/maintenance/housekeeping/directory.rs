@@ -65,7 +65,8 @@ pub(super) struct DirHousekeeper {
     flushes: FlushQueue,
     checkpoints: Checkpoints,
     pending_dir_removals: BTreeSet<(Instant, PathBuf)>,
-    new_logs: Vec<TopicIdPartition>,
+    /// A replica that is removed and assigned again is added twice, but its new log must take each step only once.
+    new_logs: BTreeSet<TopicIdPartition>,
 }
 
 impl DirHousekeeper {
@@ -79,7 +80,7 @@ impl DirHousekeeper {
             flushes: FlushQueue::default(),
             checkpoints: Checkpoints::default(),
             pending_dir_removals: BTreeSet::new(),
-            new_logs: Vec::new(),
+            new_logs: BTreeSet::new(),
         };
         // Retention is scheduled once the logs are loaded.
         let checkpoints = CheckpointKind::ALL.map(DirJob::Checkpoint);
@@ -379,7 +380,7 @@ impl DirHousekeeper {
     }
 
     fn add_new_log(&mut self, id: TopicIdPartition, now: Now) {
-        self.new_logs.push(id);
+        self.new_logs.insert(id);
         self.schedule(DirJob::WriteTopicIds, now.mono + TOPIC_ID_WRITE_DELAY);
     }
 
@@ -387,12 +388,8 @@ impl DirHousekeeper {
     fn write_topic_ids(&mut self, out: &mut Outbox) -> bool {
         self.maintain_free_space(out);
 
-        let ids = self
-            .new_logs
-            .split_off(self.new_logs.len().saturating_sub(STEP_NEW_LOGS_MAX));
-        let logs = ids
-            .into_iter()
-            .filter_map(|id| self.broker.partitions.hosted_if_open(id));
+        let ids = std::iter::from_fn(|| self.new_logs.pop_first()).take(STEP_NEW_LOGS_MAX);
+        let logs = ids.filter_map(|id| self.broker.partitions.hosted_if_open(id));
         let logs = Vec::from_iter(logs.filter(|hosted| hosted.dir() == self.index));
 
         let log_dir = &self.dir().log_dir;
