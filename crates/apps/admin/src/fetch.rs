@@ -242,6 +242,9 @@ async fn broker(
         exporter_problems: log_dirs
             .as_ref()
             .map_or(Vec::new(), |it| it.exporter_problems.clone()),
+        ignored_configs: log_dirs
+            .as_ref()
+            .map_or(Vec::new(), |it| it.ignored_configs.clone()),
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
         damage: log_dirs
             .as_ref()

@@ -47,6 +47,7 @@ pub fn broker(id: i32) -> Broker {
         memory_wait_ms: 0,
         memory: Default::default(),
         exporter_problems: Vec::new(),
+        ignored_configs: Vec::new(),
         backup: Default::default(),
         damage: Default::default(),
     }

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;
-use milena_protocol::describe_log_dirs_response::{ClientProblem, ExporterProblem, MemoryUse};
+use milena_protocol::describe_log_dirs_response::{
+    ClientProblem, ExporterProblem, IgnoredConfig, MemoryUse,
+};
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
 use crate::Replica;
@@ -95,6 +97,8 @@ pub struct Broker {
     pub refusing_brokers: Vec<i32>,
     /// What the broker cannot apply of a JMX exporter's configuration. Apache Kafka never reports any.
     pub exporter_problems: Vec<ExporterProblem>,
+    /// The dynamic configs that it cannot apply. Apache Kafka never reports any.
+    pub ignored_configs: Vec<IgnoredConfig>,
 }
 
 /// What a broker that writes backups reports.

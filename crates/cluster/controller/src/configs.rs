@@ -274,6 +274,11 @@ impl Controller {
         };
         let kind = ResourceType::from_id(resource.kind);
         alter::check(&context, kind, &resource.name, current, &changes)?;
+        if kind == ResourceType::Broker && !ctx.forwarded {
+            let per_broker = !resource.name.is_empty();
+            self.layers
+                .check_direct_change(per_broker, current, &changes)?;
+        }
         Ok(self.config_records(resource, changes))
     }
 

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::authorizer;
 use crate::client_metrics;
+use crate::dynamic_values::IgnoredValue;
 use crate::group::GroupSettings;
 use crate::key::{Key, Scope, Type, keys};
 use crate::node::NodeConfig;
@@ -79,11 +80,13 @@ impl RequestedKeys<'_> {
 pub struct Layers {
     /// The configuration at the start of the node.
     pub(crate) fixed: NodeConfig,
-    /// The dynamic values of all brokers from the metadata, without invalid ones.
+    /// The dynamic values of all brokers from the metadata, without invalid ones. Those with a conflict stay, so that
+    /// they can be described and deleted.
     pub(crate) dynamic_default: BTreeMap<String, String>,
     /// The dynamic values of this broker, without invalid ones.
     pub(crate) dynamic_broker: BTreeMap<String, String>,
     pub(crate) current: NodeConfig,
+    pub(crate) ignored: Vec<IgnoredValue>,
 }
 
 impl Layers {
@@ -95,6 +98,7 @@ impl Layers {
             dynamic_default: BTreeMap::new(),
             dynamic_broker: BTreeMap::new(),
             current,
+            ignored: Vec::new(),
         }
     }
 

@@ -1,16 +1,13 @@
-//! Dynamic configuration of a broker: applies the values from the metadata, and checks whether a value can change while
-//! the node is running, with Kafka's error codes and texts.
-
-use std::collections::BTreeMap;
+//! Checks whether a value of a broker can change while the node is running, with Kafka's error codes and texts.
 
 use crate::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
-use crate::describe::{Layers, listener_base, synonym_names};
+use crate::describe::{Layers, listener_base};
 use crate::dynamic_address::ADVERTISED;
+use crate::dynamic_values::{IgnoredValue, Selection};
 use crate::java;
 use crate::key::{Key, Scope, Support, Type, Update};
 use crate::keys;
-use crate::node::{ConfigError, NodeConfig, Warning};
-use crate::properties::Properties;
+use crate::node::NodeConfig;
 use crate::startup_only::{self, is_new_value};
 use crate::topic_policy;
 use crate::typed_key::BrokerKey;
@@ -34,35 +31,6 @@ const THREAD_POOLS: [BrokerKey<i32>; 5] = [
 ];
 
 impl Layers {
-    /// The configuration with the current dynamic values from the metadata. Invalid values are ignored, with a warning.
-    pub fn with_dynamic(
-        &self,
-        default: &ConfigValues,
-        broker: &ConfigValues,
-    ) -> (Layers, Vec<Warning>) {
-        let mut warnings = Vec::new();
-        let dynamic_default = usable(self, default, false, &mut warnings);
-        let dynamic_broker = usable(self, broker, true, &mut warnings);
-        let mut layers = Layers {
-            fixed: self.fixed.clone(),
-            current: self.current.clone(),
-            dynamic_default,
-            dynamic_broker,
-        };
-        match overlay(
-            &layers.fixed,
-            &[&layers.dynamic_default, &layers.dynamic_broker],
-        ) {
-            Ok(config) => layers.current = config,
-            Err(error) => {
-                for problem in error.problems {
-                    warnings.push(Warning(format!("dynamic config ignored: {problem}")));
-                }
-            }
-        }
-        (layers, warnings)
-    }
-
     /// Checks whether this broker can take changes of its own dynamic values (`per_broker`), or of those for all
     /// brokers. The broker that gets the request calls this before it forwards the request.
     ///
@@ -76,26 +44,7 @@ impl Layers {
     ) -> Result<(), AlterError> {
         let new = alter::apply(current, changes);
         topic_policy::check_change(per_broker, &new, changes)?;
-        let bare: BTreeMap<&str, &String> = new
-            .iter()
-            .map(|(name, value)| (name.as_str(), value))
-            .collect();
-        reject_names(
-            bare.keys().filter(|name| is_read_only(self, name)),
-            "Cannot update these configs dynamically",
-        )?;
-        reject_names(
-            bare.keys().filter(|name| is_security(name)),
-            "These security configs can be dynamically updated only per-listener using the listener \
-             prefix",
-        )?;
-        check_types(&new)?;
-        if !per_broker {
-            reject_names(
-                bare.keys().filter(|name| is_per_broker(name)),
-                "Cannot update these configs at default cluster level, broker id must be specified",
-            )?;
-        }
+        self.check_values(per_broker, &new)?;
         self.check_supported(changes)?;
         for (name, value) in changes {
             if is_new_value(current, name, value.as_deref())
@@ -104,17 +53,83 @@ impl Layers {
                 return Err(startup_only::rejection(name));
             }
         }
-        let layers: [&ConfigValues; 2] = if per_broker {
-            [&self.dynamic_default, &new]
-        } else {
-            [&new, &self.dynamic_broker]
-        };
-        let config = overlay(&self.fixed, &layers)
-            .map_err(|error| AlterError::request(error.to_string()))?;
+        let config = self.check_conflicts(per_broker, current, &new)?;
         if new.contains_key(ADVERTISED) {
             self.check_dynamic_address(&config)?;
         }
         self.check_steps(&config)
+    }
+
+    /// Checks a change that was sent to the controller, so that no broker has checked it. The controller's own file
+    /// stands in for that of the brokers, except for the keys that describe a single broker.
+    ///
+    /// # Errors
+    /// As for [`Layers::check_broker_change`].
+    pub fn check_direct_change(
+        &self,
+        per_broker: bool,
+        current: &ConfigValues,
+        changes: &ConfigChanges,
+    ) -> Result<(), AlterError> {
+        let mut new = alter::apply(current, changes);
+        let mut changed = new.clone();
+        changed.retain(|name, value| is_new_value(current, name, Some(value)));
+        self.check_values(per_broker, &changed)?;
+
+        new.retain(|name, value| {
+            !is_per_broker(name) && !is_read_only(self, name) && check_type(name, value).is_ok()
+        });
+        self.check_conflicts(per_broker, current, &new).map(drop)
+    }
+
+    /// Checks that each value has its key's type, and may be set at this level.
+    fn check_values(&self, per_broker: bool, values: &ConfigValues) -> Result<(), AlterError> {
+        let names = || values.keys().map(String::as_str);
+        reject_names(
+            names().filter(|name| is_read_only(self, name)),
+            "Cannot update these configs dynamically",
+        )?;
+        reject_names(
+            names().filter(|name| is_security(name)),
+            "These security configs can be dynamically updated only per-listener using the listener \
+             prefix",
+        )?;
+        for (name, value) in values {
+            check_type(name, value)?;
+        }
+        reject_names(
+            names().filter(|name| !per_broker && is_per_broker(name)),
+            "Cannot update these configs at default cluster level, broker id must be specified",
+        )
+    }
+
+    /// Returns the configuration after one level has changed from `current` to `new`. A conflict that exists already
+    /// does not prevent other changes, or two conflicts at different levels could never be corrected.
+    fn check_conflicts(
+        &self,
+        per_broker: bool,
+        current: &ConfigValues,
+        new: &ConfigValues,
+    ) -> Result<NodeConfig, AlterError> {
+        let selection = if per_broker {
+            Selection::new(&self.fixed, &self.dynamic_default, new)
+        } else {
+            Selection::new(&self.fixed, new, &self.dynamic_broker)
+        };
+        let is_known = |conflict: &IgnoredValue| {
+            let name = &conflict.name;
+            let is_changed =
+                conflict.per_broker == per_broker && current.get(name) != new.get(name);
+            let is_same =
+                |it: &IgnoredValue| it.name == *name && it.per_broker == conflict.per_broker;
+            !is_changed && self.ignored.iter().any(is_same)
+        };
+        let conflicts = selection.conflicts().filter(|it| !is_known(it));
+        let reasons = Vec::from_iter(conflicts.map(|it| it.reason));
+        if !reasons.is_empty() {
+            return Err(AlterError::request(reasons.join("\n")));
+        }
+        Ok(selection.config)
     }
 
     /// The changes of an IncrementalAlterConfigs request for a broker, after the same checks as in
@@ -207,64 +222,8 @@ impl Layers {
     }
 }
 
-/// Replaces values of a configuration by dynamic ones, the weakest first. A dynamic value also replaces the synonyms of
-/// its key.
-fn overlay(fixed: &NodeConfig, layers: &[&ConfigValues]) -> Result<NodeConfig, ConfigError> {
-    let mut values = fixed.originals.clone();
-    for layer in layers {
-        for (name, value) in *layer {
-            // A per-listener value does not affect the other listeners.
-            if listener_base(name).is_none() {
-                for synonym in synonym_names(name) {
-                    values.remove(synonym);
-                }
-            }
-            values.insert(name.clone(), value.clone());
-        }
-    }
-    let properties: Properties = values.into_iter().collect();
-    let config = NodeConfig::with_dynamic_values(&properties)?;
-    Ok(config.with_system_properties(fixed.system_properties.clone()))
-}
-
-/// The dynamic values that are valid and allowed at this level.
-fn usable(
-    layers: &Layers,
-    configs: &ConfigValues,
-    per_broker: bool,
-    warnings: &mut Vec<Warning>,
-) -> ConfigValues {
-    let mut usable = ConfigValues::new();
-    for (name, value) in configs {
-        let single = ConfigValues::from([(name.clone(), value.clone())]);
-        let reason = if is_read_only(layers, name) {
-            Some("it is not a dynamic config".to_owned())
-        } else if !per_broker && is_per_broker(name) {
-            Some("it must be set per broker".to_owned())
-        } else {
-            check_types(&single).err().map(|error| error.message)
-        };
-        // The value is still described, because `kafka-configs` deletes only what it can see.
-        if reason.is_none() && layers.fixed.reads_only_at_startup(name) {
-            warnings.push(Warning(format!(
-                "dynamic config {name} has no effect: set it in the properties file, and delete it with kafka-configs"
-            )));
-        }
-        match reason {
-            None => drop(usable.insert(name.clone(), value.clone())),
-            Some(reason) => {
-                warnings.push(Warning(format!("dynamic config {name} ignored: {reason}")))
-            }
-        }
-    }
-    usable
-}
-
-fn reject_names<'a>(
-    names: impl Iterator<Item = &'a &'a str>,
-    message: &str,
-) -> Result<(), AlterError> {
-    let names: Vec<&str> = names.copied().collect();
+fn reject_names<'a>(names: impl Iterator<Item = &'a str>, message: &str) -> Result<(), AlterError> {
+    let names: Vec<&str> = names.collect();
     if names.is_empty() {
         return Ok(());
     }
@@ -274,22 +233,20 @@ fn reject_names<'a>(
     )))
 }
 
-fn check_types(configs: &ConfigValues) -> Result<(), AlterError> {
-    for (name, value) in configs {
-        let base = name
-            .strip_prefix("listener.name.")
-            .and_then(|rest| rest.split_once('.'));
-        let key = keys(Scope::Broker).get(base.map_or(name, |(_, base)| base));
-        if let Some(key) = key.filter(|key| key.is_dynamic()) {
-            key.parse_strict(value)
-                .map_err(|invalid| AlterError::request(invalid.0))?;
-        }
+pub(crate) fn check_type(name: &str, value: &str) -> Result<(), AlterError> {
+    let base = name
+        .strip_prefix("listener.name.")
+        .and_then(|rest| rest.split_once('.'));
+    let key = keys(Scope::Broker).get(base.map_or(name, |(_, base)| base));
+    if let Some(key) = key.filter(|key| key.is_dynamic()) {
+        key.parse_strict(value)
+            .map_err(|invalid| AlterError::request(invalid.0))?;
     }
     Ok(())
 }
 
 /// Whether only a properties file can set this key. A name that the table does not have is a custom key.
-fn is_read_only(layers: &Layers, name: &str) -> bool {
+pub(crate) fn is_read_only(layers: &Layers, name: &str) -> bool {
     let key = keys(Scope::Broker).get(name);
     key.is_some_and(|key| !key.is_dynamic()) && !layers.is_dynamic_address(name)
 }
@@ -324,7 +281,7 @@ fn is_security(name: &str) -> bool {
     TLS_STORES.contains(&name)
 }
 
-fn is_per_broker(name: &str) -> bool {
+pub(crate) fn is_per_broker(name: &str) -> bool {
     let is_per_broker_key = |key: &Key| key.update == Update::PerBroker;
     const CLUSTER_LEVEL: [&str; 3] = [
         "max.connections",

@@ -46,6 +46,8 @@ operators see during a failure.
 | The text of an error | | is often worded differently |
 | The names of the broker loggers | are Java's classes and packages | are `root`, Milena's crates, and [a few of Kafka's](docs/configuration.md) |
 | `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
+| A controller is asked directly to set an invalid broker config | stores it | returns INVALID_REQUEST |
+| A stored broker config conflicts with the properties file | can ignore other dynamic values too | [ignores only that value](docs/configuration.md#if-a-stored-value-does-not-fit), and deletes nothing by it |
 | `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
 | `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
 | A current voter is unregistered | succeeds | returns INVALID_REQUEST |

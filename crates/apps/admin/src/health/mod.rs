@@ -14,6 +14,7 @@ mod damage;
 mod demotions;
 mod disks;
 mod frozen_metadata;
+mod ignored_configs;
 mod jmx_exporter;
 mod lost_records;
 mod memory;
@@ -84,6 +85,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     connections::check(snapshot, report);
     memory::check(snapshot, report);
     clients::check(snapshot, report);
+    ignored_configs::check(snapshot, command, report);
     jmx_exporter::check(snapshot, report);
     damage::check(snapshot, command, report);
     coordinators::check(snapshot, report);

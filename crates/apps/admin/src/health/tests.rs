@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{BrokerId, ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
-use milena_protocol::describe_log_dirs_response::ExporterProblem;
+use milena_protocol::describe_log_dirs_response::{ExporterProblem, IgnoredConfig};
 
 use super::*;
 use crate::fixtures::{self, config};
@@ -489,6 +489,34 @@ fn brokers_with_the_same_exporter_problem_share_a_finding() {
         messages,
         ["The JMX exporter of brokers 1, 3: a.yml: rule 1 is ignored."]
     );
+}
+
+#[test]
+fn an_ignored_config_is_a_problem_if_it_suspends_a_deletion() {
+    let mut snapshot = cluster(3);
+    let retention = IgnoredConfig {
+        name: "log.retention.ms".into(),
+        suspends_deletion: true,
+        reason: Some("it is 0".into()),
+        ..IgnoredConfig::default()
+    };
+    let cordon = IgnoredConfig {
+        name: "cordoned.log.dirs".into(),
+        is_per_broker: true,
+        ..IgnoredConfig::default()
+    };
+    broker(&mut snapshot, 1).ignored_configs = vec![retention.clone()];
+    broker(&mut snapshot, 3).ignored_configs = vec![retention, cordon];
+
+    let findings = run_checks(&snapshot).findings;
+    let levels = Vec::from_iter(findings.iter().map(|finding| finding.level));
+    assert_eq!(levels, [Level::Problem, Level::Advice]);
+    let [retention, cordon] = [0, 1].map(|index| format!("{:?}", findings[index]));
+    assert!(
+        retention.contains("Brokers 1, 3 ignore the dynamic config log.retention.ms: it is 0.")
+    );
+    assert!(retention.contains("--entity-default --add-config log.retention.ms=VALUE"));
+    assert!(cordon.contains("--entity-name 3 --add-config cordoned.log.dirs=VALUE"));
 }
 
 #[test]

@@ -2,12 +2,16 @@
 //!
 //! The name `-` is the empty one, which stands for the cluster-wide defaults. `KEY := VALUE` is a stored change.
 //! `KEY = VALUE from SOURCE` describes a key, and its synonyms follow after semicolons. `node` starts again with
-//! additional properties, and `elr` enables eligible leader replicas.
+//! additional properties, and `elr` enables eligible leader replicas. `restart` is like `node`, but keeps the stored
+//! values. `store NAME KEY=VALUE…` sets values of a broker without any check, and `direct` is like `alter` for a request
+//! to the controller. `removal KEY=VALUE…` shows what deletes the records of a topic with these values.
 
 use std::collections::BTreeMap;
 
 use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
-use milena_config::{ConfigEntry, Layers, NodeConfig, Properties, RequestedKeys};
+use milena_config::{
+    ConfigEntry, Layers, NodeConfig, Properties, RequestedKeys, TopicSettings, keys,
+};
 use milena_testkit::check;
 
 const NODE: &str = "process.roles=broker,controller node.id=1 controller.listener.names=CONTROLLER \
@@ -26,6 +30,11 @@ fn pair(text: &str) -> (String, Option<String>) {
         Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
         None => (text.to_owned(), None),
     }
+}
+
+fn values_of(text: &str) -> ConfigValues {
+    let pairs = text.split_whitespace().map(pair);
+    pairs.map(|(key, value)| (key, value.unwrap())).collect()
 }
 
 fn kind(word: &str) -> ResourceType {
@@ -66,8 +75,19 @@ impl Machine {
                 self.elr_enabled = true;
                 String::new()
             }
+            "restart" => {
+                self.layers = Machine::new(rest).layers;
+                self.apply_dynamic().join("\n")
+            }
+            "store" => {
+                let (broker, values) = rest.split_once(' ').unwrap();
+                let stored = self.resources.entry((ResourceType::Broker, name(broker)));
+                stored.or_default().extend(values_of(values));
+                self.apply_dynamic().join("\n")
+            }
+            "removal" => self.removal(&values_of(rest)),
             "create" => self.create(rest),
-            "alter" | "replace" => match self.alter(verb, rest) {
+            "alter" | "direct" | "replace" => match self.alter(verb, rest) {
                 Ok(output) => output,
                 Err(error) => error.to_string(),
             },
@@ -125,25 +145,48 @@ impl Machine {
                 let (key, value) = pair(words.next().unwrap());
                 ops.push((key, op, value));
             }
-            if kind == ResourceType::Broker {
+            if kind == ResourceType::Broker && verb == "alter" {
                 self.layers
                     .check_broker_ops(!name.is_empty(), &current, &ops)?;
             }
             alter::incremental(kind, &current, &ops)?
         };
         alter::check(&self.context(), kind, &name, &current, &changes)?;
+        if verb == "direct" {
+            self.layers
+                .check_direct_change(!name.is_empty(), &current, &changes)?;
+        }
         self.resources
             .insert((kind, name), alter::apply(&current, &changes));
-        let default = self.configs(ResourceType::Broker, "");
-        let broker = self.configs(ResourceType::Broker, "1");
-        let (layers, warnings) = self.layers.with_dynamic(&default, &broker);
-        self.layers = layers;
         let mut output: Vec<String> = changes
             .iter()
             .map(|(key, value)| format!("{key} := {value:?}"))
             .collect();
-        output.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+        output.extend(self.apply_dynamic());
         Ok(output.join("\n"))
+    }
+
+    fn apply_dynamic(&mut self) -> Vec<String> {
+        let default = self.configs(ResourceType::Broker, "");
+        let broker = self.configs(ResourceType::Broker, "1");
+        let (layers, warnings) = self.layers.with_dynamic(&default, &broker);
+        self.layers = layers;
+        let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+        let ignored = self.layers.ignored_values().iter();
+        warnings.chain(ignored.map(ToString::to_string)).collect()
+    }
+
+    fn removal(&self, overrides: &ConfigValues) -> String {
+        let config = self.layers.current();
+        let mut settings = TopicSettings::resolve(config, overrides).unwrap();
+        self.layers.suspend_deletions(&mut settings, overrides);
+        format!(
+            "retention {:?} ms, {:?} bytes; compaction after {} ms; remote deletion {}",
+            settings.retention_ms,
+            settings.retention_bytes,
+            settings.min_compaction_lag_ms,
+            config.get(keys::REMOTE_STORAGE_DELETION_ENABLE)
+        )
     }
 
     fn configs(&self, kind: ResourceType, name: &str) -> ConfigValues {
@@ -215,6 +258,12 @@ fn topics() {
 fn brokers() {
     let mut machine = Machine::new("");
     check("brokers.txt", |line| machine.execute(line));
+}
+
+#[test]
+fn stored_values_that_do_not_fit() {
+    let mut machine = Machine::new("");
+    check("conflicts.txt", |line| machine.execute(line));
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! DescribeLogDirs (KIP-113). v4: total and usable bytes. v5: whether the directory is cordoned. Milena's tagged fields
-//! report the state of tiered storage, damage, stuck threads, waits for memory, and problems of the JMX exporter.
+//! report the state of tiered storage, damage, stuck threads, waits for memory, and settings that do not apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
-use milena_config::keys;
+use milena_config::{Layers, keys};
 use milena_log::LogReader;
 use milena_protocol::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, LostLog,
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, IgnoredConfig, LostLog,
 };
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use milena_tiered::store::StoreHealth;
@@ -64,6 +64,7 @@ pub(super) fn handle(
         refusing_brokers: refusals.refusing_brokers(caller.now.mono),
         audit_log_error: audit_log_error(broker, caller.now),
         exporter_problems: broker.view.counts.exporter_problems.all(),
+        ignored_configs: ignored_configs(&layers, caller),
         lost_logs: lost_logs(broker, caller.now),
         remote_segments: remote_segments as i64,
         client_problems: broker.view.counts.client_problems.describe(caller.now.mono),
@@ -123,6 +124,17 @@ fn describe_dir(
         },
         ..damage
     }
+}
+
+fn ignored_configs(layers: &Layers, caller: &Caller) -> Vec<IgnoredConfig> {
+    let may_see_values = || caller.may(Operation::DescribeConfigs, Resource::Cluster);
+    let configs = layers.ignored_values().iter().map(|it| IgnoredConfig {
+        name: Str::copy(&it.name),
+        is_per_broker: it.per_broker,
+        suspends_deletion: it.suspends_deletion,
+        reason: may_see_values().then(|| Str::copy(&it.reason)),
+    });
+    configs.collect()
 }
 
 /// The loss of a deleted topic is listed only while it explains an outage.

@@ -107,6 +107,9 @@ impl View {
         for warning in warnings {
             warn!("ignoring a stored broker config: {}", warning.0);
         }
+        for ignored in layers.ignored_values() {
+            warn!("{ignored}");
+        }
         let previous = self.layers.swap(Arc::new(layers));
         self.topic_creations.clear_violations();
         let current = self.layers.load();
@@ -155,6 +158,7 @@ impl View {
         for invalid in errors {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
+        layers.suspend_deletions(&mut settings, &overrides);
         settings.mirror = mirror_mark(image, topic);
         durability::require_flushes(&mut settings, topic, image, layers.current());
         if settings.remote_storage_enable {

@@ -1,6 +1,6 @@
 //! Tests the keys of logs: retention, compression, indexes and compaction.
 
-use milena_base::{Prng, Timestamp};
+use milena_base::{ErrorCode, Prng, Timestamp};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use super::*;
@@ -89,6 +89,84 @@ log.initial.task.delay.ms=0
         fixture.produce(b"value", age_minutes * MINUTE_MS);
         fixture.node.advance_ms(3000);
         assert_eq!(fixture.batch_at(0).is_empty(), is_deleted, "{age_minutes}");
+    }
+}
+
+#[test]
+fn a_conflict_with_an_edited_file_keeps_the_other_dynamic_defaults() {
+    let keys = "log.retention.check.interval.ms=1000\nlog.initial.task.delay.ms=0\nlog.cleanup.policy=compact,delete\n\
+        log.roll.ms=1000\nlog.cleaner.backoff.ms=1000\nlog.cleaner.min.cleanable.ratio=0\n";
+    let mut fixture = Fixture::start(keys, &[]);
+    let connection = fixture.node.connect();
+    let lag_key = "log.cleaner.min.compaction.lag.ms";
+    set_config(
+        &mut fixture.node,
+        connection,
+        4,
+        "",
+        "log.retention.ms",
+        "-1".into(),
+    );
+    set_config(
+        &mut fixture.node,
+        connection,
+        4,
+        "",
+        lag_key,
+        "86400000000".into(),
+    );
+    fixture.node.advance_ms(100);
+    for _ in 0..3 {
+        fixture.produce(b"value", 30 * 24 * 60 * MINUTE_MS);
+        fixture.node.advance_ms(2000);
+    }
+    let first_batch = fixture.batch_at(0);
+
+    let Fixture { node, disk } = fixture;
+    drop(node);
+    let edited = format!("{keys}log.cleaner.max.compaction.lag.ms=3600000\n");
+    let node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA_DIR), &edited);
+    let mut fixture = Fixture { node, disk };
+    assert_eq!(fixture.batch_at(0), first_batch);
+    let request = milena_protocol::DescribeLogDirsRequest::default();
+    let ignored = timed_request(&mut fixture.node, 4, &request)
+        .0
+        .ignored_configs;
+    assert!(
+        matches!(&ignored[..], [only] if only.name == lag_key && only.suspends_deletion),
+        "{ignored:?}"
+    );
+
+    // The correction lets compaction continue.
+    let connection = fixture.node.connect();
+    set_config(&mut fixture.node, connection, 4, "", lag_key, "0".into());
+    fixture.node.advance_ms(5000);
+    assert_ne!(fixture.batch_at(0), first_batch);
+}
+
+#[test]
+fn the_controller_rejects_an_invalid_default_that_no_broker_has_seen() {
+    use milena_protocol::incremental_alter_configs_request::{
+        AlterConfigsResource, AlterableConfig,
+    };
+    let mut node = TestNode::start("");
+    node.listener = CONTROLLER_LISTENER;
+    for (value, code) in [("0", ErrorCode::InvalidRequest), ("1", ErrorCode::None)] {
+        let config = AlterableConfig {
+            name: "log.retention.ms".into(),
+            value: Some(value.into()),
+            ..Default::default()
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: 4,
+                resource_name: "".into(),
+                configs: vec![config],
+            }],
+            ..Default::default()
+        };
+        let response = timed_request(&mut node, 1, &request).0;
+        assert_eq!(response.responses[0].error_code, code.code());
     }
 }
 

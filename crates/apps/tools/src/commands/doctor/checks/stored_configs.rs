@@ -39,6 +39,15 @@ pub fn check(config: &NodeConfig, image: &Image, report: &mut Report) -> NodeCon
             REMEDY,
         );
     }
+    for ignored in layers.ignored_values() {
+        let message = format!("Milena starts with this warning: {ignored}.");
+        let remedy = "Correct this file, or change the value with kafka-configs.";
+        if ignored.suspends_deletion {
+            report.problem(SUBJECT, message, remedy);
+        } else {
+            report.advice(SUBJECT, message, remedy);
+        }
+    }
     layers.current().clone()
 }
 
