@@ -33,6 +33,8 @@ pub struct Marker {
 pub struct Attempt {
     /// The partition's leader epoch in the sender's metadata.
     pub leader_epoch: Epoch,
+    /// Identifies the sender's partition of `__transaction_state`, within which epochs and numbers can be compared.
+    pub coordinator_id: Option<i64>,
     pub number: i64,
 }
 

@@ -46,6 +46,7 @@ fn a_late_marker_ends_neither_the_next_records_nor_the_next_offsets() {
     let attempt = |leader_epoch, number| PartitionAttempt {
         leader_epoch,
         number,
+        ..Default::default()
     };
     for topic in ["t", "__consumer_offsets"] {
         for (attempts, error) in [

@@ -4,7 +4,12 @@
 //! its coordinator, and delayed in a proxy or a frozen process, would therefore end the producer's next transaction.
 //!
 //! That transaction can begin only after a retry was committed. If the retry went to a later leader epoch, the late
-//! marker names an earlier one. Otherwise this leader has seen the retry's higher number. Nothing needs to be stored.
+//! marker names an earlier one. Otherwise this leader has seen the retry's higher number, or the higher epoch of the
+//! coordinator that took over. Nothing needs to be stored.
+//!
+//! A producer can expire sooner than a cut-off coordinator returns. Its attempt is then merged into one entry for its
+//! coordinator, which orders the attempts of all its producers. The memory therefore follows
+//! `producer.id.expiration.ms`.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +23,28 @@ use crate::append::{AppendFailure, rejection};
 pub struct MarkerAttempt {
     /// The partition's leader epoch in the coordinator's metadata.
     pub leader_epoch: Epoch,
+    /// Identifies the partition of `__transaction_state`, unless the sender omits that.
+    pub coordinator_id: Option<i64>,
     pub coordinator_epoch: i32,
     /// It grows with each attempt in a coordinator epoch.
     pub number: i64,
 }
 
-/// The attempt that wrote each producer's last marker in this leader epoch.
+impl MarkerAttempt {
+    /// The order of the attempts with one `coordinator_id`.
+    fn rank(&self) -> (i32, i64) {
+        (self.coordinator_epoch, self.number)
+    }
+}
+
+/// The attempts that have written markers in this leader epoch.
 #[derive(Debug, Default)]
-pub(crate) struct MarkerAttempts(BTreeMap<i64, MarkerAttempt>);
+pub(crate) struct MarkerAttempts {
+    /// The last one of each producer that the log knows.
+    by_producer: BTreeMap<i64, MarkerAttempt>,
+    /// The highest rank among the other producers, by coordinator.
+    expired: BTreeMap<i64, (i32, i64)>,
+}
 
 impl MarkerAttempts {
     /// Both errors are retriable, so a coordinator that still needs the marker sends it again.
@@ -39,11 +58,17 @@ impl MarkerAttempts {
             reached("a marker was sent to another leader epoch");
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
-        // The log itself fences an earlier coordinator.
-        let supersedes = |last: &MarkerAttempt| {
-            last.coordinator_epoch == attempt.coordinator_epoch && last.number >= attempt.number
+        let is_late = match self.by_producer.get(&producer_id) {
+            // The log itself fences an earlier coordinator.
+            Some(last) => {
+                last.coordinator_epoch == attempt.coordinator_epoch && last.number >= attempt.number
+            }
+            None => {
+                let expired = attempt.coordinator_id.and_then(|id| self.expired.get(&id));
+                expired.is_some_and(|rank| *rank >= attempt.rank())
+            }
         };
-        if self.0.get(&producer_id).is_some_and(supersedes) && !planted(Plant::LateMarker) {
+        if is_late && !planted(Plant::LateMarker) {
             reached("a marker arrives after its retry");
             let reason = "the marker arrived after its retry".into();
             return Err(AppendFailure::Rejected(ErrorCode::RequestTimedOut, reason));
@@ -52,11 +77,19 @@ impl MarkerAttempts {
     }
 
     pub(crate) fn insert(&mut self, producer_id: i64, attempt: MarkerAttempt) {
-        self.0.insert(producer_id, attempt);
+        self.by_producer.insert(producer_id, attempt);
     }
 
     /// Forgets the producers that the log has forgotten.
     pub(crate) fn expire(&mut self, log: &Log) {
-        self.0.retain(|id, _| log.producer(*id).is_some());
+        let forgotten = self
+            .by_producer
+            .extract_if(.., |id, _| log.producer(*id).is_none());
+        for (_, attempt) in forgotten {
+            if let Some(id) = attempt.coordinator_id {
+                let rank = self.expired.entry(id).or_insert(attempt.rank());
+                *rank = attempt.rank().max(*rank);
+            }
+        }
     }
 }

@@ -79,6 +79,7 @@ fn to_marker(entry: &WritableTxnMarker, attempt: Option<&PartitionAttempt>) -> M
         transaction_version: i16::from(entry.transaction_version),
         attempt: attempt.map(|attempt| Attempt {
             leader_epoch: Epoch(attempt.leader_epoch),
+            coordinator_id: Some(attempt.coordinator_id).filter(|id| *id != 0),
             number: attempt.number,
         }),
     }

@@ -183,6 +183,7 @@ fn writable_marker(entries: &[&MarkerEntry]) -> WritableTxnMarker {
         let attempt = marker.attempt.map(|attempt| PartitionAttempt {
             leader_epoch: attempt.leader_epoch.0,
             number: attempt.number,
+            coordinator_id: attempt.coordinator_id.unwrap_or(0),
         });
         topic.partition_indexes.push(partition.partition);
         topic.attempts.extend(attempt);
@@ -262,6 +263,7 @@ mod tests {
             marker: Marker {
                 attempt: Some(Attempt {
                     leader_epoch: Epoch(epoch),
+                    coordinator_id: None,
                     number: 40,
                 }),
                 ..marker(7, 0)

@@ -145,6 +145,7 @@ pub(super) fn marker_check(marker: &Marker) -> TransactionCheck {
     };
     TransactionCheck::Marker(MarkerAttempt {
         leader_epoch: attempt.leader_epoch,
+        coordinator_id: attempt.coordinator_id,
         coordinator_epoch: marker.coordinator_epoch,
         number: attempt.number,
     })

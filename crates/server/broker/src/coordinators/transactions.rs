@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Prng, TopicPartition};
 use milena_coordinator::{Attempt, Effect, Marker, Owner, Response};
+use milena_metadata::Image;
 use milena_records::Codec;
 use milena_txn::{
     Cluster, EPOCH_BUMP_MIN_VERSION, Markers, MarkersWritten, TxnConfig, TxnShard, TxnShared,
@@ -82,10 +83,11 @@ struct MarkerWrite {
 
 impl MarkerWrite {
     /// From `transaction.version` 2 on, the log recognizes a late marker by its producer epoch.
-    fn attempt(&self, leader_epoch: i32, number: i64) -> Marker {
+    fn attempt(&self, image: &Image, leader_epoch: i32, number: i64) -> Marker {
         let marker = self.markers.marker;
         let attempt = Attempt {
             leader_epoch: Epoch(leader_epoch),
+            coordinator_id: coordinator_id(image, self.markers.shard),
             number,
         };
         Marker {
@@ -93,6 +95,12 @@ impl MarkerWrite {
             ..marker
         }
     }
+}
+
+/// It includes a part of the topic id, because the epochs of a recreated topic begin again.
+fn coordinator_id(image: &Image, shard: i32) -> Option<i64> {
+    let topic_id = image.topics.id(topics::TRANSACTION_STATE)?;
+    Some(u128::from_be_bytes(topic_id.0) as i64 ^ i64::from(shard))
 }
 
 pub struct TxnHooks {
@@ -219,14 +227,14 @@ impl TxnHooks {
                     out.actions.push(Action::Deferred(Box::new(WriteMarker {
                         broker: self.broker.clone(),
                         partition,
-                        marker: task.attempt(registration.leader_epoch, number),
+                        marker: task.attempt(&image, registration.leader_epoch, number),
                         requester,
                     })));
                 }
                 Some(registration) if registration.leader.0 >= 0 => {
                     task.in_flight.insert(partition.clone());
                     let leader = registration.leader;
-                    let marker = task.attempt(registration.leader_epoch, number);
+                    let marker = task.attempt(&image, registration.leader_epoch, number);
                     by_leader
                         .entry(leader)
                         .or_default()
@@ -408,11 +416,19 @@ impl CoordinatorHooks for TxnHooks {
     }
 
     fn on_leadership_change(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
-        match dispatcher.epoch(shard) {
-            Some(_) => _ = self.has_producer_ids(out),
-            None => self
+        let Some(epoch) = dispatcher.epoch(shard) else {
+            return self
                 .marker_tasks
-                .retain(|_, task| task.markers.shard != shard),
+                .retain(|_, task| task.markers.shard != shard);
+        };
+        self.has_producer_ids(out);
+        // A leader would take a retry in the earlier epoch for that of a replaced coordinator.
+        for task in self
+            .marker_tasks
+            .values_mut()
+            .filter(|task| task.markers.shard == shard)
+        {
+            task.markers.marker.coordinator_epoch = epoch.0;
         }
     }
 

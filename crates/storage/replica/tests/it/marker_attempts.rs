@@ -10,6 +10,7 @@ use crate::rejected::elect;
 
 const FIRST: MarkerAttempt = MarkerAttempt {
     leader_epoch: Epoch(0),
+    coordinator_id: Some(1),
     coordinator_epoch: 3,
     number: 10,
 };
@@ -45,15 +46,13 @@ fn leader() -> Partition {
 }
 
 #[test]
-fn an_attempt_supersedes_earlier_ones_for_as_long_as_its_producer_is_known() {
+fn an_attempt_supersedes_the_earlier_ones_of_its_producer() {
     let partition = leader();
     assert_eq!(write(&partition, 7, RETRY), Ok(()));
     partition.expire_producers(Timestamp(1));
     assert_eq!(write(&partition, 7, FIRST), Err(ErrorCode::RequestTimedOut));
     assert_eq!(write(&partition, 7, RETRY), Err(ErrorCode::RequestTimedOut));
     assert_eq!(write(&partition, 8, FIRST), Ok(()), "another producer");
-    partition.expire_producers(Timestamp(i64::MAX));
-    assert_eq!(write(&partition, 7, FIRST), Ok(()));
 }
 
 #[test]
@@ -91,4 +90,30 @@ fn a_new_coordinator_has_its_own_numbers_and_fences_the_old_one() {
         write(&partition, 7, FIRST),
         Err(ErrorCode::TransactionCoordinatorFenced)
     );
+}
+
+#[test]
+fn late_markers_are_rejected_after_their_producer_has_expired() {
+    let partition = leader();
+    assert_eq!(write(&partition, 7, RETRY), Ok(()));
+    partition.expire_producers(Timestamp(i64::MAX));
+    let deposed = MarkerAttempt {
+        coordinator_epoch: 2,
+        number: 99,
+        ..FIRST
+    };
+    for late in [FIRST, RETRY, deposed] {
+        assert_eq!(write(&partition, 7, late), Err(ErrorCode::RequestTimedOut));
+    }
+
+    let unrelated = MarkerAttempt {
+        coordinator_id: Some(2),
+        ..deposed
+    };
+    assert_eq!(write(&partition, 8, unrelated), Ok(()));
+    let next = MarkerAttempt {
+        number: 12,
+        ..FIRST
+    };
+    assert_eq!(write(&partition, 7, next), Ok(()));
 }
