@@ -30,9 +30,13 @@ impl World {
             has_corruption: self.has_corruption,
             requests: Vec::new(),
             notes: Vec::new(),
+            acknowledged_deletion: None,
         };
         let checked = body(client.actor.as_mut(), &mut cx);
         let (requests, notes) = (cx.requests, cx.notes);
+        if let Some(number) = cx.acknowledged_deletion {
+            self.partition_checks.mixed.on_deletion_acknowledged(number);
+        }
         let name = client.name.clone();
         notes.into_iter().for_each(|note| self.note(&name, note));
         self.check(checked);

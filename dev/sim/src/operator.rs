@@ -7,7 +7,7 @@ use milena_base::{BrokerId, Prng, TopicIdPartition};
 use milena_metadata::{ConfigResource, Image, Partition};
 use milena_protocol::Request;
 
-use crate::clients::admin::UNTRACKED_TAG;
+use crate::clients::admin::{FIRST_DELETION_TAG, UNTRACKED_TAG};
 use crate::clients::admin_requests as requests;
 use crate::plan::{MixedTopic, Operation, is_lossy, is_mixed, pick};
 use crate::world::World;
@@ -132,10 +132,14 @@ impl World {
     }
 
     fn submit_to(&mut self, node: usize, request: impl Request, version: i16) {
+        self.submit_with_tag(node, request, version, UNTRACKED_TAG);
+    }
+
+    fn submit_with_tag(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
         self.note("operator", format_args!("{request:?}"));
         let connection = 1 + self.clients[0].links.len();
         self.run_client(0, |_, cx| {
-            cx.send_on((node, connection), request, version, UNTRACKED_TAG);
+            cx.send_on((node, connection), request, version, tag);
             Ok(())
         });
     }
@@ -222,11 +226,12 @@ impl World {
 
         let rules = self.partition_checks.mixed.rules_of(topic);
         rules.log_start_max = rules.log_start_max.max(offset);
-        self.submit_to(
-            leader,
-            requests::delete_records(topic, id.partition, offset),
-            2,
-        );
+        let number = self
+            .partition_checks
+            .mixed
+            .on_deletion_sent(&hosted, offset);
+        let request = requests::delete_records(topic, id.partition, offset);
+        self.submit_with_tag(leader, request, 2, FIRST_DELETION_TAG + number);
         Some(())
     }
 

@@ -149,8 +149,19 @@ async fn list_at(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogStart {
     pub offset: i64,
-    /// Whether all online replicas have confirmed the offset. Otherwise it is the leader's.
+    /// Whether the replicas have confirmed the offset. Otherwise it is the leader's.
     pub is_replicated: bool,
+}
+
+impl LogStart {
+    /// Fails with a retriable error while the records can still return.
+    pub fn check_replicated(&self) -> Result<(), Error> {
+        if self.is_replicated {
+            return Ok(());
+        }
+        let reason = "The leader has deleted the records, but a follower has not confirmed that.";
+        Err(Error::refused(ErrorCode::RequestTimedOut, Some(reason)))
+    }
 }
 
 /// Deletes the records below these offsets. If the leader times out waiting for a follower, its own log start offset is

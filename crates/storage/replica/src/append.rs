@@ -250,20 +250,32 @@ impl Partition {
             return Err(rejection(ErrorCode::OffsetOutOfRange));
         }
 
-        log.advance_log_start(proof);
+        log.begin_deletion(proof);
         Ok(self.reader().log_start())
     }
 
-    /// The smallest log start offset of this replica and those in `alive`. DeleteRecords waits for it and returns it.
+    /// The smallest stored log start offset of this replica and those in `alive`. DeleteRecords waits for it and returns
+    /// it.
     pub fn low_watermark(&self, alive: impl Fn(milena_base::BrokerId) -> bool) -> Offset {
         let inner = self.lock();
-        let local = self.reader().log_start();
+        let local = self.reader().stored_start();
         match &inner.role {
             Role::Leader(leader) => leader
                 .low_watermark(alive)
                 .map_or(local, |low| low.min(local)),
             Role::Follower(_) | Role::Offline => local,
         }
+    }
+
+    /// Returns whether every replica that may become the leader has stored the deletion of the records below `offset`.
+    /// No follower then joins the ISR without it.
+    pub fn commit_deletion(&self, offset: Offset) -> bool {
+        let mut inner = self.lock();
+        let min_insync = inner.min_insync;
+        let Role::Leader(leader) = &mut inner.role else {
+            return false;
+        };
+        self.reader().stored_start() >= offset && leader.commit_deletion(offset, min_insync)
     }
 
     pub(crate) fn not_enough_replicas_error(

@@ -132,7 +132,7 @@ impl Partition {
         let moved = self.raise_high_watermark(inner, high_watermark.min(log_end));
         let start = log_start.min(self.high_watermark());
         self.follower_log(inner, leader_epoch)?
-            .advance_log_start(&SourceLogStart(start));
+            .begin_deletion(&SourceLogStart(start));
         Ok(moved)
     }
 

@@ -80,7 +80,8 @@ impl Partition {
         now: Now,
     ) -> Result<FollowerFetchResult, ErrorCode> {
         let mut inner = self.lock();
-        let log_end = self.reader().log_end();
+        let reader = self.reader();
+        let log = reader.proven_start()..reader.log_end();
         let Role::Leader(leader) = &mut inner.role else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
@@ -89,7 +90,7 @@ impl Partition {
         }
 
         let previous_start = leader.low_watermark(|id| id == fetch.follower);
-        leader.on_fetch(fetch, log_end, now)?;
+        leader.on_fetch(fetch, log, now)?;
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);
         Ok(FollowerFetchResult {

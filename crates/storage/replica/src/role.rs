@@ -10,6 +10,7 @@
 mod catching_up;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Plant, planted, reached};
@@ -65,6 +66,7 @@ pub struct FollowerFetch {
     pub follower: BrokerId,
     /// The fetch offset, which is the follower's log end offset.
     pub offset: Offset,
+    /// Milena's followers report the offset that they have stored.
     pub log_start: Offset,
     /// −1 if the request does not name it.
     pub broker_epoch: i64,
@@ -75,6 +77,10 @@ pub struct FollowerFetch {
 struct ReplicaProgress {
     log_end: Offset,
     log_start: Offset,
+    /// The log start offset that the replica must report before it joins the ISR, or deleted records could return with
+    /// it. That is the leader's at the replica's first fetch, or a later one that was acknowledged. The current one
+    /// could rise faster than the replica stores it.
+    required_start: Offset,
     /// When the replica last had all records up to the leader's log end offset of that moment.
     caught_up_at: Instant,
     /// The leader's log end offset at the replica's last fetch.
@@ -100,6 +106,7 @@ impl ReplicaProgress {
         ReplicaProgress {
             log_end: Offset::NONE,
             log_start: Offset::NONE,
+            required_start: Offset::ZERO,
             caught_up_at: since,
             last_fetch_leader_end: Offset::MAX,
             last_fetch_at: since,
@@ -109,6 +116,10 @@ impl ReplicaProgress {
             broker_epoch: -1,
             fetched: false,
         }
+    }
+
+    fn has_stored_deletions(&self) -> bool {
+        self.log_start.max(Offset::ZERO) >= self.required_start || planted(Plant::UnstoredDeletion)
     }
 }
 
@@ -257,19 +268,46 @@ impl Leader {
         alive.map(|(_, peer)| peer.log_start).min()
     }
 
-    /// Records a follower's fetch; see [`Partition::on_fetch`](crate::Partition::on_fetch).
+    /// See [`Partition::commit_deletion`](crate::Partition::commit_deletion). While the ISR is below its minimum, the
+    /// replicas that have left it are still eligible.
+    pub(crate) fn commit_deletion(&mut self, offset: Offset, min_insync: i32) -> bool {
+        let is_member = |id| {
+            self.isr
+                .iter()
+                .chain(self.pending.iter().flatten())
+                .any(|it| *it == id)
+        };
+        let is_stored = self
+            .low_watermark(is_member)
+            .is_none_or(|low| low >= offset);
+        if !(is_stored && self.has_enough_in_sync(min_insync) || planted(Plant::UnstoredDeletion)) {
+            return false;
+        }
+        for peer in self.peers.values_mut() {
+            peer.required_start = peer.required_start.max(offset);
+        }
+        true
+    }
+
+    /// Records a follower's fetch; see [`Partition::on_fetch`](crate::Partition::on_fetch). `log` has the start that
+    /// followers are sent, and the log end offset.
     pub fn on_fetch(
         &mut self,
         fetch: &FollowerFetch,
-        log_end: Offset,
+        log: Range<Offset>,
         now: Now,
     ) -> Result<(), ErrorCode> {
+        let log_end = log.end;
         let Some(peer) = self.peers.get_mut(&fetch.follower) else {
             return Err(ErrorCode::UnknownLeaderEpoch);
         };
         if fetch.broker_epoch != -1 && fetch.broker_epoch < peer.broker_epoch {
             reached("an earlier process of a follower fetches");
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+
+        if !peer.fetched || fetch.broker_epoch > peer.broker_epoch {
+            peer.required_start = peer.required_start.max(log.start);
         }
 
         // Under continuous load, a follower rarely reaches the current log end offset. If it has reached the one of its
@@ -305,7 +343,7 @@ impl Leader {
         };
         !self.isr.contains(&follower)
             && self.pending.is_none()
-            && peer.is_some_and(|peer| peer.log_end >= required)
+            && peer.is_some_and(|peer| peer.log_end >= required && peer.has_stored_deletions())
     }
 
     /// The in-sync followers from which a consumer can fetch at `offset`, with their log end offsets.

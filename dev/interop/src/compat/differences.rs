@@ -91,6 +91,7 @@ operators see during a failure.
 |---|---|---|
 | A broker hangs, lags or is isolated | has no readiness check | fails [`/ready`](docs/internals/health.md#readiness), except for one broker if all are affected |
 | An in-sync replica has damaged records | elects it like any other | prefers another in-sync replica as the leader, also in a preferred election |
+| DeleteRecords | succeeds once the online replicas have the offset in memory, so a crash or an election can undo it | [also waits](docs/durability.md#deleted-records) for their checkpoints, and for the minimum ISR |
 | A consumer fetches from a follower that is known to lack records | can return OFFSET_OUT_OF_RANGE, so the consumer resets its offset | returns NOT_LEADER_OR_FOLLOWER |
 | The high watermark while a follower joins the ISR | waits until the follower lags | waits for a few of its fetches |
 | Partition 0 has fewer replicas than `min.insync.replicas`, and another partition has more (KAFKA-21266) | drops that partition's eligible leader replicas too early | keeps them |

@@ -124,6 +124,8 @@ const IN_TRANSIT_MAX: Time = 20 * SECOND;
 
 /// The tag of requests that bypass the queue, and whose responses are ignored.
 pub const UNTRACKED_TAG: u64 = u64::MAX;
+/// The tags from here on number the operator's DeleteRecords requests.
+pub const FIRST_DELETION_TAG: u64 = 1 << 32;
 
 /// An admin operation.
 #[derive(Clone, Debug)]
@@ -288,6 +290,12 @@ impl Actor for Admin {
         if tag == UNTRACKED_TAG {
             return Ok(());
         }
+        if let Some(number) = tag.checked_sub(FIRST_DELETION_TAG) {
+            if response.and_then(deletion_code) == Some(0) {
+                cx.acknowledged_deletion = Some(number);
+            }
+            return Ok(());
+        }
         self.in_flight = false;
         let Some(op) = self.ops.pop_front() else {
             return Ok(());
@@ -329,10 +337,7 @@ fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
             let decoded = response.decode::<DeleteTopicsRequest>().ok()?;
             decoded.responses.first()?.error_code
         }
-        AdminOp::DeleteRecords(..) => {
-            let decoded = response.decode::<DeleteRecordsRequest>().ok()?;
-            decoded.topics.first()?.partitions.first()?.error_code
-        }
+        AdminOp::DeleteRecords(..) => deletion_code(response)?,
         AdminOp::ConfigureShareGroup(..) | AdminOp::SetDemotionMode(_) => {
             let decoded = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
             decoded.responses.first()?.error_code
@@ -343,4 +348,9 @@ fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
         _ => 0,
     };
     ErrorCode::from_code(code)
+}
+
+fn deletion_code(response: RawResponse) -> Option<i16> {
+    let decoded = response.decode::<DeleteRecordsRequest>().ok()?;
+    Some(decoded.topics.first()?.partitions.first()?.error_code)
 }

@@ -68,6 +68,8 @@ pub struct Cx<'a> {
     pub has_corruption: bool,
     pub requests: Vec<SentRequest>,
     pub notes: Vec<String>,
+    /// The number of the operator's DeleteRecords request that has just succeeded.
+    pub acknowledged_deletion: Option<u64>,
 }
 
 impl Cx<'_> {

@@ -8,6 +8,7 @@
 
 mod assignments;
 mod content;
+mod deletions;
 mod history;
 mod losses;
 mod partition;
@@ -25,6 +26,7 @@ use crate::node::{Live, Node};
 use crate::partition_checks::{Check, violation};
 use crate::plan::{MixedTopic, SECOND, Setting, Time, is_lossy, is_mixed};
 use content::Content;
+use deletions::Deletion;
 use history::Written;
 pub use losses::{IntactLog, Losses};
 use partition::{MixedPartition, Term};
@@ -94,8 +96,7 @@ struct Compared {
     /// The high watermark and the size.
     extent: (Offset, u64),
     at: Time,
-    /// Unlike the others, these two are updated after every event.
-    log_start: Offset,
+    /// Unlike the others, this is updated after every event.
     log_end: Offset,
 }
 
@@ -107,6 +108,8 @@ pub struct MixedChecks {
     published: BTreeMap<usize, (Offset, bool)>,
     /// Every replica that has existed, with the name of its topic.
     replicas: BTreeMap<(usize, TopicIdPartition), (String, Compared)>,
+    /// The DeleteRecords requests that were sent.
+    deletions: Vec<Deletion>,
 }
 
 impl MixedChecks {
@@ -236,11 +239,6 @@ impl MixedChecks {
             .entry((node.index, id))
             .or_insert_with(new_replica);
 
-        let previous_start = std::mem::replace(&mut compared.log_start, offsets.log_start);
-        if offsets.log_start < previous_start {
-            partition.revived_to = partition.revived_to.max(previous_start.0);
-        }
-
         let is_serving = node.serving().is_some() && !role.offline;
         if role.is_leader && is_serving {
             partition.observe_leader(hosted, node, nodes, rules, now)?;
@@ -282,7 +280,6 @@ impl MixedChecks {
                 place,
                 extent,
                 at: now,
-                log_start: offsets.log_start,
                 log_end: offsets.log_end,
             },
         );

@@ -225,7 +225,7 @@ async fn delete_at_leader(
     match delete_records(client, Target::Node(leader), offsets).await {
         Ok(results) => results
             .into_iter()
-            .filter_map(|(_, result)| result.err())
+            .filter_map(|(_, result)| result.and_then(|start| start.check_replicated()).err())
             .collect(),
         Err(error) => vec![error; offsets.len()],
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{BrokerId, ErrorCode};
+use milena_base::BrokerId;
 use milena_cli::offsets::check_exists;
 use milena_client::consumer::TopicPartition;
 use milena_client::offsets::delete_records;
@@ -98,9 +98,7 @@ async fn try_delete(
                 Ok(start) if !start.is_replicated && required == Required::OnlineReplicas => {
                     // With −1, the next attempt would also delete the records that have arrived since.
                     offsets.insert(tp, start.offset);
-                    let reason = "The leader has deleted the records, but a follower has not confirmed that.";
-                    retriable_error =
-                        Some(Error::refused(ErrorCode::RequestTimedOut, Some(reason)));
+                    retriable_error = start.check_replicated().err();
                 }
                 Err(error) if error.is_retriable() => retriable_error = Some(error),
                 result => drop(results.insert(tp, result.map(|start| start.offset))),

@@ -1,11 +1,10 @@
 //! DeleteRecords. v2: flexible. An offset of −1 means the high watermark.
 //!
-//! The leader deletes at once, and the response waits for the followers (`parked.rs`). With `flush.messages=1`, the
-//! leader's new log start offset is also durable before the response.
+//! The leader deletes at once, and the response waits until it and the followers have stored that (`parked.rs`).
 
 mod parked;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, LogCause, Offset};
@@ -17,7 +16,6 @@ use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
 use tracing::{debug, info};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
-use crate::dir_index::DirIndex;
 use crate::view::topics;
 use crate::waiting::sessions::PartitionChange;
 use crate::waiting::wakeups::Wakeups;
@@ -32,8 +30,6 @@ struct Deletion {
     pending: PendingDeletion,
     old_start: Offset,
     new_start: Offset,
-    /// The log directory, if the topic is flushed.
-    flushed_dir: Option<DirIndex>,
 }
 
 pub(super) fn handle(
@@ -90,12 +86,15 @@ pub(super) fn handle(
         }
     }
 
-    let mut response = DeleteRecordsResponse {
+    let response = DeleteRecordsResponse {
         topics,
         ..DeleteRecordsResponse::default()
     };
     wake_fetches(broker, &deletions, out);
-    let pending = flush_log_starts(broker, deletions, &mut response, out);
+    let pending = Vec::from_iter(deletions.into_iter().map(|it| it.pending));
+    broker
+        .partitions
+        .request_log_start_checkpoints(pending.iter().map(|it| it.id), out);
     let deadline = caller.now.mono + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let parked = ParkedDeletion::new(caller.to, response, pending, deadline);
     parked.respond_or_park(&broker.waiting, caller.now, out)
@@ -110,35 +109,6 @@ fn wake_fetches(broker: &Broker, deletions: &[Deletion], out: &mut Outbox) {
         waiting.record_change(deletion.pending.id, PartitionChange::Any, &mut wakeups);
     }
     waiting.wake_all(wakeups, out);
-}
-
-/// Writes the checkpoint of each directory with a flushed topic once. Returns the partitions that have not failed.
-fn flush_log_starts(
-    broker: &Broker,
-    deletions: Vec<Deletion>,
-    response: &mut DeleteRecordsResponse,
-    out: &mut Outbox,
-) -> Vec<PendingDeletion> {
-    let mut failed_dirs = Vec::new();
-    for dir in BTreeSet::from_iter(deletions.iter().filter_map(|it| it.flushed_dir)) {
-        if let Err(fault) = broker.partitions.write_log_starts_now(dir) {
-            broker.partitions.on_fault(fault, out);
-            failed_dirs.push(dir);
-        }
-    }
-
-    let mut pending = Vec::new();
-    for deletion in deletions {
-        if deletion
-            .flushed_dir
-            .is_some_and(|dir| failed_dirs.contains(&dir))
-        {
-            deletion.pending.result(response).error_code = ErrorCode::KafkaStorageError.code();
-        } else {
-            pending.push(deletion.pending);
-        }
-    }
-    pending
 }
 
 /// `deleted` has the partitions whose log start offset has risen, with the new one.
@@ -220,6 +190,5 @@ fn delete_partition_records(
         },
         old_start,
         new_start,
-        flushed_dir: hosted.flushes_each_append().then(|| hosted.dir()),
     })
 }

@@ -24,7 +24,7 @@ pub enum HousekeepingTask {
         partition: TopicIdPartition,
         before: Offset,
     },
-    /// A follower with `flush.messages=1` in the log directory with this index has raised its log start offset.
+    /// A log in the directory with this index has raised its log start offset, which has to be stored.
     LogStartRaised(DirIndex),
     /// A deleted partition's directory, which was renamed, is to be removed at this time.
     RemoveDir {

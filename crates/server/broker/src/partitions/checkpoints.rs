@@ -26,6 +26,19 @@ impl CheckpointRow {
         let is_in_dir = self.hosted.is_in_dir(self.dir);
         is_in_dir.then_some((&self.hosted.partition.name, offset))
     }
+
+    /// Lets the log acknowledge the start in this row, unless a move has replaced it meanwhile.
+    fn on_start_stored(&self) {
+        let partition = &self.hosted.partition;
+        if partition.reader().stored_start() >= self.offsets.log_start {
+            return;
+        }
+        partition.with_log(|log| {
+            if self.hosted.dir() == self.dir {
+                log.on_start_stored(self.offsets.log_start);
+            }
+        });
+    }
 }
 
 impl Partitions {
@@ -80,11 +93,14 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Res
     )
 }
 
+/// A log that starts at its first segment needs no line, because the deletion of segments is durable.
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let advanced_rows = rows.iter().filter(|row| {
         row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base
     });
-    dir.write_log_starts(advanced_rows.filter_map(|row| row.entry(row.offsets.log_start)))
+    dir.write_log_starts(advanced_rows.filter_map(|row| row.entry(row.offsets.log_start)))?;
+    rows.iter().for_each(CheckpointRow::on_start_stored);
+    Ok(())
 }
 
 pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {

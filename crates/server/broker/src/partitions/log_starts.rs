@@ -1,6 +1,8 @@
-//! Orders a new log start offset with the other writes that a power failure could undo.
+//! Stores new log start offsets, and orders them with the other writes that a power failure could undo.
 
-use milena_base::{Now, Offset};
+use std::collections::BTreeSet;
+
+use milena_base::{Now, Offset, TopicIdPartition};
 use milena_log::{Fault, Log};
 use milena_replica::AppendFailure;
 
@@ -8,14 +10,10 @@ use super::Partitions;
 use super::checkpoints::{checkpoint_rows, write_log_starts};
 use super::hosted::Hosted;
 use crate::dir_index::DirIndex;
+use crate::events::maintenance::HousekeepingTask;
+use crate::events::reply::Outbox;
 
 impl Hosted {
-    /// Whether the topic has `flush.messages=1`. This takes the partition's lock.
-    pub(crate) fn flushes_each_append(&self) -> bool {
-        let flush_messages = self.partition.with_log(|log| log.options().flush_messages);
-        flush_messages == Some(1)
-    }
-
     /// Deletes the records below `before`, which later records of the log replace. Those are flushed first, because a
     /// power failure would otherwise take both. This waits for the disk.
     pub(crate) fn prune(&self, before: Offset, now: Now) -> Result<(), AppendFailure> {
@@ -32,6 +30,19 @@ impl Hosted {
 }
 
 impl Partitions {
+    /// Has the log start offsets of these partitions stored in the background. One write serves all requests for a
+    /// directory that have arrived meanwhile.
+    pub(crate) fn request_log_start_checkpoints(
+        &self,
+        ids: impl IntoIterator<Item = TopicIdPartition>,
+        out: &mut Outbox,
+    ) {
+        let dirs = BTreeSet::from_iter(ids.into_iter().filter_map(|id| self.dir_index(id)));
+        for dir in dirs {
+            out.post(HousekeepingTask::LogStartRaised(dir));
+        }
+    }
+
     /// Makes the log start offsets of one directory durable. This waits for the disk.
     pub(crate) fn write_log_starts_now(&self, index: DirIndex) -> Result<(), Fault> {
         let dir = self.dirs.get(index);

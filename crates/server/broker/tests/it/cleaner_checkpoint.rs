@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use milena_base::{Epoch, Offset, Timestamp};
-use milena_broker::mailbox::Action;
+use milena_broker::mailbox::{Action, HousekeepingTask};
 use milena_broker::peers::PeerChannel;
 use milena_disk::{SimDisk, read_all, replace};
 use milena_protocol::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
@@ -45,6 +45,13 @@ fn deleted_records_do_not_return_below_the_checkpoint() {
         let mut node = start(&disk, KEYS);
         create_topic_on(&mut node, TOPIC, 1, &[1]);
         (0..2).for_each(|_| append_segment(&mut node));
+        // The checkpoint that the request asks for is still waiting when the process ends.
+        node.holds = |action| {
+            matches!(
+                action,
+                Action::Housekeeping(HousekeepingTask::LogStartRaised(_))
+            )
+        };
         send(&mut node, 2, &request(25, 0));
         node.advance_ms(2000);
         if is_cleaned {

@@ -13,7 +13,9 @@ use crate::keys::{
     timed_request,
 };
 use crate::memory::TOPIC;
-use crate::power::{follower_fetch, hosted, produce, restart_after_power_cut, send, start};
+use crate::power::{
+    configure, follower_fetch, hosted, produce, restart_after_power_cut, send, start,
+};
 use crate::test_node::TestNode;
 
 pub fn request(offset: i64, timeout_ms: i32) -> DeleteRecordsRequest {
@@ -86,18 +88,72 @@ fn a_stuck_follower_causes_a_timeout_with_its_log_start() {
 
 #[test]
 fn a_fenced_follower_is_not_awaited() {
-    let result = result_after(2, |node| {
-        let heartbeat = BrokerHeartbeatRequest {
-            broker_id: OTHER_BROKER,
-            broker_epoch: follower_epoch(node),
-            want_fence: true,
-            ..Default::default()
-        };
-        node.listener = CONTROLLER_LISTENER;
-        assert!(send(node, 1, &heartbeat).is_fenced);
-        node.advance_ms(1000);
-    });
+    let result = result_after(2, |node| set_follower_fenced(node, true));
     assert_eq!(result, (ErrorCode::None, 2));
+}
+
+fn set_follower_fenced(node: &mut TestNode, is_fenced: bool) {
+    let heartbeat = BrokerHeartbeatRequest {
+        broker_id: OTHER_BROKER,
+        broker_epoch: follower_epoch(node),
+        current_metadata_offset: node.parts.broker.view.published_offset().0,
+        want_fence: is_fenced,
+        ..Default::default()
+    };
+    let listener = std::mem::replace(&mut node.listener, CONTROLLER_LISTENER);
+    assert_eq!(send(node, 1, &heartbeat).is_fenced, is_fenced);
+    node.listener = listener;
+    node.advance_ms(1000);
+}
+
+#[test]
+fn a_fenced_follower_is_awaited_while_it_can_be_elected() {
+    let result = result_after(2, |node| {
+        configure(node, "min.insync.replicas", "2");
+        set_follower_fenced(node, true);
+        node.advance_ms(4000);
+    });
+    assert_eq!(result, (ErrorCode::RequestTimedOut, 2));
+}
+
+#[test]
+fn a_follower_joins_the_isr_only_with_the_deletion() {
+    let mut node = leader();
+    set_follower_fenced(&mut node, true);
+    report_log_start(&mut node, 0);
+    let response = send(&mut node, 2, &request(2, 1000));
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+
+    set_follower_fenced(&mut node, false);
+    for (start, is_in_sync) in [(0, false), (2, true)] {
+        report_log_start(&mut node, start);
+        node.advance_ms(1000);
+        let partition = &hosted(&node, TOPIC).partition;
+        assert_eq!(partition.is_in_sync(BrokerId(OTHER_BROKER)), is_in_sync);
+    }
+}
+
+#[test]
+fn the_response_waits_for_the_checkpoint_that_a_kill_leaves() {
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, "");
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    (0..3).for_each(|_| _ = produce(&mut node, "k", None));
+    node.holds = |action| matches!(action, Action::Housekeeping(_));
+    let connection = node.connect();
+    let sequence = node.send(connection, 2, &request(2, 5000));
+    assert!(node.response_bytes(connection, sequence).is_none());
+
+    while node.run_held() {}
+    let response = node.response::<DeleteRecordsRequest>(connection, sequence, 2);
+    assert_eq!(response.unwrap().topics[0].partitions[0].error_code, 0);
+    drop(node);
+    disk.kill();
+    let node = start(&disk, "");
+    assert_eq!(
+        hosted(&node, TOPIC).partition.offsets().log_start,
+        Offset(2)
+    );
 }
 
 #[test]

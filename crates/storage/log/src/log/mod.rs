@@ -22,6 +22,7 @@ mod replace;
 mod roll;
 mod scanning;
 mod snapshots;
+mod stored_start;
 mod suffix;
 mod swap;
 mod tiered;
@@ -77,6 +78,8 @@ pub(crate) struct Shared {
     pub cleanings: Arc<()>,
     repairs: Arc<()>,
     log_start: AtomicI64,
+    /// See [`LogReader::stored_start`].
+    stored_start: AtomicI64,
     /// The records from here to `log_start` were lost, not deleted ([`proven_start`]). It is usually the largest offset.
     missing_from: AtomicI64,
     log_end: AtomicI64,
@@ -183,6 +186,8 @@ pub struct Log {
     are_epochs_due: bool,
     /// See [`Log::expect_epochs`].
     expected_epochs: Vec<EpochEntry>,
+    /// The leader epochs before a deletion that is not stored yet ([`stored_start`]).
+    epochs_before_deletion: Option<LeaderEpochs>,
     /// Whether the indexes of the active segment may not be durable. Only a clean stop makes them durable.
     indexes_dirty: bool,
     /// The indexes of the active segment are durable below this offset.
@@ -418,10 +423,14 @@ impl Log {
             .store(offset.0, Ordering::Release);
     }
 
-    fn set_log_start(&self, offset: Offset) {
+    fn set_log_start(&mut self, offset: Offset) {
         if offset != self.log_start() {
             self.raise_proven_start(Offset::MAX);
+            self.epochs_before_deletion = None;
         }
+        self.shared
+            .stored_start
+            .fetch_min(offset.0, Ordering::AcqRel);
         self.shared.log_start.store(offset.0, Ordering::Release);
         if self.recovery_point() < offset {
             self.set_recovery_point(offset);

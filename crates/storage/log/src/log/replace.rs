@@ -49,6 +49,8 @@ impl Log {
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();
         self.set_epochs(&epochs);
+        self.epochs_before_deletion
+            .clone_from(&other.epochs_before_deletion);
         self.shared.record_truncation(other.shared.truncated_to());
         Ok(())
     }

@@ -259,7 +259,7 @@ impl Log {
         if self.reader().is_missing_remote_epochs() {
             String::new()
         } else {
-            format_epochs(&self.shared.epochs.load())
+            format_epochs(&self.epochs_to_store())
         }
     }
 

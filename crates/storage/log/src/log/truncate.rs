@@ -142,6 +142,7 @@ impl Log {
         // After a crash, a tiered log starts at its first stored leader epoch. If the new segment existed before the
         // epochs are cleared, the log would expect all offsets below that segment in remote storage.
         self.shared.tiers.set_epochs_lost(false);
+        self.epochs_before_deletion = None;
         self.update_epochs(|epochs| {
             epochs.clear();
             true

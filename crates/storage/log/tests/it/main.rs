@@ -17,6 +17,7 @@ mod model;
 mod old;
 mod power;
 mod read_costs;
+mod stored_start;
 mod tail;
 mod tiered;
 mod wide;

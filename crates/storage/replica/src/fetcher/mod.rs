@@ -21,6 +21,7 @@
 //! A partition with an error is excluded from fetches for a backoff period, without affecting the others.
 
 mod session;
+mod unstored;
 mod unsynced;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ use milena_log::LogReader;
 
 use crate::Divergence;
 use session::Session;
+use unstored::UnstoredStarts;
 use unsynced::UnsyncedPartitions;
 
 /// The interval at which throttled partitions are rechecked.
@@ -64,6 +66,8 @@ impl FetchPosition {
 pub struct LogState {
     pub log_end: Offset,
     pub log_start: Offset,
+    /// See [`LogReader::stored_start`].
+    pub stored_start: Offset,
     pub last_epoch: Option<Epoch>,
     /// Whether the follower's replication quota applies to this replica.
     pub has_quota: bool,
@@ -79,6 +83,8 @@ pub struct LogState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetch {
     pub position: FetchPosition,
+    /// The log start offset that the leader may rely on.
+    pub stored_start: Offset,
     /// The follower's high watermark. If it is set, the leader responds as soon as its own is higher, even without
     /// records (KIP-1166).
     pub high_watermark: Option<Offset>,
@@ -227,6 +233,7 @@ pub struct Fetcher {
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
     unsynced: UnsyncedPartitions,
+    unstored: UnstoredStarts,
     in_flight: bool,
     /// The end of the backoff after a request without a response.
     not_before: Instant,
@@ -248,6 +255,7 @@ impl Fetcher {
             throttled: BTreeSet::new(),
             throttled_until: Instant::NEVER,
             unsynced: UnsyncedPartitions::default(),
+            unstored: UnstoredStarts::default(),
             in_flight: false,
             not_before: Instant::ZERO,
             backoff,
@@ -350,6 +358,7 @@ impl Fetcher {
         }
         let was_throttled = self.throttled_until != Instant::NEVER;
         self.dirty.extend(self.unsynced.begin_check(now));
+        self.dirty.extend(self.unstored.begin_check());
         for id in std::mem::take(&mut self.dirty) {
             self.update_session(id, now, &log_state);
         }
@@ -439,6 +448,7 @@ impl Fetcher {
         {
             progress.last_turn = self.turns;
         }
+        self.unstored.observe(id, &log);
         if log.is_sync_pending {
             return self.wait_for_sync(id, now);
         }
@@ -461,6 +471,7 @@ impl Fetcher {
         };
         let fetch = PartitionFetch {
             position,
+            stored_start: log.stored_start,
             high_watermark: log.high_watermark,
         };
         self.session.set(id, fetch);

@@ -32,9 +32,10 @@ pub(crate) struct Wait {
 }
 
 impl ReplicaProgress {
-    /// Whether the last fetch had all records that the leader had at the fetch before it, and no backoff is running.
+    /// Whether the last fetch had all records that the leader had at the fetch before it, nothing else keeps the follower
+    /// out, and no backoff is running.
     fn nearly_caught_up(&self, now: Now) -> bool {
-        self.keeps_up && now.mono >= self.wait_not_before
+        self.keeps_up && self.has_stored_deletions() && now.mono >= self.wait_not_before
     }
 
     fn wait_max(&self, lag_max: Duration) -> Duration {

@@ -133,6 +133,7 @@ impl Machine {
             is_sync_pending: command.find("unsynced").unwrap_or(false),
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
+            stored_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),
             high_watermark: command.find("high_watermark").map(Offset),
             has_quota: throttled.is_some(),

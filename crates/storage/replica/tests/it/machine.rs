@@ -156,6 +156,11 @@ impl Machine {
                     Err(error) => code_of(error),
                 }
             }
+            "checkpoint" => {
+                self.partition
+                    .with_log(|log| log.on_start_stored(log.log_start()));
+                String::new()
+            }
             "depose" => {
                 let epoch = Epoch(command.get("epoch"));
                 self.partition

@@ -219,6 +219,7 @@ impl World {
                 high_watermark: None,
                 log_end: reader.log_end(),
                 log_start: reader.log_start(),
+                stored_start: reader.log_start(),
                 last_epoch: reader.latest_epoch(),
                 has_quota: false,
                 throttled: false,

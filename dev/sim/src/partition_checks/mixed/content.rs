@@ -35,8 +35,8 @@ impl<'a> Content<'a> {
         };
         let mut from = hosted.partition.reader().local_start().0;
         if partition.has_lost_records {
-            // Below the leader's log, no truncation can remove another branch, and a crash can bring that back.
-            from = from.max(term.log_start).max(partition.revived_to);
+            // Below the leader's log, no truncation can remove another branch.
+            from = from.max(term.log_start);
         }
         let high_watermark = hosted.partition.high_watermark().0;
         // A checkpoint from before a loss of records can lie within a batch that was appended since.
@@ -63,7 +63,7 @@ impl<'a> Content<'a> {
         let table = self.history.table();
         self.has_only_written_records()?;
         self.has_all_records(rules, &table)?;
-        self.has_same_epochs(rules)?;
+        self.has_same_epochs()?;
         if self.partition.may_miss_deletions(self.node, rules) {
             return Ok(());
         }
@@ -140,16 +140,14 @@ impl<'a> Content<'a> {
         Ok(())
     }
 
-    /// [74]: the replica knows the epoch of each offset, by which others would truncate their logs if it led. It has
-    /// forgotten those of deleted records that a crash has brought back (`docs/durability.md`).
-    fn has_same_epochs(&self, rules: &TopicRules) -> Check {
+    /// [74]: the replica knows the epoch of each offset, by which others would truncate their logs if it led.
+    fn has_same_epochs(&self) -> Check {
         let epochs = self.hosted.partition.reader().epochs();
-        let is_forgotten = |offset| rules.compacts && offset < self.partition.revived_to;
         for batch in self
             .history
             .batches
             .iter()
-            .filter(|it| self.offsets.contains(&it.last) && !is_forgotten(it.last))
+            .filter(|it| self.offsets.contains(&it.last))
         {
             let found = epochs.epoch_for(Offset(batch.last));
             if found.is_some_and(|epoch| epoch != batch.epoch) {

@@ -1,6 +1,7 @@
 //! Follows the leaders of a mixed partition, and decides whether one of them may lack committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use milena_metadata::{LeaderRecoveryState, Partition};
 
 use super::TopicRules;
 use super::assignments::Assignments;
+use super::deletions::Deletion;
 use super::history::{History, Written};
 use crate::node::Node;
 use crate::partition_checks::replica::is_being_added;
@@ -47,16 +49,20 @@ pub struct MixedPartition {
     pub unclean_epochs: BTreeSet<Epoch>,
     /// The epochs whose leaders were elected while the last leader was unknown.
     epochs_after_unknown_leader: BTreeSet<Epoch>,
-    /// The lowest offset from which a disk may have lost records of this partition.
-    pub damaged_from: Option<i64>,
+    /// The offsets that disks may have lost.
+    lost_on_disks: Vec<Range<i64>>,
+    /// The highest log end offset of any leader.
+    written_to: i64,
+    /// The value of `written_to` when a leader last needed only one replica.
+    unprotected_to: i64,
     /// The nodes whose disks may have lost records, that have continued a log after its removal, or whose first copy
     /// came from two leaders.
     pub nodes_with_gaps: BTreeSet<usize>,
     first_copies: BTreeMap<usize, FirstCopy>,
     /// Whether one of those has led since, so that the others may have copied its log.
     has_spread_gaps: bool,
-    /// The highest log start offset that a replica has lowered again.
-    pub revived_to: i64,
+    /// The acknowledged DeleteRecords requests.
+    pub deletions: Vec<Deletion>,
     /// The nodes that have lost transaction indexes.
     pub lost_indexes: BTreeSet<usize>,
     /// Whether a leader has lacked committed records, for a permitted reason.
@@ -103,8 +109,20 @@ impl MixedPartition {
 
     pub fn record_damage(&mut self, node: usize, from: i64) {
         self.nodes_with_gaps.insert(node);
-        self.damaged_from = Some(self.damaged_from.map_or(from, |known| known.min(from)));
+        self.lost_on_disks.push(from..self.written_to);
         self.last_lossy_epoch = self.terms.keys().next_back().copied();
+    }
+
+    /// Whether a leader after the epoch `earlier`, up to `later`, was elected uncleanly.
+    pub fn was_unclean(&self, earlier: Epoch, later: Epoch) -> bool {
+        let mut since = self.unclean_epochs.range(earlier.next()..);
+        since.next().is_some_and(|epoch| *epoch <= later)
+    }
+
+    /// Whether a disk has failed after this offset was written, and the minimum ISR has been one since. The plans let only
+    /// one disk fail at a time, so any higher minimum protects it.
+    pub fn may_have_lost_only_copy(&self, offset: i64) -> bool {
+        offset < self.unprotected_to && self.lost_on_disks.iter().any(|it| it.contains(&offset))
     }
 
     /// The highest offset that was committed before a permitted loss. An unclean election counts even if the histories
@@ -183,8 +201,16 @@ impl MixedPartition {
         self.has_spread_gaps |= self.nodes_with_gaps.contains(&node.index);
         term.history.committed = term.history.committed.max(offsets.high_watermark.0);
 
-        let was_short =
-            std::mem::replace(&mut term.is_short, is_below_min_isr(hosted, node, nodes));
+        let min_isr = effective_min_isr(hosted, node);
+        self.written_to = self.written_to.max(offsets.log_end.0);
+        if min_isr <= 1 {
+            self.unprotected_to = self.written_to;
+        }
+
+        let in_sync = nodes
+            .iter()
+            .filter(|it| hosted.partition.is_in_sync(it.id()));
+        let was_short = std::mem::replace(&mut term.is_short, in_sync.count() < min_isr);
         if term.is_short {
             term.short_at = Some(now);
         }
@@ -203,6 +229,9 @@ impl MixedPartition {
             );
         }
 
+        if is_new {
+            self.check_deletions(hosted, rules)?;
+        }
         if is_new && let Some((previous, _)) = self.terms.range(..epoch).next_back() {
             self.check_successor(*previous, epoch, hosted, rules)?;
         }
@@ -277,19 +306,14 @@ impl MixedPartition {
 
         self.has_lost_records = true;
         self.last_lossy_epoch = self.last_lossy_epoch.max(Some(earlier));
-        let was_unclean = self
-            .unclean_epochs
-            .range(earlier.next()..=later)
-            .next()
-            .is_some();
-        let was_damaged = self.damaged_from.is_some_and(|from| from <= lost.last);
+        let was_unclean = self.was_unclean(earlier, later);
+        let was_only_copy = self.may_have_lost_only_copy(lost.last);
         // Without the last leader's log, an unreplicated record of a later epoch wins (`docs/durability.md`).
         let was_outranked = self.epochs_after_unknown_leader.contains(&later)
             && successor
                 .batch_at(lost.last)
                 .is_some_and(|it| it.epoch > lost.epoch);
-        let is_permitted =
-            was_unclean && rules.allows_unclean || was_damaged && rules.is_lossy || was_outranked;
+        let is_permitted = was_unclean && rules.allows_unclean || was_only_copy || was_outranked;
         self.has_permitted_loss |= is_permitted;
         // A recovery truncates a log at damage (`docs/operations/damaged-files.md`).
         if is_permitted || self.damaged_files > 0 {
@@ -311,21 +335,18 @@ fn first_own_offset(hosted: &Hosted) -> Offset {
     own.map_or(role.epoch_start, |it| it.start_offset.min(role.epoch_start))
 }
 
-fn is_below_min_isr(hosted: &Hosted, leader: &Node, nodes: &[Node]) -> bool {
-    let partition = &hosted.partition;
-    let in_sync = nodes
-        .iter()
-        .filter(|it| partition.is_in_sync(it.id()))
-        .count();
-    let replicas = || {
-        let image = leader.live.as_ref()?.broker.view.image();
+/// Returns 0 if the leader's metadata no longer has the partition.
+fn effective_min_isr(hosted: &Hosted, leader: &Node) -> usize {
+    let id = hosted.partition.id;
+    let replicas = leader.live.as_ref().and_then(|live| {
+        let image = live.broker.view.image();
         Some(
             image
                 .topics
-                .partition(partition.id.topic_id, partition.id.partition)?
+                .partition(id.topic_id, id.partition)?
                 .replicas
                 .len(),
         )
-    };
-    in_sync < hosted.rules().min_isr as usize && Some(in_sync) < replicas()
+    });
+    replicas.unwrap_or(0).min(hosted.rules().min_isr as usize)
 }

@@ -1,8 +1,8 @@
-//! Waits until the followers have deleted the records too. Kafka class: `DelayedDeleteRecords`.
+//! Waits until no crash and no election can bring the deleted records back. Kafka class: `DelayedDeleteRecords`.
 //!
-//! A follower receives the new log start offset in a fetch response, and confirms it in its next request. If it were
-//! elected before that, the records would return. The smallest log start offset of the online replicas is the *low
-//! watermark*, and a partition is complete when that has reached the requested offset.
+//! A follower receives the new log start offset in a fetch response, stores it, and confirms it in a later request. The
+//! smallest stored offset of the online replicas is the *low watermark*. A partition is complete when that has reached
+//! the requested offset, and the ISR has its minimum, so that no other replica can be elected.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -13,6 +13,7 @@ use milena_base::{
 };
 use milena_protocol::DeleteRecordsResponse;
 use milena_protocol::delete_records_response::DeleteRecordsPartitionResult;
+use tracing::warn;
 
 use crate::events::reply::{Outbox, Reply, ReplyTo};
 use crate::partitions::Partitions;
@@ -37,27 +38,20 @@ pub(super) struct PendingDeletion {
 impl PendingDeletion {
     /// Stores the result that the client receives if the request ends now. Returns whether it is final.
     fn update(&self, partitions: &Partitions, response: &mut DeleteRecordsResponse) -> bool {
-        let (low_watermark, code) = match self.low_watermark(partitions) {
-            Ok(offset) if offset >= self.required_offset => (offset, ErrorCode::None),
-            Ok(offset) => (offset, ErrorCode::RequestTimedOut),
+        let (low_watermark, code) = match self.progress(partitions) {
+            Ok((offset, true)) => (offset, ErrorCode::None),
+            Ok((offset, false)) => (offset, ErrorCode::RequestTimedOut),
             Err(code) => (Offset::NONE, code),
         };
-        let result = self.result(response);
+        let (topic, partition) = self.position;
+        let result = &mut response.topics[topic].partitions[partition];
         result.low_watermark = low_watermark.0;
         result.error_code = code.code();
         code != ErrorCode::RequestTimedOut
     }
 
-    pub fn result<'a>(
-        &self,
-        response: &'a mut DeleteRecordsResponse,
-    ) -> &'a mut DeleteRecordsPartitionResult {
-        let (topic, partition) = self.position;
-        &mut response.topics[topic].partitions[partition]
-    }
-
-    /// Returns −1 while the low watermark is unknown.
-    fn low_watermark(&self, partitions: &Partitions) -> Result<Offset, ErrorCode> {
+    /// Returns the low watermark, or −1 while that is unknown, and whether the deletion is complete.
+    fn progress(&self, partitions: &Partitions) -> Result<(Offset, bool), ErrorCode> {
         let hosted = partitions.find(self.id)?;
         let followers = online_followers(&partitions.view, self.id);
         // An append to a stalled disk may hold the partition's lock, and this thread also serves other requests.
@@ -66,10 +60,12 @@ impl PendingDeletion {
         } else {
             hosted.partition.low_watermark(|id| followers.contains(&id))
         };
+        let is_complete = low_watermark >= self.required_offset
+            && hosted.partition.commit_deletion(self.required_offset);
 
         // The role is checked last, because a follower would have reported only its own offset.
         partitions.check_leader_since(&hosted, self.epoch)?;
-        Ok(low_watermark)
+        Ok((low_watermark, is_complete))
     }
 }
 
@@ -169,10 +165,23 @@ impl Parked for ParkedDeletion {
 
         if pending.is_empty() || slot.expired_at >= Some(self.deadline) {
             if slot.unpark() {
+                log_timeouts(response, pending);
                 out.reply(self.to, response);
             }
         } else if let Some(now) = slot.expired_at {
             slot.postpone(self.next_check(now));
         }
+    }
+}
+
+fn log_timeouts(response: &DeleteRecordsResponse, pending: &[PendingDeletion]) {
+    if let Some(first) = pending.first() {
+        warn!(
+            partitions = pending.len(),
+            "DeleteRecords has timed out in {}-{}: an online replica has not stored the deletion, or the ISR is below \
+             min.insync.replicas. The records can return until the request succeeds.",
+            response.topics[first.position.0].name,
+            first.id.partition
+        );
     }
 }

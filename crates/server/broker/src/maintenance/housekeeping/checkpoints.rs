@@ -24,6 +24,10 @@ impl Checkpoints {
         self.stale = [true; 4];
     }
 
+    pub(super) fn is_stale(&self, kind: CheckpointKind) -> bool {
+        self.stale[kind as usize]
+    }
+
     /// Writes a checkpoint of the directory with this index, if its contents have changed.
     pub(super) fn write(
         &mut self,
@@ -74,7 +78,11 @@ impl Checkpoints {
         }
         for ((_, last), (_, hosted)) in self.last_offsets.iter_mut().zip(all) {
             let new = checkpoint_offset(hosted, kind);
-            self.stale[kind as usize] |= std::mem::replace(&mut last[kind as usize], new) != new;
+            let has_changed = std::mem::replace(&mut last[kind as usize], new) != new;
+            // A move can replace a log after the checkpoint has read its start.
+            let is_unstored =
+                kind == CheckpointKind::LogStarts && hosted.partition.reader().has_unstored_start();
+            self.stale[kind as usize] |= has_changed || is_unstored;
         }
     }
 }

@@ -29,6 +29,8 @@ use crate::maintenance::retention;
 use crate::partitions::dirs::Dir;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::kept_tails::take_due_tails;
+use crate::waiting::parked::WatchKey;
+use crate::waiting::wakeups::Wakeups;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
 const LAZY_LOG_OPEN_DELAY: Duration = Duration::from_millis(500);
@@ -47,8 +49,8 @@ const STEP_LOGS_MAX: usize = 256;
 const STEP_DELETIONS_MAX: usize = 256;
 /// The number of new logs that one step writes. It is larger, because they share two syncs of the file system.
 const STEP_NEW_LOGS_MAX: usize = 4096;
-/// The delay before a job tries a stalled directory again.
-const STALLED_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The delay before a job tries a stalled or full directory again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type HostedList = Vec<(TopicIdPartition, Arc<Hosted>)>;
 
@@ -157,7 +159,7 @@ impl DirHousekeeper {
             HousekeepingTask::Run(job, _) => {
                 self.requested.remove(&job);
                 if self.dir().health.is_stalled() {
-                    self.schedule(job, now.mono + STALLED_RETRY_DELAY);
+                    self.schedule(job, now.mono + RETRY_DELAY);
                 } else if self.run(job, now, out) {
                     self.request(job, out);
                 }
@@ -202,6 +204,7 @@ impl DirHousekeeper {
             DirJob::Flush => return self.flush_next_log(now, out),
             DirJob::WriteTopicIds => return self.write_topic_ids(out),
             DirJob::RemoveDirs => return self.remove_next_dir(now, out),
+            DirJob::Checkpoint(CheckpointKind::LogStarts) => self.store_log_starts(now, out),
             DirJob::Checkpoint(kind) => {
                 self.checkpoints
                     .write(kind, &self.broker.partitions, self.index, out)
@@ -210,6 +213,24 @@ impl DirHousekeeper {
             DirJob::SampleFreeSpace => self.sample_free_space(now),
         }
         false
+    }
+
+    /// DeleteRecords and followers outside of the ISR wait for this checkpoint, so a failed write is repeated soon.
+    fn store_log_starts(&mut self, now: Now, out: &mut Outbox) {
+        let kind = CheckpointKind::LogStarts;
+        let mut unstored = self.broker.partitions.hosted_in(self.index);
+        unstored.retain(|(_, hosted)| hosted.partition.reader().has_unstored_start());
+        self.checkpoints
+            .write(kind, &self.broker.partitions, self.index, out);
+        if self.checkpoints.is_stale(kind) && !unstored.is_empty() && !self.dir().is_offline() {
+            self.schedule(DirJob::Checkpoint(kind), now.mono + RETRY_DELAY);
+        }
+
+        let mut wakeups = Wakeups::default();
+        for (id, _) in unstored {
+            wakeups.add(WatchKey::LowWatermark(id), id);
+        }
+        self.broker.waiting.wake_all(wakeups, out);
     }
 
     fn check(&self, result: Result<(), Fault>, out: &mut Outbox) {

@@ -448,10 +448,11 @@ impl Moves {
         }
 
         let swap = |old: &mut Log, new: &mut Log| -> Result<(), CopyError> {
-            // In a flushed topic, even a deletion that has just been acknowledged must survive a crash.
-            if new.options().flush_messages == 1 && new.log_start() > stored_start {
+            // A deletion that has just been acknowledged must survive a crash too.
+            if old.reader().stored_start() > stored_start {
                 return Err(CopyError::Behind);
             }
+            new.on_start_stored(stored_start);
             let before = old.dir();
             old.rename_dir(&deleted_path)?;
             let renamed = new.rename_dir(&dirs.get(to).log_dir.partition_path(name));

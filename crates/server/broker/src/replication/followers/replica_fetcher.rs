@@ -212,6 +212,10 @@ impl ReplicaFetcher {
             .fetcher
             .next(now.mono, |id| log_state(&broker.partitions, id, role, now));
         wake_when_synced(broker, &mut slot.fetcher, role, self.owner, now, out);
+        let unstored = slot.fetcher.take_unstored_starts();
+        broker
+            .partitions
+            .request_log_start_checkpoints(unstored, out);
         let Some(next) = next else {
             return;
         };
@@ -372,6 +376,7 @@ fn log_state(
         log_end,
         is_sync_pending: is_sync_pending(&hosted.partition, log_end)?,
         log_start: reader.log_start(),
+        stored_start: reader.stored_start(),
         last_epoch: reader.latest_epoch(),
         high_watermark: hosted.partition.high_watermark_to_report(log_end, now.mono),
         has_quota,

@@ -61,7 +61,7 @@ fn fetch_partition(partition: i32, fetch: &PartitionFetch, bytes_max: i32) -> Fe
         current_leader_epoch: position.leader_epoch.0,
         fetch_offset: position.offset.0,
         last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
-        log_start_offset: position.log_start.0,
+        log_start_offset: fetch.stored_start.0,
         partition_max_bytes: bytes_max,
         high_watermark: fetch
             .high_watermark

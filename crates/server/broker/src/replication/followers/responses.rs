@@ -237,9 +237,6 @@ impl FetchedPartition<'_> {
         });
         request_sync(self.hosted, out);
         let has_new_start = self.hosted.partition.reader().log_start() > log_start;
-        if has_new_start && self.hosted.flushes_each_append() {
-            out.post(HousekeepingTask::LogStartRaised(self.hosted.dir()));
-        }
         let lag = appended.map(|result| {
             if let Some(flush) = result.rolled {
                 let partition = self.id;
