@@ -24,6 +24,7 @@
 
 mod calls;
 mod recovery;
+mod replica_move;
 mod request;
 mod unconfirmed;
 
@@ -52,94 +53,15 @@ use crate::partitions::hosted::Hosted;
 use crate::partitions::truncations::LoweredCheckpoints;
 use calls::{LateMove, RECHECK_INTERVAL};
 use recovery::{FoundCopy, PostponedCopies};
+use replica_move::{CAUGHT_UP_BYTES, Phase, ReplicaMove, is_recorded};
 use unconfirmed::UnconfirmedAssignments;
 
 /// How much is copied in one step.
 const COPY_STEP_BYTES: u32 = 1024 * 1024;
-/// A copy has nearly caught up if its last step and its lag are below this. A continuously written log is never fully
-/// copied.
-const CAUGHT_UP_BYTES: u32 = 64 * 1024;
 /// The backoff of a future replica that fell behind just before the swap.
 const FELL_BEHIND_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
 const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
-/// How often a directory is reported to the controller again.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-
-#[derive(Clone)]
-struct ReplicaMove {
-    hosted: Arc<Hosted>,
-    future: Arc<FutureReplica>,
-    /// A sequence number. Earlier moves run first.
-    sequence: u64,
-    next_step_at: Instant,
-    /// Whether the copy began empty or far behind, and has not caught up since.
-    is_incomplete: bool,
-    /// Whether the copy has filled its directory, and the rest of the log has not fit there since.
-    lacks_space: bool,
-    /// The directory that was last reported to the controller, and when.
-    last_report: Option<(DirIndex, Instant)>,
-}
-
-impl ReplicaMove {
-    /// Whether the metadata names the copy's directory.
-    fn is_target_recorded(&self, partitions: &Partitions) -> bool {
-        is_recorded(partitions, self.hosted.partition.id, self.future.dir)
-    }
-
-    /// Whether little is left to copy. A short step does not show that, because each step ends with its segment.
-    fn is_near_end(&self) -> bool {
-        let log = self.hosted.partition.reader();
-        let rest = log.read(
-            self.future.reader.log_end(),
-            CAUGHT_UP_BYTES,
-            Offset::MAX,
-            false,
-        );
-        rest.is_ok_and(|rest| {
-            !rest.has_later_segment && rest.file.is_none_or(|it| it.length < CAUGHT_UP_BYTES)
-        })
-    }
-
-    /// Whether the target has space for what is left to copy.
-    fn fits(&self, partitions: &Partitions) -> bool {
-        let log_bytes = self.hosted.partition.reader().size_bytes();
-        let rest_bytes = log_bytes.saturating_sub(self.future.reader.size_bytes());
-        rest_bytes
-            <= partitions
-                .dirs
-                .get(self.future.dir)
-                .free_bytes_for_records()
-    }
-
-    fn note_if_target_is_full(&mut self, error: &CopyError, partitions: &Partitions) {
-        let is_full = matches!(error, CopyError::Fault(fault) if fault.is_full());
-        if is_full && !self.fits(partitions) {
-            self.lacks_space = true;
-            warn!(
-                partition = %self.hosted.partition.name,
-                "the move waits until {} has space for the rest of the log; free some space, or cancel the move",
-                partitions.dirs.get(self.future.dir).log_dir.path().display()
-            );
-        }
-    }
-
-    /// Reports the source if the metadata still names the directory of an earlier copy, which was cancelled or emptied.
-    /// If the source failed, the next start would otherwise take this copy for one that has caught up.
-    fn retract_target(&mut self, partitions: &Partitions, now: Now, out: &mut Outbox) {
-        if self.is_incomplete && self.is_target_recorded(partitions) {
-            self.report(self.hosted.dir(), partitions, now, out);
-        }
-    }
-
-    fn report(&mut self, dir: DirIndex, partitions: &Partitions, now: Now, out: &mut Outbox) {
-        let is_recent = |(last, at)| last == dir && now.mono.since(at) < REPORT_INTERVAL;
-        if !self.last_report.is_some_and(is_recent) {
-            self.last_report = Some((dir, now.mono));
-            partitions.report_directories(&[(self.hosted.partition.id, dir)], out);
-        }
-    }
-}
 
 /// The state of a move after a step.
 enum StepResult {
@@ -195,22 +117,12 @@ impl Moves {
         now: Now,
         out: &mut Outbox,
     ) {
-        let is_empty = log.log_end() == log.log_start();
         let future = Arc::new(FutureReplica::new(dir, log));
         hosted.set_future_replica(Some(future.clone()));
         // Taking the lock is a barrier: afterwards, the cleaner sees the future replica, and replaces no more segments.
         hosted.partition.with_log(|_| ());
 
-        let mut dir_move = ReplicaMove {
-            hosted,
-            future,
-            sequence: self.next_sequence,
-            next_step_at: Instant::ZERO,
-            is_incomplete: is_empty,
-            lacks_space: false,
-            last_report: None,
-        };
-        dir_move.is_incomplete |= !dir_move.is_near_end();
+        let mut dir_move = ReplicaMove::new(hosted, future, self.next_sequence);
         // Its first step may have to wait for other moves.
         dir_move.retract_target(&self.partitions, now, out);
         self.next_sequence += 1;
@@ -316,8 +228,7 @@ impl Moves {
         }
 
         // Otherwise the copy would take all space that is freed, such as that of segments that `retention.on.full` drops.
-        dir_move.lacks_space = dir_move.lacks_space && !dir_move.fits(&partitions);
-        if dir_move.lacks_space {
+        if dir_move.awaits_space(&partitions) {
             return StepResult::ContinueAt(
                 now.mono + partitions.view.settings.replica_fetch_backoff,
             );
@@ -408,11 +319,11 @@ impl Moves {
         let partitions = self.partitions.clone();
         let retry_at = now.mono + partitions.view.settings.replica_fetch_backoff;
         // The report of the source is on its way. If it arrived during the swap, a crash could leave the copy unused.
-        if dir_move.is_incomplete && dir_move.is_target_recorded(&partitions) {
+        if dir_move.is_target_recorded_early(&partitions) {
             return StepResult::ContinueAt(retry_at);
         }
 
-        dir_move.is_incomplete = false;
+        dir_move.phase = Phase::CaughtUp;
         let version = partitions.view.image().metadata_version();
         if !version.supports_directory_assignment() || dir_move.is_target_recorded(&partitions) {
             return self.swap_logs(dir_move, now, out);
@@ -535,14 +446,6 @@ impl Moves {
         });
         log.discard();
     }
-}
-
-/// Whether the metadata names this directory for a replica.
-fn is_recorded(partitions: &Partitions, id: TopicIdPartition, dir: DirIndex) -> bool {
-    let image = partitions.view.image();
-    let assigned = image.topics.partition(id.topic_id, id.partition);
-    let recorded = assigned.and_then(|it| it.directory(partitions.view.node()));
-    recorded == Some(partitions.dirs.get(dir).id)
 }
 
 /// The directory that the metadata should name for a replica, or `None` if its move decides that. A failed directory is
