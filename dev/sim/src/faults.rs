@@ -422,7 +422,6 @@ impl World {
     fn break_dir(&mut self, node: usize, time: Time) {
         // A starting node may not have opened its logs yet.
         if self.nodes[node].serving().is_none() {
-            self.record_losses_of_moves(node);
             self.nodes[node].intact_since = self.nodes[node].incarnation;
         }
         let until = self.now + time;

@@ -481,9 +481,6 @@ impl World {
         if target.loses_logs {
             self.partition_checks.mixed.on_disk_loss(node, true);
         }
-        if target.bad_dir_until > self.now {
-            self.record_losses_of_moves(node);
-        }
         let target = &mut self.nodes[node];
         target.begin_incarnation(self.now);
         let seed = target.seed.wrapping_add(u64::from(target.incarnation));

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_base::{BrokerId, Offset, Prng, Uuid};
+use milena_base::{Offset, Prng};
 use milena_disk::{Disk, OpenMode};
 use milena_metadata::Partition;
 use milena_records::batches;
@@ -159,28 +159,6 @@ impl World {
         Some(())
     }
 
-    /// If a node starts without its second directory, the copy of a move replaces a replica that was there, and may lack
-    /// the last records. That applies to an only replica, and to a copy whose directory the metadata names
-    /// (`docs/operations/replace.md`).
-    pub fn record_losses_of_moves(&mut self, node: usize) {
-        let files = self.nodes[node].disk.files(Path::new(DATA));
-        for (id, topic, partition) in self.latest_partitions() {
-            let folder = format!("{topic}-{}", id.partition);
-            // A reassignment may have begun since the source failed.
-            let own = self.nodes[node].id();
-            let is_new = |other: &BrokerId| {
-                partition.adding_replicas.contains(other) && !partition.isr.contains(other)
-            };
-            let is_only = partition.replicas.iter().all(|it| *it == own || is_new(it));
-            let is_named = partition
-                .directory(own)
-                .is_some_and(|it| is_dir_id(&files, it));
-            if let Some(end) = end_of_copy(&files, &folder).filter(|_| is_only || is_named) {
-                self.partition_checks.mixed.on_replica_loss(node, id, end);
-            }
-        }
-    }
-
     /// Kills a node and removes a checkpoint or replaces it with an older one.
     pub fn lose_checkpoint(
         &mut self,
@@ -206,12 +184,6 @@ impl World {
     }
 }
 
-/// Whether these are the files of the log directory with this id.
-fn is_dir_id(files: &BTreeMap<String, Vec<u8>>, id: Uuid) -> bool {
-    let properties = files.get("meta.properties");
-    properties.is_some_and(|it| String::from_utf8_lossy(it).contains(&id.to_string()))
-}
-
 /// The log end offset of a move's copy among the files of a log directory, if there is one.
 fn end_of_copy(files: &BTreeMap<String, Vec<u8>>, folder: &str) -> Option<i64> {
     let prefix = format!("{folder}.");
@@ -231,8 +203,8 @@ fn end_of_copy(files: &BTreeMap<String, Vec<u8>>, folder: &str) -> Option<i64> {
 }
 
 impl Node {
-    /// The offset from which the first directory does not replace a replica's records. The copy of a move counts if the
-    /// metadata names it for an only replica.
+    /// The offset from which the first directory does not replace a replica's records. The copy of a move counts for an only
+    /// replica.
     fn lost_with_second_dir(&self, folder: &str, partition: &Partition) -> Option<i64> {
         let files = self.disk.files(Path::new(DATA));
         if files
@@ -241,7 +213,7 @@ impl Node {
         {
             return None;
         }
-        if !matches!(partition.directories[..], [only] if is_dir_id(&files, only)) {
+        if partition.replicas.len() > 1 {
             return Some(0);
         }
         Some(end_of_copy(&files, folder).unwrap_or(0))

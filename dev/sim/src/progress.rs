@@ -209,11 +209,9 @@ impl World {
         };
         let available = Vec::from_iter(partition.replicas.iter().copied().filter(is_available));
 
-        // [80]. An only replica keeps the directory of its move's copy, which its next start uses.
+        // [80]
         if partition.has_leader() && !partition.isr.iter().all(is_available) {
-            let keeps_copy = partition.replicas.len() == 1
-                && self.node_with_id(partition.leader).is_moving_replica();
-            return (!keeps_copy).then_some("has an offline replica in sync");
+            return Some("has an offline replica in sync");
         }
 
         if available.iter().any(|replica| hosted(*replica).is_none()) {

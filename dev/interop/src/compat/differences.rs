@@ -71,6 +71,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
+| The source of a move between directories is offline at a start, and the metadata names the copy | replaces the log by the copy, which can lack records | [keeps the replica offline](docs/operations/replace.md#a-disk-fails-during-a-move) until that directory is back or removed |
 | The disk of a leader's metadata log hangs for 2 s | acknowledges `acks=1` writes at once | waits for its in-sync followers |
 | A closed segment is damaged | serves it, and finds the damage only in compaction or recovery | [finds it](docs/operations/damaged-files.md) in a background scan of up to 10 MB/s for each log directory; with `log.segment.repair.enable=true`, repairs it in place from another replica; with `log.repair.enable=true`, fetches the replica again |
 | An index does not match its closed segment | uses it | rebuilds it when the scan reaches it |

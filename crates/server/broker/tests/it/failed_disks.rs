@@ -51,6 +51,13 @@ fn leader(node: &TestNode) -> BrokerId {
     image.topics.named(TOPIC).unwrap().partitions[&0].leader
 }
 
+fn is_target_recorded(node: &TestNode) -> bool {
+    let broker = &node.parts.broker;
+    let image = broker.view.image();
+    let recorded = image.topics.named(TOPIC).unwrap().partitions[&0].directory(BrokerId(1));
+    recorded == Some(broker.partitions.dirs.get(DirIndex(1)).id)
+}
+
 fn log_end(node: &TestNode) -> Offset {
     hosted(node, TOPIC).partition.offsets().log_end
 }
@@ -258,28 +265,37 @@ fn the_last_in_sync_replica_keeps_its_copy_after_its_source_is_removed() {
 }
 
 #[test]
-fn an_only_replica_finds_its_copy_after_its_source_has_failed() {
-    let cases: [(&[&str], &str); 3] = [
-        (&[TARGET], SOURCE),
-        (&[SOURCE, TARGET], SOURCE),
-        // The failure shows only when the log is opened.
-        (&[SOURCE, TARGET], "/a/t-0"),
-    ];
-    for (dirs, failing) in cases {
+fn an_only_replica_finds_its_copy_after_its_source_is_removed() {
+    let disk = SimDisk::new(1);
+    let mut node = stalled_move(&disk, &[1], 100);
+    fail_source(&mut node, &disk);
+    assert_eq!(leader(&node), BrokerId::NONE);
+
+    let mut node = restart(node, &disk, &[TARGET]);
+    assert_eq!(log_end(&node), Offset(RECORDS));
+    assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
+}
+
+#[test]
+fn a_copy_does_not_replace_a_log_whose_disk_may_return() {
+    // The test's formatting reads `meta.properties`, so only the lock of a whole directory fails. The second failure
+    // shows only when the log is opened.
+    for failing in ["/a/.lock", "/a/t-0/"] {
         let disk = SimDisk::new(1);
         let mut node = stalled_move(&disk, &[1], 100);
-        fail_source(&mut node, &disk);
-        drop(node);
-        disk.kill();
-        disk.heal();
-        // The test's formatting reads `meta.properties`, so only the lock of a whole directory fails.
-        let file = if failing == SOURCE { ".lock" } else { "" };
+        assert!(is_target_recorded(&node));
+        assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
         for op in [Op::Open, Op::Lock] {
-            disk.fail(op, &format!("{failing}/{file}"), ErrorKind::Other, u32::MAX);
+            disk.fail(op, failing, ErrorKind::Other, u32::MAX);
         }
+        let mut node = restart(node, &disk, &[SOURCE, TARGET]);
+        assert_eq!(leader(&node), BrokerId::NONE, "{failing}");
+        assert_ne!(produce(&mut node, "k", None), ErrorCode::None);
+        assert_eq!(folders(&disk, "-future"), 1);
 
-        let mut node = start_with_dirs(&disk, dirs);
-        assert_eq!(log_end(&node), Offset(RECORDS), "{dirs:?} {failing}");
+        disk.heal();
+        let mut node = restart(node, &disk, &[SOURCE, TARGET]);
+        assert_eq!(log_end(&node), Offset(RECORDS + 1), "{failing}");
         assert_eq!(produce(&mut node, "k", None), ErrorCode::None);
     }
 }
@@ -323,9 +339,7 @@ fn a_copy_that_begins_again_no_longer_counts_as_caught_up() {
     let mut node = restart(node, &disk, &[SOURCE, TARGET]);
     node.advance_ms(2000);
     assert_eq!(folders(&disk, "-future"), 1);
-
-    let _node = restart(node, &disk, &[TARGET]);
-    assert_eq!(folders(&disk, "-stray"), 1);
+    assert!(!is_target_recorded(&node));
 }
 
 #[test]
@@ -339,18 +353,16 @@ fn a_copy_has_not_caught_up_at_the_end_of_a_small_segment() {
         partition.with_log(|log| drop(log.roll(node.now).unwrap()));
     }
     start_throttled_move(&mut node, &disk);
-
-    let _node = restart(node, &disk, &[TARGET]);
-    assert_eq!(folders(&disk, "-stray"), 1);
+    assert!(!is_target_recorded(&node));
 }
 
 #[test]
-fn a_partial_copy_of_a_removed_log_is_set_aside() {
+fn a_partial_copy_of_a_removed_log_is_better_than_no_records() {
     let disk = SimDisk::new(1);
     let node = stalled_move(&disk, &[1], 600_000);
     let node = restart(node, &disk, &[TARGET]);
-    assert_eq!(log_end(&node), Offset::ZERO);
-    assert_eq!(folders(&disk, "-stray"), 1);
+    assert_eq!(log_end(&node), Offset(1));
+    assert_eq!(folders(&disk, "-stray"), 0);
 }
 
 #[test]

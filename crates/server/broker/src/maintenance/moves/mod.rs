@@ -329,7 +329,7 @@ impl Moves {
             return self.swap_logs(dir_move, now, out);
         }
 
-        // Once the metadata names the copy, it replaces a source that fails, even after a power failure.
+        // Once the metadata names the copy, it replaces a source that is lost, even after a power failure.
         let flushed = dir_move.future.lock().as_mut().map(|it| it.flush(now.mono));
         if let Some(Err(fault)) = flushed {
             return self.on_error(dir_move, fault.into(), now, out);
@@ -453,14 +453,8 @@ impl Moves {
 fn dir_to_report(partitions: &Partitions, id: TopicIdPartition) -> Option<DirIndex> {
     let dir = partitions.dir_index(id)?;
     let hosted = partitions.hosted_if_open(id);
-    if hosted.is_none_or(|hosted| hosted.future_replica().is_none()) {
-        return Some(dir);
-    }
-
-    // An only replica has no successor to elect. If the metadata names its copy, the next start uses that.
-    let image = partitions.view.image();
-    let assigned = image.topics.partition(id.topic_id, id.partition)?;
-    (partitions.dirs.get(dir).is_offline() && assigned.replicas.len() > 1).then_some(dir)
+    let is_moving = hosted.is_some_and(|hosted| hosted.future_replica().is_some());
+    (!is_moving || partitions.dirs.get(dir).is_offline()).then_some(dir)
 }
 
 /// Whether a partition has no leader although this replica could lead, as after all its replicas have withdrawn at once.

@@ -168,7 +168,7 @@ impl Publisher {
             return chosen;
         }
         let stays_offline = self.unlocated.keep_offline(id, &partitions.dirs);
-        let new_dir = chosen.filter(|_| !stays_offline);
+        let new_dir = chosen.filter(|_| !stays_offline)?;
         self.resolve_unfinished_move(id, name, assigned, new_dir, now, out)
     }
 

@@ -4,8 +4,9 @@
 //! must not simply take its place, because the resumed move would then truncate the copy, which may have the only
 //! records. So before a log is created, the copy either becomes the log or is set aside.
 //!
-//! A copy that has become the log may lack the last records, even if it had caught up once. It therefore counts as a
-//! replica that has lost records (`incomplete_replicas.rs`).
+//! A copy may lack the last records, even if it had caught up once. While any directory is offline, the original may be
+//! there and return, so the replica stays offline (`unlocated.rs`). A copy that has become the log counts as a replica
+//! that has lost records (`incomplete_replicas.rs`).
 
 use milena_base::{Now, TopicIdPartition, TopicPartition, Uuid};
 use milena_log::{Fault, LogDir};
@@ -32,28 +33,28 @@ impl Publisher {
                 {
                     let id = TopicIdPartition::new(topic.id, name.partition);
                     self.unfinished_moves.entry(id).or_default().push(index);
+                    self.unlocated.insert(id);
                 }
             }
         }
     }
 
-    /// Returns the directory for a replica whose log is in no online directory, or `None` if it stays offline or is
-    /// retried. `new_dir` is where an empty log would be created.
+    /// Returns the directory for a replica whose log is gone for good, or `None` if this is retried. `new_dir` is where an
+    /// empty log would be created.
     pub(super) fn resolve_unfinished_move(
         &mut self,
         id: TopicIdPartition,
         name: &TopicPartition,
         assigned: &Assigned,
-        new_dir: Option<DirIndex>,
+        new_dir: DirIndex,
         now: Now,
         out: &mut Outbox,
     ) -> Option<DirIndex> {
         let Some(mut copies) = self.unfinished_moves.get(&id).cloned() else {
-            return new_dir;
+            return Some(new_dir);
         };
         copies.retain(|dir| !self.broker.partitions.dirs.get(*dir).is_offline());
-        let adopted = self.copy_to_adopt(assigned, &copies, new_dir.is_some());
-        let chosen = adopted.or(new_dir)?;
+        let adopted = self.copy_to_adopt(assigned, &copies);
         if adopted.is_some() {
             self.note_loss(id, name, assigned, Loss::UnfinishedMove);
         }
@@ -79,27 +80,18 @@ impl Publisher {
             self.retries.retry_open(id, None, now);
             return None;
         }
-        Some(chosen)
+        adopted.or(Some(new_dir))
     }
 
     /// As in Kafka, this is the copy whose directory the metadata names, which shows that it had caught up.
     ///
     /// A copy that had caught up can also lack that proof: the metadata may not track directories, and the assignment
-    /// of a replicated partition is reverted when its source fails. Such a copy is used as a last resort, if the
-    /// original cannot return and no leader has the records.
-    fn copy_to_adopt(
-        &self,
-        assigned: &Assigned,
-        copies: &[DirIndex],
-        is_original_gone: bool,
-    ) -> Option<DirIndex> {
+    /// is reverted when the source fails. Any copy is therefore used if no other leader has the records.
+    fn copy_to_adopt(&self, assigned: &Assigned, copies: &[DirIndex]) -> Option<DirIndex> {
         let recorded = assigned.directory(self.node_id())?;
         let named = self.broker.partitions.dirs.index_of(recorded);
-        let may_lack_proof = recorded == Uuid::DIRECTORY_MIGRATING || assigned.replicas.len() > 1;
         let has_other_leader = assigned.has_leader() && assigned.leader != self.node_id();
-        let is_last_resort = may_lack_proof && is_original_gone && !has_other_leader;
-
-        let last_resort = copies.first().copied().filter(|_| is_last_resort);
+        let last_resort = copies.first().copied().filter(|_| !has_other_leader);
         named.filter(|dir| copies.contains(dir)).or(last_resort)
     }
 }

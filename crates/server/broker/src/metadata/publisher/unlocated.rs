@@ -6,7 +6,8 @@
 //! records, and would displace the real one when the directory returns.
 //!
 //! The same applies to any replica whose log was found, until it is open. Its directory may fail meanwhile, and the
-//! metadata may name another one, or none yet.
+//! metadata may name another one, or none yet. It also applies to a replica with an unfinished move, for which the
+//! metadata may name the directory of the copy.
 //!
 //! A replica that is assigned after the start has no log yet, so it gets an online directory.
 
