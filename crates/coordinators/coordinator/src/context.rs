@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
+use crate::currency::Currency;
 use crate::event::Batch;
 use crate::operation::ReplyHandle;
 use crate::shard::{Producer, Shard};
@@ -40,6 +41,7 @@ pub struct ShardContext<'a, T, K, H> {
     pub history: &'a mut H,
     /// The state at the high watermark, if it differs from the current one.
     pub(crate) committed_state: Option<&'a dyn Any>,
+    pub(crate) currency: &'a Currency,
     pub(crate) timers: &'a mut Timers<T>,
     pub(crate) outputs: &'a mut Vec<ShardOutput<K>>,
 }
@@ -54,6 +56,17 @@ impl<T: Ord + Clone, K, H> ShardContext<'_, T, K, H> {
             Some(state) => state.expect("the snapshot of this shard").clone(),
             None => shard.snapshot(),
         }
+    }
+
+    /// Whether [`ShardContext::committed_state`] has all that earlier coordinators may have acknowledged.
+    pub fn is_load_committed(&self) -> bool {
+        self.currency.is_load_committed()
+    }
+
+    /// Whether a batch was appended after this request had arrived. A response that waits for its commit shows that this
+    /// node still led at that time.
+    pub fn has_appended_since<A>(&self, request: ReplyHandle<A>) -> bool {
+        self.currency.has_appended_since(request.id)
     }
 
     /// Responds immediately.

@@ -23,6 +23,7 @@
 
 mod batch;
 mod context;
+mod currency;
 mod dispatcher;
 mod event;
 mod fake_logs;

@@ -192,7 +192,7 @@ impl<S: Shard> Runtime<S> {
                 return;
             }
         }
-        let mut slot = Slot::new(S::new(shard, &self.shared));
+        let mut slot = Slot::new(shard, S::new(shard, &self.shared));
         if let Some(abandoned) = self.loading_slot(shard) {
             slot.inherit_queue(abandoned);
         }

@@ -21,6 +21,7 @@ use std::collections::VecDeque;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
 use crate::context::{PendingResponse, ShardContext, ShardContextOf, ShardOutput, WriteOf};
+use crate::currency::Currency;
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
 use crate::operation::{QueuedOperation, ReplyHandle, ShardOperation};
 use crate::runtime::Options;
@@ -56,6 +57,8 @@ struct InFlightAppend<S: Shard> {
     kind: BatchKind,
     /// Whether the records may be in several batches.
     is_divisible: bool,
+    /// The last request that had arrived when the write began.
+    last_request: u64,
     response: Option<PendingResponse>,
     post_write_action: Option<S::PostWriteAction>,
 }
@@ -91,6 +94,7 @@ struct Parked<S: Shard> {
 /// `high_watermark`. If there are none, everything is committed.
 pub(crate) struct Slot<S: Shard> {
     shard: S,
+    currency: Currency,
     timers: Timers<S::Timer>,
     history: S::History,
     timer_gate: TimerGate,
@@ -124,9 +128,10 @@ fn marker_response(reply_id: u64) -> PendingResponse {
 }
 
 impl<S: Shard> Slot<S> {
-    pub(crate) fn new(shard: S) -> Slot<S> {
+    pub(crate) fn new(partition: i32, shard: S) -> Slot<S> {
         Slot {
             shard,
+            currency: Currency::new(partition),
             timers: Timers::new(),
             history: S::History::default(),
             timer_gate: TimerGate::default(),
@@ -221,6 +226,9 @@ impl<S: Shard> Slot<S> {
         } else {
             let state = self.shard.snapshot();
             self.snapshots.push_back((self.written_offset, state));
+            let warn_at = context.now.mono + context.options.commit_timeout;
+            self.currency
+                .on_uncommitted_load(self.written_offset, warn_at);
         }
         let write = self.with_context(context, |shard, shard_context| {
             shard.on_loaded(shard_context)
@@ -237,6 +245,7 @@ impl<S: Shard> Slot<S> {
         operation: Q,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
+        self.currency.on_request(reply_id);
         if self.appending.is_some() || !self.post_write_actions.is_empty() || !self.queue.is_empty()
         {
             self.queue
@@ -279,6 +288,7 @@ impl<S: Shard> Slot<S> {
                 context,
             );
         }
+        self.currency.tick(context.now.mono);
         self.timer_gate
             .on_tick(self.timers.next_deadline(), context.now.mono);
         self.process_queue(context)
@@ -290,6 +300,7 @@ impl<S: Shard> Slot<S> {
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.high_watermark = self.high_watermark.max(offset);
+        self.currency.on_high_watermark(offset);
         self.advance_committed_state(context);
         self.process_queue(context)
     }
@@ -327,6 +338,7 @@ impl<S: Shard> Slot<S> {
                 self.process_queue(context)
             }
             Ok(base_offset) => {
+                self.currency.on_appended(appending.last_request);
                 let records = std::mem::take(&mut appending.in_flight);
                 self.apply_batch(base_offset, records, appending.kind, context);
                 if let Some(records) = appending.next_batches.pop_front() {
@@ -379,7 +391,10 @@ impl<S: Shard> Slot<S> {
             Some(_) => None,
             None => self.timer_gate.deadline(self.timers.next_deadline()),
         };
-        [parked, timer].into_iter().flatten().min()
+        [parked, timer, self.currency.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     // Internals.
@@ -431,6 +446,7 @@ impl<S: Shard> Slot<S> {
             prng: context.prng,
             epoch: context.epoch,
             committed_state: self.committed_state.as_ref().map(|state| state as &dyn Any),
+            currency: &self.currency,
             timers: &mut self.timers,
             history: &mut self.history,
             outputs: context.outputs,
@@ -444,6 +460,7 @@ impl<S: Shard> Slot<S> {
             next_batches: VecDeque::new(),
             kind: BatchKind::Marker(marker),
             is_divisible: false,
+            last_request: self.currency.last_request(),
             response: Some(marker_response(reply_id)),
             post_write_action: None,
         });
@@ -486,6 +503,7 @@ impl<S: Shard> Slot<S> {
                 },
             },
             is_divisible,
+            last_request: self.currency.last_request(),
             response: write.response,
             post_write_action: write.post_write_action,
         });

@@ -1,11 +1,9 @@
 //! A client's cache of its group and transaction coordinators.
 
 use milena_broker::peers::RawResponse;
-use milena_coordinator::partition_for;
 use milena_protocol::{FindCoordinatorRequest, Str};
 
 use super::{Cx, METADATA_TAG};
-use crate::partition_checks::PartitionChecks;
 
 /// `key_type` of FindCoordinator.
 pub const GROUP: i8 = 0;
@@ -14,8 +12,6 @@ pub const TRANSACTION: i8 = 1;
 /// The tags of FindCoordinator requests. The actors' own tags are smaller.
 const TAGS: u64 = METADATA_TAG - 10;
 const VERSION: i16 = 4;
-/// The nodes' `offsets.topic.num.partitions`.
-const OFFSETS_PARTITIONS: i32 = 2;
 
 /// The last known group and transaction coordinators.
 #[derive(Default)]
@@ -62,17 +58,6 @@ impl Coordinators {
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);
         self.known[index] = found.map(|found| found.node_id as usize - 1);
         self.known[index].is_some()
-    }
-
-    /// Whether another broker has taken the group over from the known coordinator.
-    pub fn is_group_deposed(&self, group: &str, checks: &PartitionChecks) -> bool {
-        let name = format!(
-            "__consumer_offsets-{}",
-            partition_for(group, OFFSETS_PARTITIONS)
-        );
-        let id = checks.partitions.iter().find(|(_, it)| it.name == name);
-        let leader = id.and_then(|(id, _)| checks.leader(*id));
-        leader.is_some_and(|(_, node)| self.known[GROUP as usize] != Some(node))
     }
 
     pub fn invalidate(&mut self) {

@@ -481,12 +481,7 @@ impl Actor for Transactor {
         } else if self.in_flight == Some(tag) {
             self.in_flight = None;
             let step = *self.steps.front().expect("it was asked for a step");
-            // As in Kafka, a coordinator returns its old offsets until it learns of its successor (`docs/durability.md`).
-            let is_stale = step == Step::FetchOffset
-                && self
-                    .coordinators
-                    .is_group_deposed(&self.name, cx.partition_checks);
-            let code = self.handle_response(step, response.filter(|_| !is_stale))?;
+            let code = self.handle_response(step, response)?;
             self.advance(step, code, cx);
         }
         self.send_next(cx);

@@ -157,7 +157,12 @@ fn lowered_factors(snapshot: &Snapshot, report: &mut Report) {
 /// Reports each partition once, under its most severe state.
 fn partitions(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     let mut leaderless = Vec::new();
-    let [mut under_min_isr, mut single, mut lagging] = [const { Vec::new() }; 3];
+    let [
+        mut under_min_isr,
+        mut offsets_under_min_isr,
+        mut single,
+        mut lagging,
+    ] = [const { Vec::new() }; 4];
     for (topic, index, partition) in snapshot.partitions() {
         if partition.leader.is_none() {
             leaderless.push(TopicPartition::new(topic, index));
@@ -166,7 +171,9 @@ fn partitions(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report
                 report.not_checked(CHECK, format!("min.insync.replicas: {error}"));
                 0
             });
-            let state = if partition.isr.len() < required {
+            let state = if partition.isr.len() < required && topic == "__consumer_offsets" {
+                &mut offsets_under_min_isr
+            } else if partition.isr.len() < required {
                 &mut under_min_isr
             } else if !under_replicated(snapshot, topic, index, partition) {
                 continue;
@@ -191,6 +198,11 @@ fn partitions(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report
         (
             under_min_isr,
             "fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected",
+        ),
+        (
+            offsets_under_min_isr,
+            "fewer in-sync replicas than min.insync.replicas: their groups cannot commit offsets, and consumers cannot \
+             read them",
         ),
         (
             single,

@@ -166,6 +166,19 @@ fn an_append_that_commits_immediately_is_visible_immediately() {
 }
 
 #[test]
+fn queued_requests_share_a_batch_that_began_after_their_arrival() {
+    let mut harness = Harness::with_loaded_shard();
+    let probe = || append_effect(1, &[("probe", 0)]);
+    let ids = [(); 3].map(|()| harness.dispatch(ToyOperation::Confirm).0);
+    let [first, second, third] = ids.map(|id| reply(id, ToyResponse::Done));
+    assert_eq!(harness.report_appended(0), [probe()]);
+    assert_eq!(harness.report_appended(1), []);
+    assert_eq!(harness.report_high_watermark(1), [first]);
+    assert_eq!(harness.report_high_watermark(2), [second, third]);
+    assert_eq!(harness.dispatch(ToyOperation::Confirm).1, [probe()]);
+}
+
+#[test]
 fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
     let mut harness = Harness::with_loaded_shard();
     let (put_id, effects) = harness.dispatch(ToyOperation::Put("a", 1));

@@ -28,6 +28,8 @@ pub enum ToyOperation {
     PutUnencodable,
     Get(&'static str),
     GetUncommitted(&'static str),
+    /// Writes a record unless one was appended after the request.
+    Confirm,
     SetTimer(u64),
     Defer,
 }
@@ -102,6 +104,10 @@ impl ShardOperation<Toy> for ToyOperation {
                 let value = ToyResponse::Value(shard.numbers.get(key).copied());
                 return Some(Write::new(Vec::new()).respond(reply_handle, value));
             }
+            ToyOperation::Confirm if context.has_appended_since(reply_handle) => {
+                Write::new(Vec::new())
+            }
+            ToyOperation::Confirm => Write::new(vec![put("probe", 0)]),
             ToyOperation::SetTimer(at) => {
                 context.schedule("alarm", milena_base::Instant::from_millis(at));
                 return None;

@@ -18,6 +18,7 @@ use super::GroupCoordinator;
 use super::reads::{GroupRead, dispatch_reads};
 use crate::context::ShardContext;
 use crate::offsets::fetch::VisibleOffsets;
+use crate::record::{GroupRecord, OffsetKey};
 use crate::shard::{CommittedState, Group, GroupShard, Write};
 use crate::topics::Topics;
 
@@ -84,6 +85,8 @@ type OffsetsLookup = Result<(VisibleOffsets, OffsetFetchRequestGroup), ErrorCode
 impl GroupRead for FetchOffsets {
     type Entry = OffsetsLookup;
 
+    const REQUIRES_COMMITTED_LOAD: bool = true;
+
     fn group_id(&self) -> &str {
         &self.group.group_id
     }
@@ -110,6 +113,7 @@ impl ShardOperation<GroupShard> for FetchOffsets {
     type Output = OffsetsLookup;
 
     /// If stable offsets are required, the response is built from the latest state and waits until that is committed.
+    /// A consumer resumes at such an offset, so it must not come from a coordinator that was replaced.
     fn decide(
         self,
         shard: &mut GroupShard,
@@ -117,8 +121,12 @@ impl ShardOperation<GroupShard> for FetchOffsets {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if !self.require_stable {
-            let committed = context.committed_state(shard);
-            context.reply(reply_handle, self.read(shard, &committed));
+            let lookup = if context.is_load_committed() {
+                self.read(shard, &context.committed_state(shard))
+            } else {
+                Err(ErrorCode::CoordinatorLoadInProgress)
+            };
+            context.reply(reply_handle, lookup);
             return None;
         }
 
@@ -134,7 +142,10 @@ impl ShardOperation<GroupShard> for FetchOffsets {
             table: group.map(|_| offsets.table.clone()),
             unstable_keys: offsets.open_transactions.keys_of(id).cloned().collect(),
         };
-        Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))))
+        let must_confirm = shard.topics.may_have_successor(shard.index)
+            && !context.has_appended_since(reply_handle);
+        let records = Vec::from_iter(must_confirm.then(|| leadership_probe(id)));
+        Some(Write::new(records).respond(reply_handle, Ok((view, self.group))))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {
@@ -148,6 +159,12 @@ impl ShardOperation<GroupShard> for FetchOffsets {
             other => other,
         })
     }
+}
+
+/// A record whose commit shows that this node still leads. It deletes the offset of a topic that cannot exist, so it
+/// changes nothing, also in Apache Kafka.
+fn leadership_probe(group: &str) -> GroupRecord {
+    GroupRecord::offset_tombstone(OffsetKey::new(group, "", 0))
 }
 
 /// The data that a group's response needs in addition to the shard's result.

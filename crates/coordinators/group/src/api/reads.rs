@@ -17,6 +17,9 @@ use crate::shard::{CommittedState, GroupShard, Write};
 pub(super) trait GroupRead: Send + 'static {
     type Entry: Failable + Send + 'static;
 
+    /// Whether an error is better than a state from before an acknowledged write.
+    const REQUIRES_COMMITTED_LOAD: bool = false;
+
     fn group_id(&self) -> &str;
 
     fn read(self, shard: &GroupShard, committed: &CommittedState) -> Self::Entry;
@@ -79,6 +82,13 @@ impl<R: GroupRead> ShardOperation<GroupShard> for ShardReads<R> {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
+        if R::REQUIRES_COMMITTED_LOAD && !context.is_load_committed() {
+            context.reply(
+                reply_handle,
+                self.reject(ErrorCode::CoordinatorLoadInProgress),
+            );
+            return None;
+        }
         let committed = context.committed_state(shard);
         let entries = self.0.into_iter().map(|read| read.read(shard, &committed));
         context.reply(reply_handle, ShardEntries(entries.collect()));

@@ -113,6 +113,8 @@ pub struct CommittedState {
 
 /// One partition's groups. Invariant: `group_ids` holds the keys of `groups`, `consumer_groups`, `share_groups` and `streams_groups` the groups of those kinds.
 pub struct GroupShard {
+    /// Its partition of `__consumer_offsets`.
+    pub(crate) index: i32,
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
     pub(crate) groups: BTreeMap<Str, Group>,
@@ -391,6 +393,7 @@ impl Shard for GroupShard {
     fn new(index: i32, shared: &GroupShared) -> GroupShard {
         let GroupShared { config, topics } = shared;
         GroupShard {
+            index,
             config: config.clone(),
             topics: topics.clone(),
             groups: BTreeMap::new(),

@@ -31,6 +31,10 @@ pub trait Topics {
     fn names(&self) -> TopicNames;
     /// The metadata version, which is the offset of the image's last record.
     fn version(&self) -> i64;
+    /// Whether this partition of `__consumer_offsets` has another replica, which could take it over.
+    fn may_have_successor(&self, _partition: i32) -> bool {
+        false
+    }
     /// Whether the consumer protocol (KIP-848) is enabled.
     fn consumer_groups_enabled(&self) -> bool {
         true

@@ -489,7 +489,11 @@ impl RandomScenario {
         group: &milena_protocol::offset_fetch_response::OffsetFetchResponseGroup,
     ) {
         if group.error_code != 0 {
-            assert_eq!(error_name(group.error_code), "NOT_COORDINATOR");
+            let error = error_name(group.error_code);
+            assert!(
+                ["NOT_COORDINATOR", "COORDINATOR_LOAD_IN_PROGRESS"].contains(&error),
+                "{error}"
+            );
             return;
         }
         let value = group.topics[0].partitions[0].committed_offset.max(0);

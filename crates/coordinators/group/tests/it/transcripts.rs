@@ -111,6 +111,12 @@ fn txn_commit(
     .into()
 }
 
+/// Sets a flag of the fake metadata, which has no output.
+fn enable(flag: &std::sync::atomic::AtomicBool) -> Vec<Output> {
+    flag.store(true, std::sync::atomic::Ordering::Relaxed);
+    Vec::new()
+}
+
 fn parse_marker(command: &Command) -> Marker {
     Marker {
         producer: Producer {
@@ -209,11 +215,8 @@ impl TranscriptRunner {
                 self.write_kafka_record(&command);
                 Vec::new()
             }
-            "classic_only" => {
-                let classic_only = &self.world().topics.3;
-                classic_only.store(true, std::sync::atomic::Ordering::Relaxed);
-                Vec::new()
-            }
+            "replicated" => enable(&self.world().topics.6),
+            "classic_only" => enable(&self.world().topics.3),
             "end_transaction" => self.world().end_transaction(0, parse_marker(&command)).1,
             _ => {
                 let (version, client, request) = self.parse_request(&command);

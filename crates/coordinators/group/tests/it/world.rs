@@ -68,6 +68,8 @@ pub struct FakeTopics(
     pub Mutex<Option<StreamsGroupSettings>>,
     /// The number of partition counts that were looked up.
     pub AtomicI64,
+    /// Whether `__consumer_offsets` has several replicas.
+    pub AtomicBool,
 );
 
 impl FakeTopics {
@@ -136,6 +138,10 @@ impl Topics for FakeTopics {
 
     fn consumer_groups_enabled(&self) -> bool {
         !self.3.load(Ordering::Relaxed)
+    }
+
+    fn may_have_successor(&self, _: i32) -> bool {
+        self.6.load(Ordering::Relaxed)
     }
 
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {

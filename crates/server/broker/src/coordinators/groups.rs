@@ -93,6 +93,13 @@ impl Topics for ImageTopics {
         self.view.image().provenance.offset.0
     }
 
+    fn may_have_successor(&self, partition: i32) -> bool {
+        let image = self.view.image();
+        let topic = image.topics.named(topics::CONSUMER_OFFSETS);
+        let assigned = topic.and_then(|it| it.partitions.get(&partition));
+        assigned.is_none_or(|it| it.replicas != [self.view.node()])
+    }
+
     fn consumer_groups_enabled(&self) -> bool {
         self.is_enabled("consumer", "group.version")
     }
