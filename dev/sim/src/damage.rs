@@ -51,7 +51,14 @@ impl DamagedFile {
     }
 
     fn is_in_use(&self, nodes: &[Node]) -> bool {
-        !self.is_gone && self.is_in(self.folder(), &nodes[self.node])
+        let node = &nodes[self.node];
+        // A disk that the operator has removed keeps its files.
+        let is_attached = node
+            .config
+            .log_dirs()
+            .iter()
+            .any(|dir| self.path.starts_with(dir));
+        !self.is_gone && is_attached && self.is_in(self.folder(), node)
     }
 
     fn kept_folders(&self, node: &Node) -> Vec<PathBuf> {
