@@ -51,6 +51,22 @@ fn check_in_sync_replicas(hosted: &Hosted, nodes: &[Node]) -> Check {
     Ok(())
 }
 
+/// \[82\]: a power cut right after a truncation brings no record back. Most of those would be truncated again, so the
+/// failure itself rarely shows a missing sync.
+pub fn truncation_is_synced(hosted: &Hosted, node: &Node) -> Check {
+    let name = &hosted.partition.name;
+    let end = hosted.partition.offsets().log_end;
+    let synced_end = log_end_after_power_cut(node, &name.to_string());
+    if synced_end > end {
+        let details = format!(
+            "{name} on {} ends at {end}, and at {synced_end} after a power cut",
+            node.name()
+        );
+        return violation("truncations-are-synced", details);
+    }
+    Ok(())
+}
+
 /// The end of the valid batches that a partition's directory would have after a power cut.
 fn log_end_after_power_cut(node: &Node, partition: &str) -> Offset {
     let disk = node.disk.fork(0);

@@ -155,6 +155,8 @@ plants! {
     DemotionBelowMinIsr = "demotion-below-min-isr",
     /// A demoted broker stays out of an ISR that has fallen below `min.insync.replicas`.
     DemotedNeverRejoins = "demoted-never-rejoins",
+    /// A follower does not sync the segment that it has truncated.
+    UnsyncedTruncation = "unsynced-truncation",
     /// DeleteRecords succeeds although a replica that can be elected has not stored the deletion.
     UnstoredDeletion = "unstored-deletion",
     /// A leader appends a transaction marker that arrives after its retry.

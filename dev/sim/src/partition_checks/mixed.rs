@@ -25,6 +25,7 @@ use super::replica::check_offset_order;
 use crate::node::{Live, Node};
 use crate::partition_checks::{Check, violation};
 use crate::plan::{MixedTopic, SECOND, Setting, Time, is_lossy, is_mixed};
+use crate::power_checks::truncation_is_synced;
 use content::Content;
 use deletions::Deletion;
 use history::Written;
@@ -259,8 +260,12 @@ impl MixedChecks {
 
         partition.observe_first_copy(hosted, node, nodes);
         check_offsets(hosted, node, partition, rules)?;
-        if std::mem::replace(&mut compared.log_end, offsets.log_end) > offsets.log_end {
+        let is_shorter =
+            std::mem::replace(&mut compared.log_end, offsets.log_end) > offsets.log_end;
+        // An empty log may be a new replica.
+        if is_shorter && !node.disk_failed && offsets.log_end > Offset::ZERO {
             checkpoints_fit(hosted, node)?;
+            truncation_is_synced(hosted, node)?;
         }
 
         let place = (node.incarnation, role.leader_epoch.0, hosted.dir().0);
@@ -448,10 +453,6 @@ fn is_in_sync(hosted: &Hosted, node: &Node, nodes: &[Node], partition: &MixedPar
 fn checkpoints_fit(hosted: &Hosted, node: &Node) -> Check {
     let name = &hosted.partition.name;
     let end = hosted.partition.offsets().log_end.0;
-    // An empty log may be a new replica.
-    if node.disk_failed || end == 0 {
-        return Ok(());
-    }
     let prefix = format!("{} {} ", name.topic, name.partition);
     for file in [
         "recovery-point-offset-checkpoint",

@@ -105,8 +105,12 @@ impl Log {
 
         // The truncation has to be durable. Otherwise a power cut could bring the old records back, directly before a
         // segment that begins where they end. No check would notice that they differ from the leader's log.
-        let cut = active.truncate_to(offset).and_then(|()| active.sync_log());
+        let cut = active.truncate_to(offset);
         self.guard(cut)?;
+        if !planted(Plant::UnsyncedTruncation) {
+            let synced = active.sync_log();
+            self.guard(synced)?;
+        }
         self.activate(segments, active, now);
         self.update_epochs(|epochs| epochs.truncate_from_end(offset));
         let start = self.log_start().min(offset);

@@ -234,6 +234,7 @@ pub(super) fn draw(shape: &Shape, topics: &[MixedTopic], prng: &mut Prng) -> Vec
         }
     }
     steps.iter_mut().for_each(|step| prolong(step, prng));
+    steps.extend((0..one_of([0, 0, 1, 3], prng)).map(|_| power_after_truncation(prng)));
     // Without throttles, moves and cleanings of such small logs would rarely meet a fault.
     if prng.chance(1, 2) {
         let throttle = Kind::Operate {
@@ -244,6 +245,18 @@ pub(super) fn draw(shape: &Shape, topics: &[MixedTopic], prng: &mut Prng) -> Vec
         steps.push(Fault::new(0, Target::Controller, throttle));
     }
     steps
+}
+
+/// Truncations are rare, so a power failure at a random time would hardly ever follow one.
+fn power_after_truncation(prng: &mut Prng) -> Fault {
+    let power = Kind::Power {
+        down: duration(prng),
+        at_call: None,
+    };
+    Fault {
+        trigger: Some((Trigger::Truncates, prng.below(2) * distance(prng))),
+        ..Fault::new(prng.below(WINDOW), Target::Triggered, power)
+    }
 }
 
 /// Damages closed segments, often on several replicas of one partition. Some faults follow the scanner's next write, which
