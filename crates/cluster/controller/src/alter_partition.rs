@@ -87,7 +87,6 @@ impl Controller {
             }
             change.isr = ids;
             change.recovery = recovery;
-            change.may_miss_minimum = !self.knows_minimum(broker, topic_id);
         });
         let Some((record, version)) = change else {
             return Ok(partition_response(requested.partition_index, partition));
@@ -96,6 +95,13 @@ impl Controller {
         let after = partition
             .merge(&record)
             .expect("a change that was decided for this partition fits it");
+
+        // Replicas outside the ISR are eligible only because the leader commits nothing while the ISR is below
+        // `min.insync.replicas`. A leader that still has a lower minimum would commit with the new ISR.
+        let relies_on_minimum = after.isr != partition.isr && !after.elr.is_empty();
+        if relies_on_minimum && !self.knows_minimum(broker, topic_id) {
+            return Err(ErrorCode::OperationNotAttempted);
+        }
 
         // The new ISR can cause an election, for example by completing a reassignment that removes the leader. The
         // change is stored, and the error notifies the sender that it no longer leads.
@@ -164,11 +170,9 @@ impl Controller {
         Ok(recovery)
     }
 
-    /// Whether a leader has applied the last known change of a topic's `min.insync.replicas`.
+    /// Whether a leader has applied every change of a topic's `min.insync.replicas`.
     fn knows_minimum(&self, leader: BrokerId, topic: Uuid) -> bool {
-        let Some(changed_at) = self.state.min_isr_changed_at(topic) else {
-            return true;
-        };
+        let changed_at = self.state.min_isr_changed_at(topic);
         // A broker is unfenced only after it has read its registration.
         let registered_at = self.state.registered_at.get(&leader);
         registered_at.is_some_and(|offset| *offset > changed_at.0)

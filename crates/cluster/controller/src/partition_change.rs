@@ -97,9 +97,6 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub longest: Option<BrokerId>,
     /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<BrokerId>,
-    /// Whether the leader that proposes this change may have missed a raised `min.insync.replicas`. It would then keep
-    /// committing, so the replicas that it removes are not eligible.
-    pub may_miss_minimum: bool,
     /// Brokers that are elected only if no better replica is in sync.
     pub handicaps: BTreeMap<BrokerId, Handicap>,
     directories: BTreeMap<BrokerId, Uuid>,
@@ -132,7 +129,6 @@ impl<'a> PartitionChangeBuilder<'a> {
             recovery: partition.leader_recovery_state,
             longest: None,
             unclean_shutdown: Vec::new(),
-            may_miss_minimum: false,
             handicaps: BTreeMap::new(),
             directories: replicas
                 .zip(partition.directories.iter().copied())
@@ -231,9 +227,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             return;
         }
         let mut candidates: BTreeSet<BrokerId> = self.elr.iter().copied().collect();
-        if !self.may_miss_minimum {
-            candidates.extend(&self.partition.isr);
-        }
+        candidates.extend(&self.partition.isr);
         let eligible = |r: &&BrokerId| {
             self.replicas.contains(r) && !self.isr.contains(r) && !self.unclean_shutdown.contains(r)
         };

@@ -22,7 +22,7 @@ pub(crate) struct ControllerState {
     /// The offset of each broker's registration record. The broker must catch up to it before it can be unfenced.
     pub registered_at: BTreeMap<BrokerId, i64>,
     /// The offset of the last change of `min.insync.replicas` for each topic, or with `None` for all. An image does not
-    /// have them, and assuming a change at each election would cost many partitions their eligible replicas.
+    /// have them, so any record before this controller's election may have been one.
     min_isr_changes: BTreeMap<Option<Uuid>, Offset>,
     /// The offset of the next record.
     pub next_offset: Offset,
@@ -36,7 +36,7 @@ impl ControllerState {
         ControllerState {
             index: Index::from_image(&image),
             registered_at: brokers.map(|b| (b.id, b.epoch)).collect(),
-            min_isr_changes: BTreeMap::new(),
+            min_isr_changes: BTreeMap::from([(None, next_offset - 1)]),
             image,
             next_offset,
         }
@@ -66,10 +66,11 @@ impl ControllerState {
         Ok(())
     }
 
-    /// The offset of the last record that may have changed a topic's minimum, if this controller has written one.
-    pub fn min_isr_changed_at(&self, topic: Uuid) -> Option<Offset> {
-        let changes = [None, Some(topic)].map(|key| self.min_isr_changes.get(&key));
-        changes.into_iter().flatten().max().copied()
+    /// The offset of the last record that may have changed a topic's minimum.
+    pub fn min_isr_changed_at(&self, topic: Uuid) -> Offset {
+        let for_all = self.min_isr_changes[&None];
+        let for_topic = self.min_isr_changes.get(&Some(topic));
+        for_topic.map_or(for_all, |offset| for_all.max(*offset))
     }
 
     /// The configs of a new topic precede its partitions, so no leader can miss them.

@@ -99,7 +99,7 @@ impl Partition {
         now: Now,
     ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
-        let min_insync = inner.min_insync;
+        let min_insync = self.min_insync();
         let mirror = inner.mirror;
         let Inner {
             log,
@@ -213,7 +213,7 @@ impl Partition {
             Role::Leader(leader) if leader.first_epoch > leader_epoch => {
                 Err(ErrorCode::NotLeaderOrFollower)
             }
-            Role::Leader(leader) if !leader.has_enough_in_sync(inner.min_insync) => {
+            Role::Leader(leader) if !leader.has_enough_in_sync(self.min_insync()) => {
                 reached("in-sync replicas were lost after an append");
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
             }
@@ -271,7 +271,7 @@ impl Partition {
     /// No follower then joins the ISR without it.
     pub fn commit_deletion(&self, offset: Offset) -> bool {
         let mut inner = self.lock();
-        let min_insync = inner.min_insync;
+        let min_insync = self.min_insync();
         let Role::Leader(leader) = &mut inner.role else {
             return false;
         };

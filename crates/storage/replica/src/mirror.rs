@@ -38,7 +38,7 @@ impl Partition {
     ) -> Result<Appended, AppendFailure> {
         let mut inner = self.lock();
         let state = inner.mirror;
-        let min_insync = inner.min_insync;
+        let min_insync = self.min_insync();
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(leader)) = (log, role) else {
             return Err(self.not_leader_error());

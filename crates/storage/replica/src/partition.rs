@@ -9,7 +9,7 @@
 //! and the next thread that takes the lock updates the `Role` from that flag.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, Guard};
@@ -104,8 +104,6 @@ pub(crate) struct Inner {
     /// `None` after the log was closed, or taken by [`Partition::take_log`].
     pub log: Option<Log>,
     pub role: Role,
-    /// The topic's `min.insync.replicas`.
-    pub min_insync: i32,
     /// The leader epoch in which this follower dropped its log, and the leader's log start offset at which it restarted.
     /// The next append consumes it, to check whether the leader has lost the records before that offset (`follow.rs`).
     pub restart: Option<(Epoch, Offset)>,
@@ -149,6 +147,8 @@ pub struct Partition {
     is_failed: AtomicBool,
     /// Whether the replica has lost its leadership, and the role under the lock does not show that yet.
     is_deposed: AtomicBool,
+    /// The topic's `min.insync.replicas`.
+    min_insync: AtomicI32,
     high_watermark: AtomicI64,
     pub(crate) sync_state: SyncState,
     pub(crate) follower_reads: FollowerReads,
@@ -179,6 +179,7 @@ impl Partition {
             role: ArcSwap::from_pointee(RoleView::OFFLINE),
             is_failed: AtomicBool::new(false),
             is_deposed: AtomicBool::new(false),
+            min_insync: AtomicI32::new(1),
             high_watermark: AtomicI64::new(bounded.0),
             sync_state: SyncState::default(),
             follower_reads: FollowerReads::default(),
@@ -186,7 +187,6 @@ impl Partition {
             inner: Mutex::new(Inner {
                 log: Some(log),
                 role: Role::Offline,
-                min_insync: 1,
                 restart: None,
                 mirror: MirrorState::Unmarked,
                 verifications: PendingVerifications::default(),
@@ -353,9 +353,19 @@ impl Partition {
 
     /// Sets `min.insync.replicas` of the topic. Returns whether the high watermark moved.
     pub fn set_min_insync(&self, min_insync: i32) -> bool {
-        let mut inner = self.lock();
-        inner.min_insync = min_insync;
-        self.advance_high_watermark(&mut inner)
+        self.store_min_insync(min_insync);
+        self.advance_high_watermark(&mut self.lock())
+    }
+
+    /// Makes a raised `min.insync.replicas` apply at once. It takes no lock: an append may hold the lock while it waits
+    /// for a disk that hangs. After a lower value, only [`Partition::set_min_insync`] advances the high watermark.
+    pub fn store_min_insync(&self, min_insync: i32) {
+        self.min_insync.store(min_insync, Ordering::Release);
+    }
+
+    /// The topic's `min.insync.replicas`, which may exceed the number of replicas.
+    pub fn min_insync(&self) -> i32 {
+        self.min_insync.load(Ordering::Acquire)
     }
 
     /// Becomes the leader according to committed metadata. Returns whether the high watermark advanced. Metadata older
@@ -481,7 +491,7 @@ impl Partition {
         let (Some(log), Role::Leader(leader)) = (&inner.log, &inner.role) else {
             return false;
         };
-        if !leader.has_enough_in_sync(inner.min_insync) {
+        if !leader.has_enough_in_sync(self.min_insync()) {
             return false;
         }
 

@@ -107,7 +107,7 @@ operators see during a failure.
 | A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
 | `min.insync.replicas` changes while a partition has no leader | needs an unclean election, even for an only replica | elects the most complete log once all replicas are back |
 | `min.insync.replicas` is set to the current cluster-wide value, for the cluster or a topic that inherits it | clears the eligible leader replicas | keeps them |
-| A leader shrinks its ISR below the minimum, but no heartbeat shows that it knows of a change of the topic's `min.insync.replicas` | makes the removed replicas eligible | does not, because the leader may still commit |
+| A leader shrinks its ISR below the minimum, but no heartbeat shows that it knows of a change of the topic's `min.insync.replicas` | makes the removed replicas eligible | returns OPERATION_NOT_ATTEMPTED, because the leader may still commit |
 | A leader proposes a replica in an offline log directory for the ISR | adds it | returns INELIGIBLE_REPLICA |
 | A quorum request jumps over 2.5 million epochs beyond the log, without describing a recovered log | adopts the epoch of a Vote, BeginQuorumEpoch or EndQuorumEpoch | rejects the request |
 | A follower copies a log from which compaction has removed the first batches of a leader epoch | records a later start of the epoch, so a returning replica can keep an unreplicated record | gets the exact start from a Milena leader |

@@ -121,8 +121,8 @@ fn an_unchanged_value_keeps_the_eligible_replicas() {
     assert_eq!(script.leaders("t")[0], 2);
 }
 
-/// Whether the replicas that leader 1 of `t` removes are eligible, if it has sent no heartbeat since `events`.
-fn are_eligible_after(events: &str) -> bool {
+/// Whether leader 1 of `t` may shrink its ISR to `isr`, if it has sent no heartbeat since `events`.
+fn may_shrink_after(events: &str, isr: &str) -> bool {
     let mut script = Script::new();
     script.run_all("elect; alter-configs broker: min.insync.replicas=2");
     for id in 1..=3 {
@@ -131,30 +131,38 @@ fn are_eligible_after(events: &str) -> bool {
     script.run_all("create t assign=1:2:3; create u assign=1:2:3; heartbeat 1");
     script.run_all(events);
 
-    let output = script.run_line("alter-partition t-0 isr=1");
-    assert!(output.contains(r#""isr":[1]"#), "{events}: {output}");
-    output.contains(r#""eligibleLeaderReplicas":[2,3]"#)
+    let output = script.run_line(&format!("alter-partition t-0 isr={isr}"));
+    let is_changed = output.contains(&format!(r#""isr":[{isr}]"#));
+    let is_refused = output.contains("OPERATION_NOT_ATTEMPTED");
+    assert_ne!(is_changed, is_refused, "{events}: {output}");
+    is_changed
 }
 
 #[test]
-fn a_leader_that_may_have_missed_a_raised_minimum_makes_no_replica_eligible() {
+fn the_isr_falls_below_a_raised_minimum_only_once_the_leader_knows_it() {
     for resource in ["topic:t", "broker:"] {
-        let raise = format!("alter-configs {resource} min.insync.replicas=3");
-        assert!(!are_eligible_after(&raise), "{raise}");
-        assert!(
-            are_eligible_after(&format!("{raise}; heartbeat 1")),
-            "{raise}"
-        );
+        for failover in ["", "; resign; elect"] {
+            let raise = format!("alter-configs {resource} min.insync.replicas=3{failover}");
+            assert!(!may_shrink_after(&raise, "1,2"), "{raise}");
+            let stale = format!("{raise}; heartbeat 1 offset=10");
+            assert!(!may_shrink_after(&stale, "1,2"), "{stale}");
+            let current = format!("{raise}; heartbeat 1");
+            assert!(may_shrink_after(&current, "1,2"), "{current}");
+        }
     }
 }
 
 #[test]
-fn other_topics_and_controller_elections_cost_no_eligible_replica() {
+fn a_new_controller_delays_no_shrink_that_keeps_the_minimum() {
+    assert!(may_shrink_after("resign; elect", "1,2"));
+}
+
+#[test]
+fn the_minimum_of_another_topic_delays_no_shrink() {
     for events in [
         "alter-configs topic:u min.insync.replicas=3",
         "create v assign=1:2:3 min.insync.replicas=3",
-        "resign; elect",
     ] {
-        assert!(are_eligible_after(events), "{events}");
+        assert!(may_shrink_after(events, "1"), "{events}");
     }
 }

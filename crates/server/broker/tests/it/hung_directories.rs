@@ -150,6 +150,22 @@ fn the_latest_config_applies_after_an_overdue_one() {
     assert_eq!(retentions(&node), [2000, 2000]);
 }
 
+/// The controller relies on it as soon as a heartbeat has the offset of the change.
+#[test]
+fn a_raised_minimum_isr_applies_while_the_directory_hangs() {
+    let (mut node, threads) = start(2, "");
+    create_topic_on(&mut node, TOPIC, 2, &[1]);
+    threads.hang(0);
+    let connection = node.connect();
+    let key = "min.insync.replicas";
+    set_config(&mut node, connection, 2, TOPIC, key, "2".into());
+
+    let replicas = replicas(&node, TOPIC);
+    let minimums = Vec::from_iter(replicas.iter().map(|it| it.partition.min_insync()));
+    assert_eq!(minimums, [2, 2]);
+    assert_eq!(threads.release(&mut node), 1);
+}
+
 #[test]
 fn a_late_removal_never_takes_the_files_of_a_recreated_topic() {
     let (mut node, threads) = start(2, "");

@@ -94,6 +94,12 @@ impl Publisher {
         let resource = ConfigResource::topic(&topic.name);
         let stored = image.configs.value(&resource, "remote.storage.enable");
         let disabled = TieringDisabled::prove(&settings, stored.map(|value| value.as_str()));
+        // The call below can be deferred, but the next heartbeat already shows the controller that this value applies.
+        if let Some(hosted) = self.broker.partitions.hosted_if_open(id) {
+            hosted
+                .partition
+                .store_min_insync(settings.min_insync_replicas);
+        }
         self.call_or_defer(id, now, out, move |broker, out| {
             let update = |log: &mut UnopenedLog| log.settings = settings.clone();
             if broker
