@@ -325,6 +325,7 @@ impl Controller {
             should_shut_down: next == BrokerState::ShutdownNow,
             awaited_peers,
             enforces_demotions: true,
+            queried_logs: self.exchange_log_ends(request, now),
             ..BrokerHeartbeatResponse::default()
         };
         Ok(Decision::records(records).with_response(response))

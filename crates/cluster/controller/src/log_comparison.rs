@@ -3,9 +3,10 @@
 //! Usually, the next leader is an in-sync replica (ISR) or an eligible leader replica (ELR, KIP-966), because those have
 //! all committed records. A broker loses that status when it returns from a crash, so after a power failure of all
 //! nodes there may be none. Followers truncate their logs to match the leader's, so a wrong choice deletes records on
-//! every replica. The controller therefore queries each replica for the end of its log (`queries`), and finds the most
-//! complete one (`logs`). That replica, `longest`, is normally the *candidate*, which leads if no further report
-//! arrives. The exception is a last leader that is running but has not reported, because it probably has more records.
+//! every replica. The controller therefore queries each replica for the end of its log (`queries`,
+//! `heartbeat_reports`), and finds the most complete one (`logs`). That replica, `longest`, is normally the
+//! *candidate*, which leads if no further report arrives. The exception is a last leader that is running but has not
+//! reported, because it probably has more records.
 //!
 //! A replica that has not reported its log may have more records than the candidate, so the election waits for it. The
 //! first matching row applies, and each row is a [`Rule`]. A replica is *live* if its broker is unfenced and its log
@@ -46,6 +47,7 @@
 //!
 //! The reports and the timeouts are in memory only, and the next active controller starts over.
 
+mod heartbeat_reports;
 mod history;
 mod logs;
 mod notices;

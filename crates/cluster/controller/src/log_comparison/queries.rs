@@ -13,7 +13,7 @@ use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::Str;
 
-use super::{Leaderless, LogEnd};
+use super::{Leaderless, LogComparison, LogEnd};
 use crate::elections::UNCLEAN;
 use crate::{Controller, ControllerRequest};
 
@@ -39,6 +39,23 @@ pub struct LogEndQuery {
 
 /// The partitions whose logs each broker has not reported yet.
 pub(super) type UnreportedLogs = BTreeMap<BrokerId, Vec<QueriedPartition>>;
+
+impl LogComparison {
+    /// Stores a log end with the broker epoch of its report. It is ignored if the leader epoch has changed since the
+    /// query, because the partition may have had a leader meanwhile.
+    pub(super) fn add_report(
+        &mut self,
+        key: TopicIdPartition,
+        leader_epoch: i32,
+        broker: BrokerId,
+        report: (i64, LogEnd),
+    ) {
+        let leaderless = self.partitions.get_mut(&key);
+        if let Some(leaderless) = leaderless.filter(|it| it.leader_epoch == leader_epoch) {
+            leaderless.log_ends.insert(broker, report);
+        }
+    }
+}
 
 impl Controller {
     pub(super) fn collect_queries(
@@ -108,11 +125,14 @@ impl Controller {
             history.query_at = now.mono + QUERY_BACKOFF;
         }
         for queried in &query.partitions {
-            let leaderless = self.log_comparison.partitions.get_mut(&queried.id);
-            let leaderless = leaderless.filter(|known| known.leader_epoch == queried.leader_epoch);
-            if let (Some(leaderless), Some(end)) = (leaderless, log_ends.get(&queried.id)) {
-                let reported = (query.broker_epoch, end.clone());
-                leaderless.log_ends.insert(query.broker, reported);
+            if let Some(end) = log_ends.get(&queried.id) {
+                let report = (query.broker_epoch, end.clone());
+                self.log_comparison.add_report(
+                    queried.id,
+                    queried.leader_epoch,
+                    query.broker,
+                    report,
+                );
             }
         }
         self.timers.compare_logs_at(now.mono);

@@ -33,7 +33,11 @@ struct Brokers {
 }
 
 impl Brokers {
-    fn start(keys: &[(&str, &str)]) -> Brokers {
+    fn start() -> Brokers {
+        Brokers::start_with(|_, node_dir| node_dir)
+    }
+
+    fn start_with(configure: impl Fn(usize, NodeDir) -> NodeDir) -> Brokers {
         let ports = milena_testkit::free_ports::<1>();
         let node_dirs = (1..=4).map(|id| {
             let roles = if id == 1 { "controller" } else { "broker" };
@@ -41,9 +45,7 @@ impl Brokers {
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("broker.session.timeout.ms", "2000")
                 .with("broker.heartbeat.interval.ms", "300");
-            let node_dir = keys
-                .iter()
-                .fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
+            let node_dir = configure(id, node_dir);
             node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
             node_dir
         });
@@ -129,7 +131,7 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
 
 #[test]
 fn a_replica_with_all_acknowledged_records_may_lead() {
-    let mut brokers = Brokers::start(&[]);
+    let mut brokers = Brokers::start();
     let client = Client::new(brokers.addresses.clone());
     // Without the feature, no replica is recorded as eligible.
     finalize(&client, 0, SAFE_DOWNGRADE);
@@ -172,9 +174,36 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     assert_eq!(wire.log_end(TOPIC), 300);
 }
 
+#[test]
+fn logs_are_compared_although_the_controller_cannot_connect_to_the_brokers() {
+    // The controller looks for the brokers under this listener, which they do not have.
+    let mut brokers = Brokers::start_with(|id, node_dir| match id {
+        1 => node_dir.with("inter.broker.listener.name", "OTHER").with(
+            "listener.security.protocol.map",
+            "CONTROLLER:PLAINTEXT,OTHER:PLAINTEXT",
+        ),
+        _ => node_dir,
+    });
+    let client = Client::new(brokers.addresses.clone());
+    client.create_topic(TOPIC, &[&[2, 3]], 1);
+    assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
+    brokers.take(3).kill();
+    wait_for_state(&client, (2, &[2], &[], &[]));
+    brokers.take(2).kill();
+
+    // The last leader loses its unflushed records.
+    let segment = format!("{TOPIC}-0/00000000000000000000.log");
+    fs::write(brokers.node_dirs[1].data().join(segment), b"").unwrap();
+    brokers.restart(2);
+    brokers.restart(3);
+    wait_for_state(&client, (3, &[2, 3], &[], &[]));
+    let (_, leader) = until("a leader", || client.serving_leader(TOPIC, 0));
+    assert_eq!(Wire::connect(&leader).log_end(TOPIC), 100);
+}
+
 /// Both replicas stop cleanly, and only broker 2 stays eligible. Its directory is damaged, and it returns first.
 fn assert_records_survive(damage: impl Fn(&Path), reason: &str) {
-    let mut brokers = Brokers::start(&[]);
+    let mut brokers = Brokers::start();
     let client = Client::new(brokers.addresses.clone());
     client.create_topic(TOPIC, &[&[2, 3]], 1);
     assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
@@ -237,7 +266,7 @@ fn a_replica_with_a_damaged_topic_id_waits_for_the_other_one() {
 
 #[test]
 fn a_replica_that_never_had_records_has_lost_none() {
-    let mut brokers = Brokers::start(&[]);
+    let mut brokers = Brokers::start();
     let client = Client::new(brokers.addresses.clone());
     client.create_topic(TOPIC, &[&[2, 3]], 1);
     brokers.take(3).stop();

@@ -2,6 +2,7 @@
 //!
 //! The broker uses only the standard requests (KIP-631), even if the controller runs in the same process.
 
+mod log_reports;
 mod stall;
 pub(super) mod state;
 
@@ -27,6 +28,7 @@ use crate::metadata::controller_registration::{ControllerRegistrationState, Life
 use crate::metadata::health::HealthMonitor;
 use crate::metadata::progress::ProgressReader;
 use crate::metadata::waiting::StartupWait;
+use log_reports::LogReports;
 use milena_controller::ControllerRequest;
 use stall::StallMonitor;
 use state::{Attempt, Call, FailedDirs, Logs, RegistrationWait, Service, State, Status};
@@ -89,6 +91,7 @@ pub struct Lifecycle {
     /// `None` on a controller-only node. The wait ends when clients are served.
     startup_wait: Option<StartupWait>,
     stall_monitor: Option<StallMonitor>,
+    log_reports: Option<LogReports>,
 }
 
 impl Lifecycle {
@@ -113,6 +116,7 @@ impl Lifecycle {
             read_progress,
             startup_wait: None,
             stall_monitor: None,
+            log_reports: None,
             health: None,
             registration,
             controller,
@@ -134,6 +138,7 @@ impl Lifecycle {
         if self.registration.is_some() {
             self.startup_wait = Some(StartupWait::new(broker.clone(), now.mono));
             self.stall_monitor = Some(StallMonitor::new(broker.clone()));
+            self.log_reports = Some(LogReports::new(broker.clone()));
         }
         self
     }
@@ -218,6 +223,7 @@ impl Lifecycle {
             want_shut_down: self.state.is_shutting_down(),
             offline_log_dirs: self.failed_dirs.send(),
             cordoned_log_dirs: self.cordoned_dirs.clone(),
+            log_ends: self.log_reports.as_mut().map(LogReports::take),
             ..BrokerHeartbeatRequest::default()
         };
         if let Some(health) = &mut self.health {
@@ -336,6 +342,9 @@ impl Lifecycle {
         }
         if let Some(health) = &mut self.health {
             health.on_heartbeat_response(response, now);
+        }
+        if let Some(reports) = &mut self.log_reports {
+            reports.queried.clone_from(&response.queried_logs);
         }
         self.failed_dirs.on_acknowledged();
         self.state = match self.state {

@@ -7,6 +7,7 @@ mod delayed_removal;
 mod deleted_logs;
 pub(crate) mod dir_calls;
 pub(crate) mod dirs;
+pub(crate) mod epoch_search;
 pub(crate) mod expiry;
 pub(crate) mod gate;
 pub(crate) mod held_tombstones;

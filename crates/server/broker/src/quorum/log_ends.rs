@@ -10,16 +10,13 @@
 //!    If that begins at or above the high watermark, further ones find the ends of the epochs before it.
 //!
 //! Each request contains all partitions of the query that are not complete yet.
-//!
-//! A *leader epoch* numbers the terms of a partition's leaders. A log is *emptied* if retention or DeleteRecords has
-//! removed all its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use milena_base::list_offsets::{EARLIEST, LATEST};
-use milena_base::{ErrorCode, Now, Plant, TopicIdPartition, planted};
+use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_controller::{EpochEnd, LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
@@ -29,6 +26,7 @@ use crate::events::peers::{
     CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
 };
 use crate::events::reply::Outbox;
+use crate::partitions::epoch_search::{EMPTY_LOG, EpochSearch, Probe};
 
 /// This bit distinguishes the ids of these calls from those of the quorum's other calls.
 const CALL_ID_FLAG: u64 = 1 << 62;
@@ -39,8 +37,6 @@ const FETCH_VERSION: i16 = 12;
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 /// The offset of the fetches that search for an epoch. It is beyond every log, so they read no records.
 pub(crate) const EPOCH_PROBE_OFFSET: i64 = i64::MAX;
-/// Each of these costs a round trip. A log without a checkpoint of its high watermark could have hundreds.
-const UNCOMMITTED_ENDS_MAX: usize = 8;
 
 /// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]
@@ -62,118 +58,6 @@ struct PendingQuery {
     results: BTreeMap<TopicIdPartition, LogEnd>,
     /// The replicas that have lost records. This is added to the results at the end.
     lost: BTreeSet<TopicIdPartition>,
-}
-
-/// Searches for the epoch of a log's last record, which is the earliest epoch that ends at the log end offset. Later
-/// epochs belong to leaders that wrote nothing, and do not show which replica has more records.
-///
-/// In an emptied log, every epoch ends at the log end offset. In that case the result is the latest epoch that the log
-/// knows, or −1.
-#[derive(Clone, Debug)]
-struct EpochSearch {
-    start_offset: i64,
-    end_offset: i64,
-    /// This epoch and all earlier ones end before the log does, or are known to an emptied log. Initially −1.
-    lower_epoch: i32,
-    /// The earliest probed epoch for which that is not true.
-    upper_epoch: i32,
-    /// The epoch that the broker returned for `upper_epoch`, if the log knows it.
-    found_epoch: Option<i32>,
-    /// The result is usually one of the latest epochs, so the search descends from there in growing steps.
-    stride: i32,
-    /// The epoch to name in the next fetch.
-    probe_epoch: i32,
-    /// The response to the probe of `lower_epoch`.
-    lower_end: Option<Probe>,
-    /// The result so far, once the last epoch is known and the earlier ones are probed.
-    log: Option<LogEnd>,
-}
-
-/// The response to a probe: the end of the last epoch up to the probed one.
-#[derive(Clone, Copy, Debug)]
-struct Probe {
-    end: EpochEnd,
-    high_watermark: i64,
-}
-
-impl EpochSearch {
-    fn new(start_offset: i64, end_offset: i64, leader_epoch: i32) -> EpochSearch {
-        let search = EpochSearch {
-            start_offset,
-            end_offset,
-            lower_epoch: -1,
-            upper_epoch: leader_epoch.saturating_add(1).max(1),
-            found_epoch: None,
-            stride: 1,
-            probe_epoch: 0,
-            lower_end: None,
-            log: None,
-        };
-        search.with_next_probe()
-    }
-
-    fn with_next_probe(mut self) -> EpochSearch {
-        let middle = self.lower_epoch + (self.upper_epoch - self.lower_epoch) / 2;
-        self.probe_epoch = middle.max(self.upper_epoch.saturating_sub(self.stride));
-        self.stride = self.stride.saturating_mul(2);
-        self
-    }
-
-    /// `response` is `None` if the probed epoch is later than all epochs of the log.
-    fn on_probe_response(mut self, response: Option<Probe>) -> ControlFlow<LogEnd, EpochSearch> {
-        if let Some(log) = self.log.take() {
-            return self.add_earlier_epoch(log, response);
-        }
-
-        let is_emptied = self.start_offset >= self.end_offset;
-        match response {
-            Some(probe) if probe.end.offset < self.end_offset || is_emptied => {
-                self.lower_epoch = self.probe_epoch;
-                self.lower_end = response.filter(|_| !is_emptied);
-            }
-            _ => {
-                self.upper_epoch = self.probe_epoch;
-                self.found_epoch = response.map(|probe| probe.end.epoch);
-            }
-        }
-        if self.lower_epoch + 1 < self.upper_epoch {
-            return ControlFlow::Continue(self.with_next_probe());
-        }
-
-        let log = LogEnd {
-            epoch: self.found_epoch.unwrap_or(self.lower_epoch),
-            offset: self.end_offset,
-            start_offset: self.start_offset,
-            has_lost_records: false,
-            uncommitted_ends: Vec::new(),
-        };
-        let previous = self.lower_end;
-        self.add_earlier_epoch(log, previous)
-    }
-
-    /// Adds the end of an epoch unless the records after it are committed, and then probes the epoch before it.
-    fn add_earlier_epoch(
-        mut self,
-        mut log: LogEnd,
-        response: Option<Probe>,
-    ) -> ControlFlow<LogEnd, EpochSearch> {
-        let is_uncommitted = |probe: &Probe| (0..=probe.end.offset).contains(&probe.high_watermark);
-        let Some(Probe { mut end, .. }) = response.filter(is_uncommitted) else {
-            return ControlFlow::Break(log);
-        };
-        if end.offset <= self.start_offset {
-            // A broker then repeats the probed epoch, although the log has no record of it or of an earlier one.
-            end.epoch = -1;
-        }
-        log.uncommitted_ends.push(end);
-        if end.epoch <= 0 || log.uncommitted_ends.len() == UNCOMMITTED_ENDS_MAX {
-            return ControlFlow::Break(log);
-        }
-
-        self.probe_epoch = end.epoch - 1;
-        self.log = Some(log);
-        ControlFlow::Continue(self)
-    }
 }
 
 /// The queries that are in progress, by the call id of the request in flight.
@@ -333,15 +217,7 @@ impl PendingQuery {
             if offset > 0 {
                 self.end_offsets.insert(id, offset);
             } else {
-                // A log that ends at 0 has neither a start offset nor an epoch to search for.
-                let empty_log = LogEnd {
-                    epoch: -1,
-                    offset,
-                    start_offset: offset,
-                    has_lost_records: false,
-                    uncommitted_ends: Vec::new(),
-                };
-                self.results.insert(id, empty_log);
+                self.results.insert(id, EMPTY_LOG);
             }
         }
         Ok(())
@@ -355,13 +231,7 @@ impl PendingQuery {
                 .get(&queried.id)
                 .zip(end_offsets.get(&queried.id))
             {
-                // Only the simulator enables this bug, to show that it detects the election of a stale replica.
-                let start = if planted(Plant::EmptiedLogLoses) {
-                    0
-                } else {
-                    *start.min(end)
-                };
-                let search = EpochSearch::new(start, *end, queried.leader_epoch);
+                let search = EpochSearch::new(*start, *end, queried.leader_epoch);
                 self.searches.insert(queried.id, search);
             }
         }
@@ -443,6 +313,7 @@ mod tests {
     use super::*;
     use crate::events::mailbox::Action;
     use crate::events::peers::RawResponse;
+    use crate::partitions::epoch_search::UNCOMMITTED_ENDS_MAX;
 
     /// A log: the start offset of each leader epoch, and the log start and end offsets.
     struct Log {
