@@ -18,7 +18,7 @@ const ELECTS_WITHIN: Time = 38 * SECOND;
 pub type PendingElections = BTreeMap<(TopicIdPartition, i32), Time>;
 
 /// Whether the controller has no reason to wait without a limit: no replica is eligible, all brokers are active, and
-/// the last leader's log is online.
+/// the logs of the last known eligible replicas are online.
 fn is_ready_for_election(image: &Image, partition: &Partition) -> bool {
     let active = |id: BrokerId| image.cluster.broker(id).filter(|b| b.is_active());
     let is_online = |id: BrokerId| {
@@ -29,7 +29,8 @@ fn is_ready_for_election(image: &Image, partition: &Partition) -> bool {
         && partition.isr.is_empty()
         && partition.elr.is_empty()
         && partition.replicas.iter().all(|id| active(*id).is_some())
-        && matches!(partition.last_known_elr[..], [last] if is_online(last))
+        && !partition.last_known_elr.is_empty()
+        && partition.last_known_elr.iter().copied().all(is_online)
 }
 
 impl World {

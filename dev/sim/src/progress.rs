@@ -14,7 +14,7 @@ use milena_metadata::{ConfigResource, Image, LeaderRecoveryState, Partition};
 
 use crate::node::{Live, Node};
 use crate::partition_checks::{MIN_IN_SYNC, violation};
-use crate::plan::{SECOND, Time, is_lossy, is_mixed};
+use crate::plan::{SECOND, Time, is_mixed};
 use crate::quorum_checks::{allows_unclean_elections, is_offline};
 use crate::world::World;
 
@@ -64,10 +64,8 @@ impl World {
                 Some(_) => {}
             }
         }
-        let stays = has_long_outage
-            && self.now < freeze.since + LONG_OUTAGE
-            && self.awaits_replica()
-            && !self.may_time_out_with_loss(&freeze.excluded);
+        let stays =
+            has_long_outage && self.now < freeze.since + LONG_OUTAGE && self.awaits_replica();
         self.freeze = Some(freeze).filter(|it| stays || !it.has_progressed);
         self.freeze.is_none()
     }
@@ -121,18 +119,6 @@ impl World {
         all.any(|(.., it)| {
             !it.has_leader() && it.elr.is_empty() && it.isr.is_empty() && it.replicas.len() > 1
         })
-    }
-
-    /// Whether the last leader of a partition is back, but its disk may have lost records. The wait for the other replicas
-    /// is then limited, although only they may have those (`docs/durability.md`).
-    fn may_time_out_with_loss(&self, excluded: &BTreeSet<usize>) -> bool {
-        let has_returned_with_less = |id: &BrokerId| {
-            let node = self.node_with_id(*id);
-            node.unrecovered && !excluded.contains(&node.index)
-        };
-        let all = self.partitions().into_iter();
-        all.filter(|(_, topic, it)| !is_lossy(topic) && it.elr.is_empty())
-            .any(|(.., it)| it.last_known_elr.iter().any(has_returned_with_less))
     }
 
     /// [79]: describes something that the healthy nodes have not achieved yet.

@@ -397,14 +397,17 @@ pub fn allows_unclean_elections(image: &Image, topic: &str) -> bool {
     unclean_setting(image, topic) == Some("true")
 }
 
-pub fn is_last_leader_unknown(partition: &Partition) -> bool {
-    partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_elr.is_empty()
-}
-
-/// Whether a leader was elected without a replica that may have been the last one.
-fn skips_possible_last_leader(before: &Image, old: &Partition, new: &Partition) -> bool {
-    let mut others = new.replicas.iter().filter(|id| **id != new.leader);
-    is_last_leader_unknown(old) && new.has_leader() && others.any(|id| is_fenced(before, *id))
+/// Whether the logs were compared without a replica that may have the only copy of committed records. If the metadata
+/// names none, any replica may be one.
+fn skips_required_replica(before: &Image, old: &Partition, new: &Partition) -> bool {
+    let required = if old.last_known_elr.is_empty() {
+        &new.replicas
+    } else {
+        &old.last_known_elr
+    };
+    let mut others = required.iter().filter(|id| **id != new.leader);
+    let is_compared = old.isr.is_empty() && old.elr.is_empty() && new.has_leader();
+    is_compared && others.any(|id| is_fenced(before, *id))
 }
 
 /// [80], [81] and [86]: one batch of metadata adds no offline replica to an ISR, changes no ELR without a reason, and
@@ -437,7 +440,7 @@ fn check_batch(before: &Image, after: &Image) -> Check {
             // An operator forces elections only in the mixed topics that have this setting.
             let is_never_forced =
                 is_mixed(&topic.name) && unclean_setting(after, &topic.name).is_none();
-            if is_never_forced && skips_possible_last_leader(before, old, new) {
+            if is_never_forced && skips_required_replica(before, old, new) {
                 return violation("elections-await-replicas", details());
             }
         }

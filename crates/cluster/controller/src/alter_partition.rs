@@ -98,7 +98,7 @@ impl Controller {
 
         // Replicas outside the ISR are eligible only because the leader commits nothing while the ISR is below
         // `min.insync.replicas`. A leader that still has a lower minimum would commit with the new ISR.
-        let relies_on_minimum = after.isr != partition.isr && !after.elr.is_empty();
+        let relies_on_minimum = after.isr != partition.isr && after.remembers_eligible_replicas();
         if relies_on_minimum && !self.knows_minimum(broker, topic_id) {
             return Err(ErrorCode::OperationNotAttempted);
         }

@@ -66,10 +66,9 @@ impl Controller {
             let epoch_matches = has_stored_epoch || is_migrated;
             let clean = epoch_matches || planted(Plant::Kip966);
 
-            // An election without an in-sync replica needs to know when the broker returned, and with which disks.
+            // An election without an in-sync replica needs to know with which disks the broker returned.
             self.log_comparison
                 .on_registration(request, &self.state.image, epoch_matches);
-            self.log_comparison.on_request(id, false, now);
             self.clean_up_after(id, clean, &mut records);
             // The log end offset only grows, so each registration gets a higher epoch than the one before.
             record.broker_epoch = self.state.next_offset.0;
@@ -303,8 +302,6 @@ impl Controller {
 
         self.heartbeats
             .touch(broker, next.is_fenced(), request.current_metadata_offset);
-        self.log_comparison
-            .on_request(broker, next == BrokerState::Unfenced, now);
         if next == BrokerState::ShutdownNow {
             self.heartbeats.end_session(broker, epoch);
         }

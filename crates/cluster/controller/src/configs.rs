@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, BrokerId, ErrorCode};
 use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_config::{keys, topic_policy};
-use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE};
+use milena_metadata::{ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE, Image};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 use milena_protocol::{
-    AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, MetadataRecord, Str,
+    AlterConfigsRequest, AlterConfigsResponse, ConfigRecord, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, MetadataRecord, Str,
 };
 use milena_protocol::{alter_configs_response, incremental_alter_configs_response};
 
@@ -279,7 +279,7 @@ impl Controller {
             self.layers
                 .check_direct_change(per_broker, current, &changes)?;
         }
-        Ok(self.config_records(resource, changes))
+        Ok(config_records(resource, changes))
     }
 
     /// The records with the configuration of a new topic.
@@ -332,51 +332,6 @@ impl Controller {
         }
     }
 
-    /// The records that store these changes.
-    ///
-    /// A change of `min.insync.replicas` also clears the eligible leader replicas (ELR). They have all committed
-    /// records only as long as the ISR is too small to commit more, and a lower minimum can end that.
-    fn config_records(&self, resource: &ConfigResource, changes: ConfigChanges) -> RecordList {
-        let mut records = RecordList::default();
-        let mut clears_elr = false;
-        for (name, value) in changes {
-            clears_elr |=
-                name == MIN_INSYNC_REPLICAS && self.changes_min_isr(resource, value.as_deref());
-            let record = ConfigRecord {
-                resource_type: resource.kind,
-                resource_name: resource.name.clone(),
-                name: Str::from(name),
-                value: value.map(Str::from),
-            };
-            records.push(record, 0);
-        }
-
-        if clears_elr && self.state.image.features.elr_enabled() {
-            // The empty name stands for all topics, since any of them may inherit the value.
-            let topic_name = match resource.kind {
-                ConfigResource::TOPIC => resource.name.clone(),
-                _ => Str::EMPTY,
-            };
-            records.push(ClearElrRecord { topic_name }, 0);
-        }
-        records
-    }
-
-    /// Whether setting or deleting a resource's `min.insync.replicas` changes the value that applies to it. Tools that
-    /// reconcile configs repeat the current value, which must not cost a partition its eligible replicas.
-    fn changes_min_isr(&self, resource: &ConfigResource, value: Option<&str>) -> bool {
-        let configs = &self.state.image.configs;
-        let stored = |resource| {
-            configs
-                .value(resource, MIN_INSYNC_REPLICAS)
-                .map(Str::as_str)
-        };
-        let cluster = ConfigResource::default_broker();
-        let inherited = stored(&cluster).filter(|_| *resource != cluster);
-        let effective = |own: Option<&str>| own.or(inherited)?.trim().parse::<i32>().ok();
-        effective(stored(resource)) != effective(value)
-    }
-
     /// The records needed to enable ELR: `min.insync.replicas` must be set cluster-wide and not on individual brokers.
     ///
     /// The controller considers a replica eligible because the leader commits nothing while the ISR is below the
@@ -410,16 +365,13 @@ impl Controller {
         records
     }
 
-    /// `min.insync.replicas` of a topic, limited to the number of replicas of one partition.
-    pub(crate) fn effective_min_isr(&self, topic: &milena_metadata::Topic, index: i32) -> usize {
-        let node = self.node_id;
-        let set = self
-            .state
-            .dynamic_topic_value(&topic.name, MIN_INSYNC_REPLICAS, node);
-        let set = set.and_then(|value| value.trim().parse::<i32>().ok());
-        let min = set.unwrap_or(self.min_insync_replicas()).max(0) as usize;
-        let partition = topic.partitions.get(&index);
-        min.min(partition.map_or(1, |p| p.replicas.len()))
+    /// The dynamic value of a topic's key: of the topic, of this node, or of all brokers. `None` if there is none. Only
+    /// for keys with the same name on topics and brokers.
+    pub(crate) fn dynamic_topic_value(&self, image: &Image, topic: &str, key: &str) -> Option<Str> {
+        let value = |resource: ConfigResource| image.configs.value(&resource, key).cloned();
+        value(ConfigResource::topic(topic))
+            .or_else(|| value(ConfigResource::broker(self.node_id)))
+            .or_else(|| value(ConfigResource::default_broker()))
     }
 
     /// The value from the properties file, or the default.
@@ -428,10 +380,7 @@ impl Controller {
     }
 
     pub(crate) fn unclean_enabled(&self, topic: &str) -> bool {
-        let node = self.node_id;
-        let set = self
-            .state
-            .dynamic_topic_value(topic, UNCLEAN_LEADER_ELECTION, node);
+        let set = self.dynamic_topic_value(&self.state.image, topic, UNCLEAN_LEADER_ELECTION);
         set.map_or(
             self.layers
                 .fixed()
@@ -459,6 +408,21 @@ impl Controller {
         };
         entries.into_iter().map(config).collect()
     }
+}
+
+/// The records that store these changes.
+fn config_records(resource: &ConfigResource, changes: ConfigChanges) -> RecordList {
+    let mut records = RecordList::default();
+    for (name, value) in changes {
+        let record = ConfigRecord {
+            resource_type: resource.kind,
+            resource_name: resource.name.clone(),
+            name: Str::from(name),
+            value: value.map(Str::from),
+        };
+        records.push(record, 0);
+    }
+    records
 }
 
 /// The first broker that adopts a remote store wins. One with older metadata must not replace the id with that of

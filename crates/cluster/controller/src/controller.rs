@@ -143,7 +143,7 @@ impl Controller {
         self.reports = Reports::default();
         self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
         self.state = ControllerState::new(image, next_offset);
-        self.start_log_comparison(now);
+        self.start_log_comparison();
         self.start_demotions(now);
         self.stopping_broker = None;
         self.apply_dynamic_configs();
@@ -243,7 +243,7 @@ impl Controller {
                 let error = ApiError::new(ErrorCode::PolicyViolation, text);
                 error_responses::whole_request(request, &error, ctx.version)
             }
-            Ok(decision) => decision,
+            Ok(decision) => self.clearing_eligible_replicas(decision),
         }
     }
 

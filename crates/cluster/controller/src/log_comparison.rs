@@ -3,44 +3,39 @@
 //! Usually, the next leader is an in-sync replica (ISR) or an eligible leader replica (ELR, KIP-966), because those have
 //! all committed records. A broker loses that status when it returns from a crash, so after a power failure of all
 //! nodes there may be none. Followers truncate their logs to match the leader's, so a wrong choice deletes records on
-//! every replica. The controller therefore queries each replica for the end of its log (`queries`,
-//! `heartbeat_reports`), and finds the most complete one (`logs`). That replica, `longest`, is normally the
-//! *candidate*, which leads if no further report arrives. The exception is a last leader that is running but has not
-//! reported, because it probably has more records.
+//! every replica. The controller therefore collects the end of each replica's log (`queries`, `heartbeat_reports`),
+//! and finds the most complete one (`logs`). That replica, `longest`, is normally the *candidate*, which leads if no
+//! further report arrives. The exception is a last leader that is running but has not reported, because it probably has
+//! more records.
 //!
-//! A replica that has not reported its log may have more records than the candidate, so the election waits for it. The
-//! first matching row applies, and each row is a [`Rule`]. A replica is *live* if its broker is unfenced and its log
-//! directory is online. The disks are *unchanged* if this controller has seen both the candidate and the last leader
-//! return with the disks that they had (`history`).
+//! The metadata names the *last known eligible replicas*, which had all committed records before their crash
+//! (`partition_change/eligibility.rs`). One of them still has those, unless as many disks have lost records as
+//! `min.insync.replicas`. No timeout can show which one that is, so the election waits for all of them without a limit.
+//! Unregistering a broker does not bring its records back, and does not end that wait. The other replicas matter only
+//! after more losses, and get a *grace period*, so that one broker in maintenance does not block the partition.
 //!
-//! | Rule | Condition | Wait | Counted from |
-//! |---|---|---|---|
-//! | `Eligible` | The replica is still in the ISR or ELR | no limit | |
-//! | `Irrelevant` | It has reported its log, or another replica is eligible | none | |
-//! | `CandidateIsStale` | Before it failed, it reported a start beyond the candidate's end | no limit | |
-//! | `LastLeader` | It was the last leader, and is not live | no limit | |
-//! | `LastLeaderUnknown` | The metadata names no last leader | no limit | |
-//! | `Unregistered` | Its broker is not registered | none | |
-//! | `CandidateLostRecords` | The candidate's log or disk is known to have lost records | no limit | |
-//! | `Silent` | It is live | 30 s | the first query to it |
-//! | `Offline` | Its log directory is offline | 30 s | the broker's unfencing (2) |
-//! | `Starting` | Its broker sends heartbeats, but is fenced or stopping | 5 min | the broker's return (1) |
-//! | `LeftEarlier` | It failed 30 s before the last leader, and the disks are unchanged | none | |
-//! | `Down` | Its broker is down | 30 s | its last request (1) |
+//! The first matching row applies to each replica, and each row is a [`Rule`]. A replica is *live* if its broker is
+//! unfenced and its log directory is online.
 //!
-//! 1. Or from the time at which the most complete log was found, if that is later.
-//! 2. As in note 1. If the disks are unchanged, however, the wait counts from the unfencing alone.
+//! | Rule | Condition | Wait |
+//! |---|---|---|
+//! | `Eligible` | The replica is still in the ISR or ELR | no limit |
+//! | `Irrelevant` | It has reported its log, or another replica is eligible | none |
+//! | `CandidateIsStale` | Before it failed, it reported a start beyond the candidate's end | no limit |
+//! | `LastKnownEligible` | It is a last known eligible replica (1) | no limit |
+//! | `NoneKnown` | The metadata names no such replica, so it may have been one (2) | no limit |
+//! | `Unregistered` | Its broker is not registered | none |
+//! | `CandidateLostRecords` | The candidate's log or disk is known to have lost records (`history`) | no limit |
+//! | `Silent` | It is live | 30 s from the first query |
+//! | `Starting` | Its broker sends heartbeats, but is fenced or stopping | a grace period of 5 min |
+//! | `Absent` | Its broker is down, or its log directory is offline | a grace period of 30 s |
 //!
-//! Followers copy from the leader, so the last leader is the most likely to have records that no other replica has.
-//! Unregistering its broker does not bring those back, and does not end the wait. Conversely, if it and the candidate
-//! have kept their disks, an absent replica is unlikely to have more, so two waits are shorter. That does not hold if a
-//! disk may be empty or an older copy.
+//! 1. Unless it is live on a broker that sends no log ends in heartbeats, such as Apache Kafka's. The controller may
+//!    never be able to connect to that broker.
+//! 2. A quorum recovery erases them, and so does Apache Kafka's controller at a change of `min.insync.replicas`.
 //!
-//! A change of `min.insync.replicas` erases both the ELR and the last leader, and so does a quorum recovery. Any
-//! replica may then have been the last leader, so all of them must report.
-//!
-//! Each timeout counts from an event of the awaited replica. Otherwise a long wait for one broker would use up the
-//! time of the next one, and the election would end just before that broker could report.
+//! The grace period begins when the last wait without a limit ends. Otherwise a long wait for one broker would use up
+//! the time of the next one, and the election would end just before that broker could report.
 //!
 //! The table does not apply to unclean elections, which wait only briefly for the reports of live replicas. An
 //! operator can therefore end any wait with `kafka-leader-election`.
@@ -62,9 +57,9 @@ use milena_metadata::Partition;
 
 use crate::Controller;
 use crate::partition_change::is_isr_in_doubt;
-use history::{BrokerHistory, DiskState};
-pub use logs::{EpochEnd, LogEnd};
+pub use logs::{EpochEnd, LogEnd, UNCOMMITTED_ENDS_MAX};
 use notices::Waiting;
+use queries::QueriedBroker;
 pub use queries::{LogEndQuery, QueriedPartition};
 
 /// How long to wait for an unavailable replica before electing another one, which may have fewer records.
@@ -78,7 +73,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogComparison {
     partitions: BTreeMap<TopicIdPartition, Leaderless>,
-    brokers: BTreeMap<BrokerId, BrokerHistory>,
+    brokers: BTreeMap<BrokerId, QueriedBroker>,
     /// The replicas that have not been in sync since their disk was replaced.
     distrusted: BTreeMap<TopicIdPartition, BTreeSet<BrokerId>>,
     /// The queries that the owner of the controller has not taken yet.
@@ -94,12 +89,12 @@ pub(crate) struct LogComparison {
 #[derive(Clone, Debug, Default)]
 struct Leaderless {
     leader_epoch: i32,
-    /// The last heartbeat of the last leader while it led, or the election of this controller if that is later.
-    led_until: Option<Instant>,
     /// The live replica with the most complete of the reported logs.
     longest: Option<BrokerId>,
-    /// When `longest` last changed, or else when the first replica became live. `None` while no replica is live.
-    longest_since: Option<Instant>,
+    /// Since when a replica has been live. `None` while there is none.
+    waiting_since: Option<Instant>,
+    /// When the grace period began. `None` during a wait without a limit.
+    grace_since: Option<Instant>,
     /// When each live replica that has not reported its log was first queried.
     queried_at: BTreeMap<BrokerId, Instant>,
     /// The log ends by broker, each with the broker epoch of the response. That epoch changes when the broker restarts,
@@ -113,20 +108,22 @@ enum Rule {
     Eligible,
     Irrelevant,
     CandidateIsStale,
-    LastLeader,
-    LastLeaderUnknown,
+    LastKnownEligible,
+    NoneKnown,
     Unregistered,
     CandidateLostRecords,
     Silent,
-    Offline,
     Starting,
-    LeftEarlier,
-    Down,
+    Absent,
 }
 
 /// Whether a partition gets its leader now, or waits for more reports.
 enum Outcome {
-    Elect(BrokerId),
+    Elect {
+        leader: BrokerId,
+        /// Whether the logs of all last known eligible replicas were compared.
+        is_complete: bool,
+    },
     Wait {
         until: Instant,
         /// The replicas to name to the operator.
@@ -134,24 +131,22 @@ enum Outcome {
     },
 }
 
-/// The last leader, as far as the metadata shows.
+/// The replicas that had all committed records before their crash, beginning with the last leader. It is empty if they
+/// are unknown.
 ///
-/// Despite its name, `last_known_elr` holds only the last leader, which `partition_change.rs` stores there when the
-/// partition loses it. Without the ELR feature, that broker stays in the ISR as its only member instead. If it then
-/// returns from a crash, the ISR is *in doubt*, because that member may have lost records. A list of another length
-/// identifies no single broker.
-fn last_leader(partition: &Partition) -> Option<BrokerId> {
-    let last = if partition.replicas.len() == 1 {
+/// Without the ELR feature, the last leader stays in the ISR as its only member. If it then returns from a crash, the
+/// ISR is *in doubt*, because that member may have lost records.
+fn last_known_eligible(partition: &Partition) -> &[BrokerId] {
+    let listed = if partition.replicas.len() == 1 {
         &partition.replicas
     } else if is_isr_in_doubt(partition) {
         &partition.isr
     } else {
         &partition.last_known_elr
     };
-    match last[..] {
-        [only] if partition.replicas.contains(&only) => Some(only),
-        _ => None,
-    }
+    // An unclean cancellation of a reassignment can remove one of them.
+    let are_replicas = listed.iter().all(|id| partition.replicas.contains(id));
+    if are_replicas { listed } else { &[] }
 }
 
 /// The facts that decide the election of one partition, which has at least one live replica.
@@ -161,14 +156,13 @@ struct Election<'a> {
     partition: &'a Partition,
     leaderless: &'a Leaderless,
     first_live: BrokerId,
-    longest_since: Instant,
+    waiting_since: Instant,
     now: Instant,
 }
 
 impl Election<'_> {
     /// The conditions of the table.
     fn rule_for(&self, replica: BrokerId, candidate: BrokerId) -> Rule {
-        let is_live = self.is_live(replica);
         let has_eligible = self.eligible().next().is_some();
         let heartbeats = &self.controller.heartbeats;
 
@@ -177,39 +171,50 @@ impl Election<'_> {
             _ if has_eligible || self.log_end(replica).is_some() => Rule::Irrelevant,
             // The arm above needs a current report. This one uses a report from before the replica failed.
             _ if self.is_stale_against(candidate, replica) => Rule::CandidateIsStale,
-            _ if !is_live && self.last_leader() == Some(replica) => Rule::LastLeader,
-            _ if self.last_leader().is_none() => Rule::LastLeaderUnknown,
+            _ if self.is_required(replica) => Rule::LastKnownEligible,
+            _ if self.last_leader().is_none() => Rule::NoneKnown,
             None => Rule::Unregistered,
             _ if self.has_lost_records(candidate) => Rule::CandidateLostRecords,
-            _ if is_live => Rule::Silent,
-            Some(broker) if broker.is_active() => Rule::Offline,
+            _ if self.is_live(replica) => Rule::Silent,
+            Some(broker) if broker.is_active() => {
+                reached("logs are compared while a replica's log directory is offline");
+                Rule::Absent
+            }
             Some(broker) if heartbeats.has_session(replica, broker.epoch, self.now) => {
                 Rule::Starting
             }
-            _ if self.has_left_earlier(replica) && self.are_disks_unchanged() => Rule::LeftEarlier,
-            _ => Rule::Down,
+            _ => Rule::Absent,
         }
+    }
+
+    /// Whether this is a last known eligible replica that can be expected to report eventually.
+    fn is_required(&self, replica: BrokerId) -> bool {
+        if planted(Plant::IntactReplicaTimesOut) && self.last_leader() != Some(replica) {
+            return false;
+        }
+        let broker = self.controller.log_comparison.brokers.get(&replica);
+        let needs_query = broker.is_some_and(|broker| broker.lacks_heartbeat_reports);
+        last_known_eligible(self.partition).contains(&replica)
+            && !(needs_query && self.is_live(replica))
     }
 
     /// The waits of the table: when the election stops waiting for this replica.
     fn deadline(&self, rule: Rule, replica: BrokerId) -> Instant {
-        let history = self.history(replica);
-        let state_since = history.map_or(Instant::ZERO, |history| history.state_since);
-        let last_request = history.map_or(Instant::ZERO, |history| history.last_request);
-        let since = self.longest_since;
+        let grace_since = self.leaderless.grace_since.unwrap_or(self.now);
+        let is_active = self.controller.state.is_active(replica);
 
         match rule {
-            Rule::Silent if planted(Plant::LateReplicaLeads) => since + REPLICA_TIMEOUT,
-            Rule::Offline if planted(Plant::OfflineReplicaBlocks) => Instant::NEVER,
+            Rule::LastKnownEligible if is_active && planted(Plant::LateReplicaLeads) => {
+                self.waiting_since + REPLICA_TIMEOUT
+            }
+            Rule::Absent if is_active && planted(Plant::OfflineReplicaBlocks) => Instant::NEVER,
 
-            Rule::Eligible | Rule::LastLeader | Rule::LastLeaderUnknown => Instant::NEVER,
+            Rule::Eligible | Rule::LastKnownEligible | Rule::NoneKnown => Instant::NEVER,
             Rule::CandidateIsStale | Rule::CandidateLostRecords => Instant::NEVER,
-            Rule::Irrelevant | Rule::Unregistered | Rule::LeftEarlier => Instant::ZERO,
+            Rule::Irrelevant | Rule::Unregistered => Instant::ZERO,
             Rule::Silent => self.first_query(replica) + REPLICA_TIMEOUT,
-            Rule::Offline if self.are_disks_unchanged() => state_since + REPLICA_TIMEOUT,
-            Rule::Offline => state_since.max(since) + REPLICA_TIMEOUT,
-            Rule::Starting => state_since.max(since) + STARTUP_TIMEOUT,
-            Rule::Down => last_request.max(since) + REPLICA_TIMEOUT,
+            Rule::Starting => grace_since + STARTUP_TIMEOUT,
+            Rule::Absent => grace_since + REPLICA_TIMEOUT,
         }
     }
 
@@ -220,11 +225,8 @@ impl Election<'_> {
         let mut awaited = Vec::new();
         for &replica in &self.partition.replicas {
             let rule = self.rule_for(replica, candidate);
-            if rule == Rule::Offline {
-                reached("logs are compared while a replica's log directory is offline");
-            }
             let deadline = self.deadline(rule, replica);
-            // The message names the brokers that the operator should start. A silent one is running already.
+            // The message names the brokers that the operator should start. A silent one times out soon.
             if deadline > self.now && rule != Rule::Silent {
                 reached("a partition waits for a replica that may have more");
                 awaited.push(replica);
@@ -235,15 +237,16 @@ impl Election<'_> {
         if until > self.now {
             return Outcome::Wait { until, awaited };
         }
-        if self.last_leader() == Some(candidate) && self.log_end(candidate).is_none() {
-            reached("the last leader leads without reporting its log end");
-        }
         invariant!(
             self.eligible().next().is_none(),
             "a comparison of logs bypasses an eligible replica of {:?}",
             self.partition
         );
-        Outcome::Elect(candidate)
+        let mut required = last_known_eligible(self.partition).iter();
+        Outcome::Elect {
+            leader: candidate,
+            is_complete: required.all(|replica| self.log_end(*replica).is_some()),
+        }
     }
 
     /// The outcome for a topic with `unclean.leader.election.enable`.
@@ -257,14 +260,17 @@ impl Election<'_> {
                 until,
                 awaited: Vec::new(),
             },
-            _ => Outcome::Elect(self.leaderless.longest.unwrap_or(self.first_live)),
+            _ => Outcome::Elect {
+                leader: self.leaderless.longest.unwrap_or(self.first_live),
+                is_complete: false,
+            },
         }
     }
 
     /// The replica that leads if no further report arrives. Normally, that is the one with the most complete log.
     ///
-    /// The controller may be unable to connect to a live broker. If that is the last leader, it probably has the most
-    /// records, and is preferred as in Kafka, unless its disk was replaced.
+    /// A live broker may time out without a report. If that is the last leader, it probably has the most records, and
+    /// is preferred as in Kafka, unless its disk was replaced.
     fn candidate(&self) -> BrokerId {
         let silent = || {
             self.unreported()
@@ -286,7 +292,7 @@ impl Election<'_> {
     }
 
     fn last_leader(&self) -> Option<BrokerId> {
-        last_leader(self.partition)
+        last_known_eligible(self.partition).first().copied()
     }
 
     /// Whether `other` has reported a log that starts beyond the candidate's end. The offsets below that start were
@@ -298,33 +304,11 @@ impl Election<'_> {
         logs.is_some_and(|(log, (_, other_log))| log.is_stale_against(other_log))
     }
 
-    /// Whether the partition kept a leader for long after this replica had failed. The replica has then missed the
-    /// latest records. That is not true of one that failed together with the leader, however long ago that was.
-    fn has_left_earlier(&self, replica: BrokerId) -> bool {
-        let times = self.history(replica).zip(self.leaderless.led_until);
-        times
-            .is_some_and(|(history, led_until)| history.last_request + REPLICA_TIMEOUT <= led_until)
-    }
-
-    fn are_disks_unchanged(&self) -> bool {
-        let is_unchanged = |replica| self.disk(replica) == DiskState::Same;
-        self.leaderless.longest.is_some_and(is_unchanged)
-            && self.last_leader().is_some_and(is_unchanged)
-    }
-
+    /// Whether the replica reports lost records, or is on a disk that was replaced.
     fn has_lost_records(&self, replica: BrokerId) -> bool {
-        self.disk(replica) == DiskState::Replaced
-    }
-
-    /// Whether the replica still has the disk that it had before. One that reports lost records counts as replaced.
-    fn disk(&self, replica: BrokerId) -> DiskState {
-        if self
-            .log_end(replica)
-            .is_some_and(|log| log.has_lost_records)
-        {
-            return DiskState::Replaced;
-        }
-        self.controller.log_comparison.disk_state(self.key, replica)
+        let comparison = &self.controller.log_comparison;
+        let log = self.log_end(replica);
+        log.is_some_and(|log| log.has_lost_records) || comparison.is_distrusted(self.key, replica)
     }
 
     /// When the replica was first queried. If it was not queried yet, this is the current time, so that its timeout
@@ -332,10 +316,6 @@ impl Election<'_> {
     fn first_query(&self, replica: BrokerId) -> Instant {
         let queried_at = self.leaderless.queried_at.get(&replica);
         queried_at.copied().unwrap_or(self.now)
-    }
-
-    fn history(&self, replica: BrokerId) -> Option<&BrokerHistory> {
-        self.controller.log_comparison.brokers.get(&replica)
     }
 
     fn is_live(&self, replica: BrokerId) -> bool {

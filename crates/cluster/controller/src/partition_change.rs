@@ -11,23 +11,23 @@
 //! | Broker 1 stops | none | | 1, 2, 3 |
 //! | Broker 2 comes back | 2 | 2 | 1, 3 |
 //!
-//! A broker that did not stop cleanly leaves the ELR, since it may have lost records. If no replica is left in ISR and
-//! ELR, only an *unclean* election finds a leader, which may lack committed records. The partition is then marked as
-//! `Recovering` until that leader reports that it has recovered (KIP-704).
+//! A broker that did not stop cleanly leaves the ELR, since it may have lost records (`eligibility.rs`). If no replica
+//! is left in ISR and ELR, the logs are compared, or an *unclean* election finds a leader that may lack committed
+//! records. Either way, the partition is marked as `Recovering` until that leader reports that it has recovered
+//! (KIP-704).
 //!
 //! A caller creates a [`PartitionChangeBuilder`] from the partition and sets what it wants, for example a smaller ISR.
 //! [`PartitionChangeBuilder::build`] then updates the ELR, elects a leader, completes a reassignment and raises the
 //! leader epoch, as far as each is needed.
 
+mod eligibility;
 mod rules;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use milena_base::{BrokerId, Plant, Uuid, planted, reached};
 use milena_health::Soundness;
-use milena_metadata::{
-    LeaderRecoveryState, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, Partition,
-};
+use milena_metadata::{LeaderRecoveryState, MetadataVersion, NO_LEADER_CHANGE, Partition};
 use milena_protocol::PartitionChangeRecord;
 
 use crate::reassignment;
@@ -95,6 +95,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub recovery: LeaderRecoveryState,
     /// The live replica with the longest log, if the logs were compared.
     pub longest: Option<BrokerId>,
+    /// Whether that comparison had the logs of all last known eligible replicas, so that its winner extends the best.
+    pub is_comparison_complete: bool,
     /// Brokers that are ineligible because of an unclean shutdown.
     pub unclean_shutdown: Vec<BrokerId>,
     /// Brokers that are elected only if no better replica is in sync.
@@ -128,6 +130,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             adding: partition.adding_replicas.clone(),
             recovery: partition.leader_recovery_state,
             longest: None,
+            is_comparison_complete: false,
             unclean_shutdown: Vec::new(),
             handicaps: BTreeMap::new(),
             directories: replicas
@@ -161,13 +164,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.bump_epoch_for_reassignment(&mut record);
 
         self.write_elr(&mut record);
+        self.write_last_known_elr(&mut record);
         // Without ELR, the last member stays in the ISR, because nothing else would show which replica has all records.
         let may_be_empty = self.env.elr_enabled || !self.isr.is_empty();
         if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
             record.isr = Some(BrokerId::to_wire(&self.isr));
         }
         self.bump_epoch_for_isr_shrink(&mut record);
-        self.write_last_known_leader(&mut record);
         self.write_assignment(&mut record);
         if self.recovery != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery.value();
@@ -210,28 +213,6 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn is_recovering(&self, record: &PartitionChangeRecord) -> bool {
         let recovering = LeaderRecoveryState::Recovering;
         record.leader_recovery_state == recovering.value() || self.recovery == recovering
-    }
-
-    /// Updates the ELR. While the ISR is too small, its old members stay eligible, except after an unclean shutdown
-    /// (KIP-966). A broker that is no replica any more leaves the ELR. Kafka 4.4.0 keeps it, although it can never
-    /// lead.
-    ///
-    /// A leader commits nothing while the ISR is below `min.insync.replicas`, so those members miss no committed
-    /// record. That ends as soon as the ISR is large enough again.
-    fn update_elr(&mut self) {
-        if !self.env.elr_enabled {
-            return;
-        }
-        if self.isr.len() >= self.env.min_isr {
-            self.elr.clear();
-            return;
-        }
-        let mut candidates: BTreeSet<BrokerId> = self.elr.iter().copied().collect();
-        candidates.extend(&self.partition.isr);
-        let eligible = |r: &&BrokerId| {
-            self.replicas.contains(r) && !self.isr.contains(r) && !self.unclean_shutdown.contains(r)
-        };
-        self.elr = candidates.iter().filter(eligible).copied().collect();
     }
 
     /// See [`is_isr_in_doubt`].
@@ -337,18 +318,18 @@ impl<'a> PartitionChangeBuilder<'a> {
         (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
-    /// The partition's only replica, if none is eligible. `last_known_elr` is ignored, because a change of
-    /// `min.insync.replicas` erases that. With several replicas, another one may have kept more records in a crash, so
-    /// the logs are compared first (`log_comparison.rs`).
+    /// The partition's only replica, if none is eligible. `last_known_elr` is ignored, because Apache Kafka's controller
+    /// can erase that. With several replicas, another one may have kept more records in a crash, so the logs are
+    /// compared first (`log_comparison.rs`).
     fn only_replica(&self) -> Option<BrokerId> {
         let has_in_sync = !self.isr.is_empty() && !is_isr_in_doubt(self.partition);
         let has_eligible = has_in_sync || !self.elr.is_empty();
         let candidates = if self.replicas.len() > 1 && planted(Plant::LessMayLead) {
-            &self.partition.last_known_elr
+            self.partition.last_known_elr.get(..1).unwrap_or_default()
         } else {
-            &self.replicas
+            &self.replicas[..]
         };
-        match candidates[..] {
+        match *candidates {
             [only] if !has_eligible && (self.env.can_lead)(only) => {
                 reached("the only replica leads after a crash");
                 Some(only)
@@ -380,32 +361,6 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    fn write_elr(&mut self, record: &mut PartitionChangeRecord) {
-        // At this point, only an unclean election has set `record.isr`. Its leader's log replaces those of the ELR.
-        if record.isr.is_some() || !self.env.elr_enabled {
-            self.elr.clear();
-        }
-        if self.elr != self.partition.elr {
-            record.eligible_leader_replicas = Some(BrokerId::to_wire(&self.elr));
-        }
-    }
-
-    /// Keeps the last leader in `last_known_elr` while the partition has no leader (KIP-966).
-    fn write_last_known_leader(&self, record: &mut PartitionChangeRecord) {
-        if !self.env.elr_enabled {
-            return;
-        }
-        let remembered = !self.partition.last_known_elr.is_empty();
-        match record.leader {
-            // The removal of a replica also repeats the missing leader of a partition that is offline already.
-            NO_LEADER if !remembered && self.partition.has_leader() => {
-                record.last_known_elr = Some(vec![self.partition.leader.0]);
-            }
-            leader if leader >= 0 && remembered => record.last_known_elr = Some(Vec::new()),
-            _ => {}
-        }
-    }
-
     fn write_assignment(&self, record: &mut PartitionChangeRecord) {
         if !self.replicas.is_empty() {
             if self.env.version.supports_directory_assignment() {
@@ -431,6 +386,8 @@ impl<'a> PartitionChangeBuilder<'a> {
 
 #[cfg(test)]
 mod tests {
+    use milena_metadata::NO_LEADER;
+
     use super::*;
 
     const TOPIC: Uuid = Uuid::from_parts(9, 9);
@@ -492,6 +449,17 @@ mod tests {
             restored.leader_recovery_state,
             LeaderRecoveryState::Recovered
         );
+    }
+
+    #[test]
+    fn a_list_that_another_controller_left_beside_a_full_isr_is_ignored() {
+        let stale = Partition {
+            last_known_elr: BrokerId::from_wire(&[1, 3]),
+            ..partition(&[1, 2, 3], &[1, 2], 1)
+        };
+        let shrunk = after(&stale, &[1], |c| c.isr = vec![BrokerId(1)]).unwrap();
+        assert_eq!(state(&shrunk), (1, vec![1], vec![2]));
+        assert_eq!(shrunk.last_known_elr, []);
     }
 
     #[test]

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Offset, TopicIdPartition, Uuid};
-use milena_metadata::{Broker, ConfigResource, ELR_VERSION, Image, Partition, ReplayError, Topic};
-use milena_protocol::{AccessControlEntryRecord, MetadataRecord, Str};
+use milena_metadata::{Broker, ConfigResource, Image, Partition, ReplayError, Topic};
+use milena_protocol::{AccessControlEntryRecord, ConfigRecord, MetadataRecord};
 
 use crate::index::Index;
+use crate::min_isr::changes_min_isr;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ControllerState {
@@ -44,20 +45,18 @@ impl ControllerState {
 
     pub fn replay(&mut self, record: &MetadataRecord, offset: Offset) -> Result<(), ReplayError> {
         use MetadataRecord as R;
+        if let R::Config(r) = record
+            && changes_min_isr(&self.image, r)
+        {
+            self.note_min_isr_change(r, offset);
+        }
+
         let before = self.touched(record);
         self.image.replay(record)?;
         match record {
             R::Topic(r) => self.index.add_topic(&r.name),
             R::RegisterBroker(r) => _ = self.registered_at.insert(BrokerId(r.broker_id), offset.0),
             R::UnregisterBroker(r) => _ = self.registered_at.remove(&BrokerId(r.broker_id)),
-            // Enabling the ELR removes the minimums of individual brokers, in records before this one.
-            R::FeatureLevel(r) if r.name == ELR_VERSION => {
-                self.min_isr_changes.insert(None, offset);
-            }
-            R::ClearElr(r) if !self.is_being_created(&r.topic_name) => {
-                let topic = self.image.topics.id(&r.topic_name);
-                self.min_isr_changes.insert(topic, offset);
-            }
             R::RemoveTopic(r) => _ = self.min_isr_changes.remove(&Some(r.topic_id)),
             _ => {}
         }
@@ -73,10 +72,16 @@ impl ControllerState {
         for_topic.map_or(for_all, |offset| for_all.max(*offset))
     }
 
-    /// The configs of a new topic precede its partitions, so no leader can miss them.
-    fn is_being_created(&self, topic: &str) -> bool {
-        let topic = self.image.topics.named(topic);
-        topic.is_some_and(|topic| topic.partitions.is_empty())
+    fn note_min_isr_change(&mut self, record: &ConfigRecord, offset: Offset) {
+        if record.resource_type != ConfigResource::TOPIC {
+            self.min_isr_changes.insert(None, offset);
+            return;
+        }
+        // The configs of a new topic precede its partitions, so no leader can miss them.
+        let topic = self.image.topics.named(&record.resource_name);
+        if let Some(topic) = topic.filter(|topic| !topic.partitions.is_empty()) {
+            self.min_isr_changes.insert(Some(topic.id), offset);
+        }
     }
 
     /// The parts of the image that the record will change, as they are now.
@@ -213,16 +218,6 @@ impl ControllerState {
                 check_partition(partition, &format!("{}-{id}", topic.name));
             }
         }
-    }
-
-    /// The dynamic value of a topic's key: of the topic, of this node, or of all brokers. `None` if there is none. Only
-    /// for keys with the same name on topics and brokers.
-    pub fn dynamic_topic_value(&self, topic: &str, key: &str, node_id: BrokerId) -> Option<Str> {
-        let configs = &self.image.configs;
-        let value = |resource: ConfigResource| configs.value(&resource, key).cloned();
-        value(ConfigResource::topic(topic))
-            .or_else(|| value(ConfigResource::broker(node_id)))
-            .or_else(|| value(ConfigResource::default_broker()))
     }
 }
 

@@ -4,6 +4,7 @@ mod it {
     pub mod comparing;
     pub mod harness;
     pub mod invariants;
+    pub mod last_known_replicas;
     pub mod min_isr_changes;
     pub mod outages;
     pub mod random;

@@ -50,6 +50,7 @@ pub struct Partition {
     pub adding_replicas: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966).
     pub elr: Vec<BrokerId>,
+    /// The leader or the last leader, and then the replicas that would be eligible if they had not crashed.
     pub last_known_elr: Vec<BrokerId>,
     /// [`BrokerId::NONE`] if there is none.
     pub leader: BrokerId,
@@ -122,6 +123,11 @@ impl Partition {
         self.leader == self.preferred_replica()
     }
 
+    /// Whether the ELR or the last known ELR has a member.
+    pub fn remembers_eligible_replicas(&self) -> bool {
+        !self.elr.is_empty() || !self.last_known_elr.is_empty()
+    }
+
     pub fn is_reassigning(&self) -> bool {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
@@ -172,7 +178,7 @@ impl Partition {
 
     /// The partition with an empty ELR, after a ClearElrRecord; `None` if the ELR is empty already.
     pub(crate) fn without_elr(&self) -> Option<Partition> {
-        if self.elr.is_empty() && self.last_known_elr.is_empty() {
+        if !self.remembers_eligible_replicas() {
             return None;
         }
         Some(Partition {

@@ -150,7 +150,7 @@ impl Topics {
                 .map(|(p, partition)| (t.id, *p, partition))
         });
         Ok(partitions
-            .filter(|(.., p)| !p.elr.is_empty() || !p.last_known_elr.is_empty())
+            .filter(|(.., p)| p.remembers_eligible_replicas())
             .map(|(id, p, _)| (id, p))
             .collect())
     }

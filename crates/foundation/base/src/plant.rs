@@ -49,6 +49,8 @@ plants! {
     /// The time for a replica to report its log counts from the start of the wait, so a last leader that returns late
     /// is elected without a comparison.
     LateReplicaLeads = "late-replica-leads",
+    /// An election waits without a limit only for the last leader, although another replica had all committed records.
+    IntactReplicaTimesOut = "intact-replica-times-out",
     /// A broker that came back without its page cache is still eligible to lead.
     Kip966 = "KIP-966",
     /// A broker that stops before it has recovered its logs from a crash records a clean shutdown.

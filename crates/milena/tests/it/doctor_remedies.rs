@@ -94,7 +94,8 @@ fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
         &first.address,
         "problem 1 partition (alone-0) has no leader",
     );
-    assert!(leaderless.remedy.starts_with("Start broker 2. If "));
+    let remedy = &leaderless.remedy;
+    assert!(remedy.starts_with("Start broker 2. A partition waits without a limit"));
     for finding in [
         "problem 1 partition (strict-0) has fewer in-sync replicas than min.insync.replicas",
         "problem 1 partition (lax-0) has only one in-sync replica",

@@ -62,7 +62,7 @@ operators see during a failure.
 | A full disk | takes the log directory offline | rejects records until there is space; reads, deletions and metadata changes continue |
 | One of several log directories hangs for 30 s | waits for it | takes it offline until the next restart, if all its partitions have enough other replicas, and those of its leaderships are known to be healthy |
 | All log directories, or the disk of the metadata log, hang for 30 s | waits for them | has itself fenced until they respond, if other replicas are known to be healthy |
-| All in-sync replicas of a partition are lost | elects the last known leader | elects the replica with the most complete log; an unclean election picks the most complete live one |
+| All in-sync replicas of a partition are lost | elects the last known leader | waits for all replicas that had the committed records, lists them in `LastKnownElr`, and elects the most complete log; an unclean election picks the most complete live one |
 | An expired tombstone or transaction marker is missing from a replica | removes it, so the deleted record can return | keeps it until all replicas have it, unless `log.cleaner.wait.for.replicas=false` |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
 
@@ -105,8 +105,8 @@ operators see during a failure.
 | Several elections in a row end in a timeout | keeps the quorum's timeouts | doubles them from the third on, up to eight times their values, until none has expired for a minute |
 | A broker is not registered after `initial.broker.registration.timeout.ms` | stops | keeps trying while elections or the replay of metadata make progress |
 | A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
-| `min.insync.replicas` changes while a partition has no leader | needs an unclean election, even for an only replica | elects the most complete log once all replicas are back |
-| `min.insync.replicas` is set to the current cluster-wide value, for the cluster or a topic that inherits it | clears the eligible leader replicas | keeps them |
+| `min.insync.replicas` changes while a partition has no leader | needs an unclean election, even for an only replica | keeps the eligible leader replicas |
+| `min.insync.replicas` is set while a partition has a leader | clears the eligible leader replicas | clears them only if the ISR meets the new value |
 | A leader shrinks its ISR below the minimum, but no heartbeat shows that it knows of a change of the topic's `min.insync.replicas` | makes the removed replicas eligible | returns OPERATION_NOT_ATTEMPTED, because the leader may still commit |
 | A leader proposes a replica in an offline log directory for the ISR | adds it | returns INELIGIBLE_REPLICA |
 | A quorum request jumps over 2.5 million epochs beyond the log, without describing a recovered log | adopts the epoch of a Vote, BeginQuorumEpoch or EndQuorumEpoch | rejects the request |

@@ -76,6 +76,7 @@ const SCENES: &[(&str, Source)] = &[
     ),
     ("late-last-leader", Faults(directed::late_last_leader)),
     ("slow-returns", Faults(directed::slow_returns)),
+    ("second-crash", Faults(directed::second_crash)),
     ("stale-consumer", Faults(directed::stale_consumer)),
     (
         "deposed-leaders",

@@ -35,6 +35,7 @@ const SCENES: &[Scene] = &[
     late_marker,
     late_last_leader,
     slow_returns,
+    second_crash,
 ];
 
 /// Returns the plan of an ordinary seed that belongs to this kind. Such seeds have the scenes in turn.
@@ -357,4 +358,21 @@ pub(super) fn slow_returns(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let loss = [Loss::Empty, Loss::Older, Loss::Unsynced][prng.below(3) as usize];
     let downtimes = std::array::from_fn(|_| 12 * SECOND + prng.below(360 * SECOND));
     outage(shape, loss, downtimes, prng)
+}
+
+/// The only replica with all committed records returns from a crash, and crashes again for longer than every timeout
+/// of a broker that is down. Meanwhile, a stale replica returns, and so does the last leader without its logs.
+pub(super) fn second_crash(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    let mut brokers = separate_brokers(shape);
+    prng.shuffle(&mut brokers);
+    write_steadily(shape);
+
+    let [stale, intact, last] = brokers;
+    let outage = |at, node, loss, down| on_node(at, node, Kind::Outage { loss, down });
+    vec![
+        outage(3 * SECOND, stale, None, 22 * SECOND),
+        outage(9 * SECOND, intact, None, 8 * SECOND),
+        outage(14 * SECOND, last, Some(Loss::Empty), 11 * SECOND),
+        outage(21 * SECOND, intact, None, 70 * SECOND),
+    ]
 }

@@ -232,6 +232,7 @@ fn report_leaderless(
         return;
     };
     let names = Vec::from_iter(leaderless.iter().map(ToString::to_string));
+    let describe = command("kafka-topics", "--describe --unavailable-partitions");
     let elect = command(
         "kafka-leader-election",
         &format!("--election-type unclean --topic {topic} --partition {partition}"),
@@ -240,9 +241,10 @@ fn report_leaderless(
         CHECK,
         format!("{} no leader: reads and writes fail.", partitions_have(&names)),
         format!(
-            "{first_remedy} If the in-sync replicas of a partition are permanently lost, it needs an unclean election, \
-             which loses the records that the new leader lacks. If no replica is left, first reassign the partition to \
-             a running broker. Then elect a leader, as in `{elect}`."
+            "{first_remedy} A partition waits without a limit for the replicas that may have the only copy of \
+             committed records, which `{describe}` lists as Elr and LastKnownElr. If one of them is permanently lost, \
+             the partition needs an unclean election, which loses the records that the new leader lacks. If no replica \
+             is left, first reassign the partition to a running broker. Then elect a leader, as in `{elect}`."
         ),
     );
 }

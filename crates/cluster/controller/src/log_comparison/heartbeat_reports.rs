@@ -20,6 +20,8 @@ impl Controller {
         now: Instant,
     ) -> Vec<QueriedLog> {
         let broker = BrokerId(request.broker_id);
+        let queried = self.log_comparison.brokers.entry(broker).or_default();
+        queried.lacks_heartbeat_reports = request.log_ends.is_none();
         let Some(reported) = &request.log_ends else {
             return Vec::new();
         };

@@ -1,73 +1,17 @@
-//! Remembers when each broker was last heard from, and with which disk it returned.
+//! Remembers which replicas have returned on another disk.
 //!
-//! The metadata shows only the current registration of a broker. An election also needs to know for how long a broker
-//! has been down or starting, and whether its disk was replaced. The active controller learns both from registrations
-//! and heartbeats. It knows nothing about the time before its own election, so all timeouts begin again there.
+//! The metadata shows only the current registration of a broker. The active controller compares it with the next one,
+//! and knows nothing about the time before its own election.
 //!
 //! The replicas on a replaced disk catch up one by one. Each is therefore *distrusted* until it is in its own ISR again.
 
-use milena_base::{BrokerId, Instant, TopicIdPartition, Uuid, reached};
+use milena_base::{BrokerId, TopicIdPartition, Uuid, reached};
 use milena_metadata::{Image, Partition};
 use milena_protocol::BrokerRegistrationRequest;
 
-use super::{LogComparison, REPLICA_TIMEOUT};
-
-/// Whether a replica returned with the disk that it had before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DiskState {
-    /// The broker registered before this controller was elected, or its last clean stop was not confirmed.
-    Unknown,
-    Same,
-    /// The disk is an older copy, or empty, and the replica has not been in sync since.
-    Replaced,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct BrokerHistory {
-    /// The time of the last registration or heartbeat.
-    pub last_request: Instant,
-    /// Whether that request left the broker fenced or stopping.
-    is_starting: bool,
-    /// The time of the last heartbeat that left the broker active.
-    pub last_active: Instant,
-    /// The time since which the broker has been starting, or has been active.
-    pub state_since: Instant,
-    /// The earliest time of the next query. It is [`Instant::NEVER`] while a query is in flight.
-    pub query_at: Instant,
-    /// Whether its last registration has shown which disks it has.
-    are_disks_known: bool,
-}
-
-impl BrokerHistory {
-    pub fn beginning_at(now: Instant) -> BrokerHistory {
-        BrokerHistory {
-            last_request: now,
-            last_active: now,
-            state_since: now,
-            ..BrokerHistory::default()
-        }
-    }
-}
+use super::LogComparison;
 
 impl LogComparison {
-    /// Records a registration or a heartbeat. `is_active` is the state of the broker after that request.
-    ///
-    /// Restarts in quick succession count as one start, so that a broker that keeps crashing during its recovery
-    /// cannot delay an election forever.
-    pub fn on_request(&mut self, broker: BrokerId, is_active: bool, now: Instant) {
-        let history = self.brokers.entry(broker).or_default();
-        let is_starting = !is_active;
-        let has_returned = is_starting && history.last_request + REPLICA_TIMEOUT <= now;
-        if has_returned || is_starting != history.is_starting {
-            history.state_since = now;
-        }
-        history.is_starting = is_starting;
-        history.last_request = now;
-        if is_active {
-            history.last_active = now;
-        }
-    }
-
     /// Records the registration of a restarted broker. `image` still has its previous one.
     ///
     /// A broker stores its *broker epoch*, the number of its registration, on a clean shutdown, and sends it when it
@@ -82,11 +26,6 @@ impl LogComparison {
         let before = image.cluster.broker(broker);
         // A clean shutdown with another epoch than the registered one shows that the disk is an older copy.
         let is_older_copy = !is_clean && before.is_some() && request.previous_broker_epoch > 0;
-        // A broker that was shutting down should have stored its epoch. If it has none, it either crashed while
-        // stopping or has another disk.
-        let was_shutting_down = before.is_some_and(|before| before.in_controlled_shutdown);
-        self.brokers.entry(broker).or_default().are_disks_known =
-            is_clean || is_older_copy || !was_shutting_down;
 
         let previous = before.map_or(&[][..], |before| &before.directories[..]);
         let has_new_directory =
@@ -128,15 +67,9 @@ impl LogComparison {
         }
     }
 
-    pub(super) fn disk_state(&self, key: TopicIdPartition, replica: BrokerId) -> DiskState {
+    /// Whether the replica's disk is an older copy or was replaced, and the replica has not been in sync since.
+    pub(super) fn is_distrusted(&self, key: TopicIdPartition, replica: BrokerId) -> bool {
         let distrusted = self.distrusted.get(&key);
-        let history = self.brokers.get(&replica);
-        if distrusted.is_some_and(|replicas| replicas.contains(&replica)) {
-            DiskState::Replaced
-        } else if history.is_some_and(|history| history.are_disks_known) {
-            DiskState::Same
-        } else {
-            DiskState::Unknown
-        }
+        distrusted.is_some_and(|replicas| replicas.contains(&replica))
     }
 }

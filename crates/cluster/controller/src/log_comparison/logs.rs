@@ -10,9 +10,10 @@
 //!
 //! The epoch alone can mislead, because a new leader commits older records without appending one. Suppose that replica 2
 //! wrote the offsets 600 to 699 in epoch 5 and failed before any follower had them. Replica 1 then led in epoch 6,
-//! committed its own records up to 899, and wrote nothing. So a log that diverges from the last leader's is
-//! *discarded*, whatever its epoch. This applies only above its own high watermark, because the last leader may have
-//! returned with an older copy of its disk.
+//! committed its own records up to 899, and wrote nothing. So the last known eligible replicas are compared first. The
+//! best of them has all committed records: one that has lost its tail has a prefix of those, and cannot outrank an
+//! intact one. Any other log is *discarded* if it may diverge from that one, whatever its epoch. This applies only above
+//! its own high watermark, because a committed record there proves that more disks have lost records.
 //!
 //! A log that was emptied by retention or DeleteRecords may have no leader epoch, but its start offset proves that all
 //! earlier offsets were committed. A replica that ends below that offset is stale. If it became the leader, deleted
@@ -23,9 +24,12 @@ use std::cmp::Reverse;
 use milena_base::{BrokerId, TopicIdPartition, reached};
 use milena_metadata::Partition;
 
-use super::history::DiskState;
-use super::{Leaderless, last_leader};
+use super::{Leaderless, last_known_eligible};
 use crate::Controller;
+
+/// The most entries of [`LogEnd::uncommitted_ends`]. Each costs a query a round trip, and a log without a checkpoint of
+/// its high watermark could have hundreds.
+pub const UNCOMMITTED_ENDS_MAX: usize = 8;
 
 /// The state of a replica's log, as its broker reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,8 +63,8 @@ impl LogEnd {
         self.offset < other.start_offset && !is_other_discarded
     }
 
-    /// Whether this log has uncommitted records of a later epoch, without having the last record of `other`.
-    fn diverges_from(&self, other: &LogEnd) -> bool {
+    /// Whether this log has uncommitted records of a later epoch, without proof that it has the last record of `other`.
+    fn may_diverge_from(&self, other: &LogEnd) -> bool {
         let mut ends = self.uncommitted_ends.iter();
         let shared = ends.find(|end| end.epoch <= other.epoch);
         // The epoch of an emptied log may be that of a leader that wrote nothing.
@@ -68,8 +72,28 @@ impl LogEnd {
         let lacks_last = |end: &EpochEnd| {
             end.offset < other.offset || has_records && (0..other.epoch).contains(&end.epoch)
         };
-        (0..self.epoch).contains(&other.epoch) && shared.is_some_and(lacks_last)
+        let is_cut_short = self.uncommitted_ends.len() >= UNCOMMITTED_ENDS_MAX;
+        (0..self.epoch).contains(&other.epoch) && shared.map_or(is_cut_short, lacks_last)
     }
+}
+
+/// Among equal logs, the one with the highest start offset is chosen, so that deleted records do not return, and then
+/// the first one.
+fn most_complete<'a>(logs: &[(BrokerId, &'a LogEnd)]) -> Option<(BrokerId, &'a LogEnd)> {
+    let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
+    if logs.iter().any(|(_, log)| is_stale(log)) {
+        reached("a replica ends below the log start of another");
+    }
+    let mut current = logs.iter().copied().filter(|(_, log)| !is_stale(log));
+    let longest = current
+        .clone()
+        .min_by_key(|(_, log)| Reverse((log.epoch, log.offset, log.start_offset)))?;
+
+    // An emptied log may have no epoch to compare. If it has the same end, all records of the longest log were deleted.
+    let (_, longest_log) = longest;
+    let is_emptied = |log: &LogEnd| log.start_offset == log.offset && log.epoch < 0;
+    let emptied = current.find(|(_, log)| is_emptied(log) && log.offset == longest_log.offset);
+    Some(emptied.unwrap_or(longest))
 }
 
 impl Controller {
@@ -128,13 +152,12 @@ impl Controller {
         leaderless: &'a Leaderless,
         replica: BrokerId,
     ) -> Option<&'a LogEnd> {
-        let is_replaced = self.log_comparison.disk_state(key, replica) == DiskState::Replaced;
+        let is_replaced = self.log_comparison.is_distrusted(key, replica);
         let log = self.log_end(partition, leaderless, replica);
         log.filter(|log| !log.has_lost_records && !is_replaced)
     }
 
-    /// The live replica with the most complete log. Among equal logs, the one with the highest start offset is chosen,
-    /// so that deleted records do not return, and then the first one in the replica list.
+    /// The live replica with the most complete log.
     pub(super) fn longest_log(
         &self,
         key: TopicIdPartition,
@@ -145,30 +168,18 @@ impl Controller {
             |replica: &BrokerId| Some((*replica, self.log_end(partition, leaderless, *replica)?));
         let mut logs = Vec::from_iter(partition.replicas.iter().filter_map(reported));
 
-        let last = last_leader(partition);
-        if let Some(last) = last.and_then(|id| self.intact_log(key, partition, leaderless, id)) {
-            if logs.iter().any(|(_, log)| log.diverges_from(last)) {
-                reached("a log with a later epoch diverges from the last leader's");
+        let mut trusted = logs.clone();
+        trusted.retain(|(id, _)| {
+            last_known_eligible(partition).contains(id)
+                && self.intact_log(key, partition, leaderless, *id).is_some()
+        });
+        if let Some((_, best)) = most_complete(&trusted) {
+            if logs.iter().any(|(_, log)| log.may_diverge_from(best)) {
+                reached("a log with a later epoch diverges from the best eligible one");
             }
-            logs.retain(|(_, log)| !log.diverges_from(last));
+            logs.retain(|(_, log)| !log.may_diverge_from(best));
         }
-
-        let is_stale = |log: &LogEnd| logs.iter().any(|(_, other)| log.is_stale_against(other));
-        if logs.iter().any(|(_, log)| is_stale(log)) {
-            reached("a replica ends below the log start of another");
-        }
-        let (replica, longest) = logs
-            .iter()
-            .filter(|(_, log)| !is_stale(log))
-            .min_by_key(|(_, log)| Reverse((log.epoch, log.offset, log.start_offset)))?;
-
-        // An emptied log may have no epoch to compare. If it has the same end, all records of the longest log were
-        // deleted.
-        let is_emptied = |log: &LogEnd| log.start_offset == log.offset && log.epoch < 0;
-        let emptied = logs
-            .iter()
-            .find(|(_, log)| is_emptied(log) && log.offset == longest.offset && !is_stale(log));
-        Some(emptied.map_or(*replica, |(replica, _)| *replica))
+        most_complete(&logs).map(|(replica, _)| replica)
     }
 
     /// The replica to elect if an operator requests an unclean election.

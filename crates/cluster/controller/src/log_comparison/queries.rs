@@ -37,6 +37,15 @@ pub struct LogEndQuery {
     pub partitions: Vec<QueriedPartition>,
 }
 
+/// How a broker can be asked for its logs.
+#[derive(Clone, Debug, Default)]
+pub(super) struct QueriedBroker {
+    /// The earliest time of the next query. It is [`Instant::NEVER`] while a query is in flight.
+    query_at: Instant,
+    /// Whether its last heartbeat has shown that it does not support log ends there.
+    pub lacks_heartbeat_reports: bool,
+}
+
 /// The partitions whose logs each broker has not reported yet.
 pub(super) type UnreportedLogs = BTreeMap<BrokerId, Vec<QueriedPartition>>;
 
@@ -83,17 +92,14 @@ impl Controller {
         let comparison = &mut self.log_comparison;
         let mut next_due = Instant::NEVER;
         for (broker, partitions) in to_query {
-            let history = comparison.brokers.entry(broker).or_default();
-            let Some(registration) = self
-                .state
-                .broker(broker)
-                .filter(|_| history.query_at <= now)
+            let state = comparison.brokers.entry(broker).or_default();
+            let Some(registration) = self.state.broker(broker).filter(|_| state.query_at <= now)
             else {
-                next_due = next_due.min(history.query_at);
+                next_due = next_due.min(state.query_at);
                 continue;
             };
 
-            history.query_at = Instant::NEVER;
+            state.query_at = Instant::NEVER;
             for queried in &partitions {
                 if let Some(leaderless) = comparison.partitions.get_mut(&queried.id) {
                     leaderless.queried_at.entry(broker).or_insert(now);
@@ -121,8 +127,8 @@ impl Controller {
         log_ends: &BTreeMap<TopicIdPartition, LogEnd>,
         now: Now,
     ) {
-        if let Some(history) = self.log_comparison.brokers.get_mut(&query.broker) {
-            history.query_at = now.mono + QUERY_BACKOFF;
+        if let Some(state) = self.log_comparison.brokers.get_mut(&query.broker) {
+            state.query_at = now.mono + QUERY_BACKOFF;
         }
         for queried in &query.partitions {
             if let Some(end) = log_ends.get(&queried.id) {
@@ -166,9 +172,9 @@ impl Controller {
     /// Whether the broker's report can be expected soon. That is false only during the backoff after a query for this
     /// partition has failed.
     fn is_being_queried(&self, leaderless: &Leaderless, broker: BrokerId, now: Instant) -> bool {
-        let history = self.log_comparison.brokers.get(&broker);
-        let is_backing_off = history
-            .is_some_and(|history| now < history.query_at && history.query_at != Instant::NEVER);
+        let state = self.log_comparison.brokers.get(&broker);
+        let is_backing_off =
+            state.is_some_and(|state| now < state.query_at && state.query_at != Instant::NEVER);
         !is_backing_off || !leaderless.queried_at.contains_key(&broker)
     }
 }

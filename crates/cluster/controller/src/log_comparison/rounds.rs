@@ -10,10 +10,9 @@ use milena_base::{BrokerId, Instant, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::MetadataRecord;
 
-use super::history::BrokerHistory;
 use super::notices::Waiting;
 use super::queries::UnreportedLogs;
-use super::{Election, Leaderless, LogComparison, Outcome, last_leader};
+use super::{Election, Leaderless, LogComparison, Outcome};
 use crate::Controller;
 use crate::decision::RecordList;
 use crate::elections::ELECTIONS_PER_TICK_MAX;
@@ -35,6 +34,7 @@ impl LogComparison {
             known.leader_epoch = partition.leader_epoch;
             known.log_ends.clear();
             known.queried_at.clear();
+            known.grace_since = None;
         }
         true
     }
@@ -69,15 +69,11 @@ fn remove_range<T>(
 
 impl Controller {
     /// Starts tracking all partitions that have no leader, after this controller was elected.
-    pub(crate) fn start_log_comparison(&mut self, now: Instant) {
+    pub(crate) fn start_log_comparison(&mut self) {
         self.log_comparison = LogComparison::default();
         for key in self.state.index.leaderless() {
             let partition = self.state.partition(key);
             self.log_comparison.track(key, partition.map(|p| &**p));
-        }
-        for broker in self.state.image.cluster.brokers.values() {
-            let history = BrokerHistory::beginning_at(now);
-            self.log_comparison.brokers.insert(broker.id, history);
         }
     }
 
@@ -134,18 +130,26 @@ impl Controller {
                 election.outcome()
             };
 
+            let waiting_since = election.waiting_since;
             match outcome {
-                Outcome::Elect(replica) if records.len() < ELECTIONS_PER_TICK_MAX => {
-                    let change =
-                        self.change(key, partition, |change| change.longest = Some(replica));
+                Outcome::Elect {
+                    leader,
+                    is_complete,
+                } if records.len() < ELECTIONS_PER_TICK_MAX => {
+                    let change = self.change(key, partition, |change| {
+                        change.longest = Some(leader);
+                        change.is_comparison_complete = is_complete;
+                    });
                     if let Some((record, version)) = change {
                         records.push(record, version);
                     }
                 }
                 // This round has reached its limit, so the next one elects the leader.
-                Outcome::Elect(_) => next_check = now,
+                Outcome::Elect { .. } => next_check = now,
                 Outcome::Wait { until, awaited } => {
-                    let notice_at = waiting.add(key, &awaited, election.longest_since, now);
+                    let grace_since = leaderless.grace_since.unwrap_or(now);
+                    leaderless.grace_since = (until != Instant::NEVER).then_some(grace_since);
+                    let notice_at = waiting.add(key, &awaited, waiting_since, now);
                     next_check = next_check.min(until).min(notice_at.unwrap_or(until));
                     self.collect_queries(key, partition, leaderless, &mut to_query);
                 }
@@ -167,34 +171,27 @@ impl Controller {
         leaderless: &'a mut Leaderless,
         now: Instant,
     ) -> Option<Election<'a>> {
-        if leaderless.led_until.is_none() {
-            let history =
-                last_leader(partition).and_then(|leader| self.log_comparison.brokers.get(&leader));
-            leaderless.led_until = history.map(|history| history.last_active);
-        }
-
         // A replica that fails and returns gets the whole timeout again.
         let unreported: Vec<BrokerId> = self.unreported(partition, leaderless).collect();
         leaderless
             .queried_at
             .retain(|replica, _| unreported.contains(replica));
 
-        let first_live = self.live_replicas(partition).next();
-        let longest = self.longest_log(key, partition, leaderless);
-        if first_live.is_none() || longest != leaderless.longest {
-            leaderless.longest = longest;
-            leaderless.longest_since = None;
-        }
+        leaderless.longest = self.longest_log(key, partition, leaderless);
+        let Some(first_live) = self.live_replicas(partition).next() else {
+            leaderless.waiting_since = None;
+            leaderless.grace_since = None;
+            return None;
+        };
 
-        let first_live = first_live?;
-        let longest_since = *leaderless.longest_since.get_or_insert(now);
+        let waiting_since = *leaderless.waiting_since.get_or_insert(now);
         Some(Election {
             controller: self,
             key,
             partition,
             leaderless,
             first_live,
-            longest_since,
+            waiting_since,
             now,
         })
     }

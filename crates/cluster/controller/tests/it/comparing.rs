@@ -162,14 +162,25 @@ fn only_an_unclean_election_waits_for_the_log_ends_of_its_partitions() {
 }
 
 #[test]
+fn the_other_replicas_get_their_time_after_the_last_leader_has_reported() {
+    let mut cluster = Cluster::after_crash("1=2/500 3=2/400");
+    cluster.wait(600, "heartbeat 1");
+    cluster.wait(25, "heartbeat 1; heartbeat 3");
+    assert_eq!(cluster.leader(), -1);
+    cluster.wait(10, "heartbeat 1; heartbeat 3");
+    assert_eq!(cluster.leader(), 1);
+}
+
+#[test]
 fn a_broker_that_keeps_crashing_while_it_starts_is_awaited_for_five_minutes_in_all() {
     let mut cluster = Cluster::after_crash("1=2/500 3=2/1000");
-    for restart in 0..16 {
+    cluster.0.harness.is_local = true;
+    for restart in 0..60 {
         assert_eq!(cluster.leader(), -1, "restart {restart}");
         cluster.run(&format!(
             "register 2 dirs=B,X incarnation=r{restart}; heartbeat 2 fence"
         ));
-        cluster.wait(20, "heartbeat 1; heartbeat 3");
+        cluster.wait(5, "heartbeat 1; heartbeat 3");
     }
     assert_eq!(cluster.leader(), 3);
 }

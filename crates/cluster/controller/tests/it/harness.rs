@@ -156,6 +156,14 @@ impl Harness {
         decision
     }
 
+    /// Appends a record that only another controller would write.
+    pub fn append_foreign(&mut self, record: impl Into<MetadataRecord>) {
+        self.append(&Decision {
+            records: vec![(record.into(), 0)],
+            ..Decision::default()
+        });
+    }
+
     /// Advances the clock and appends the records that timers produce.
     pub fn advance(&mut self, time: Duration) -> Vec<Decision> {
         let end = self.now.mono + time;

@@ -5,8 +5,8 @@
 //! in every order and with every state of each [`Disk`]. Histories with the same beginning share it, and a history ends
 //! as soon as a running broker leads.
 //!
-//! - **Safety:** the new leader has every committed record that another replica has, unless a documented rule permits
-//!   the loss ([`PermittedLoss`]).
+//! - **Safety:** the new leader has every committed record that another replica has, unless the election is unclean or
+//!   too many disks have lost records ([`PermittedLoss`]).
 //! - **Progress:** there is a leader once all brokers are back.
 //!
 //! The six orders of failure differ only in the ids of the brokers, so the scenarios use them in turn. The full sweep
@@ -125,49 +125,43 @@ struct Scenario {
 enum PermittedLoss {
     /// The topic has `unclean.leader.election.enable`.
     UncleanElection,
-    /// The last leader is elected after it has not responded to queries for 30 seconds.
-    SilentLastLeader,
-    /// The replica has not responded to queries for 30 seconds.
-    SilentReplica,
-    /// Its broker has been starting for five minutes.
-    SlowStart,
-    /// Its broker has stayed down for 30 seconds after the new leader was unfenced.
-    StaysDown,
-    /// Its broker is down, and failed at least 30 seconds before the last leader.
-    LeftEarlier,
+    /// At least as many disks have lost records as the minimum ISR. Without eligible leader replicas, one is enough.
+    TooManyLostDisks,
 }
 
 /// The rule that permits the election of `leader` although `other` has more committed records.
 fn permitted_loss(cluster: &Cluster, leader: usize, other: usize) -> Option<PermittedLoss> {
+    let settings = cluster.settings;
+    if settings.allows_unclean {
+        let has_reported = cluster.brokers[other].phase == Phase::Responding;
+        return (!has_reported).then_some(PermittedLoss::UncleanElection);
+    }
+
+    let copies = if settings.has_elr {
+        settings.min_isr
+    } else {
+        1
+    };
+    let is_permitted = cluster.lost_disks() >= copies && has_had_its_time(cluster, leader, other);
+    is_permitted.then_some(PermittedLoss::TooManyLostDisks)
+}
+
+/// Whether the election has waited for `other` as long as the manual promises, even if too many disks have lost records.
+fn has_had_its_time(cluster: &Cluster, leader: usize, other: usize) -> bool {
     let elected = &cluster.brokers[leader];
     let dropped = &cluster.brokers[other];
-    let has_passed = |since: u64, timeout: u64| since + timeout <= cluster.seconds;
-
-    if cluster.settings.allows_unclean {
-        return (dropped.phase != Phase::Responding).then_some(PermittedLoss::UncleanElection);
-    }
-    if elected.phase == Phase::Silent && dropped.phase == Phase::Responding {
-        let is_due = leader == cluster.last_leader && has_passed(elected.since, REPLICA_TIMEOUT);
-        return is_due.then_some(PermittedLoss::SilentLastLeader);
+    if elected.phase != Phase::Responding || elected.has_lost_records {
+        return false;
     }
 
-    // No timeout applies if the new leader has reported a loss, or to the wait for the last leader.
-    let has_reported_loss = elected.has_lost_records && elected.phase == Phase::Responding;
-    if has_reported_loss || other == cluster.last_leader {
-        return None;
-    }
-    let has_left_earlier = dropped.since + REPLICA_TIMEOUT <= cluster.last_failure;
-    match dropped.phase {
-        Phase::Silent if has_passed(dropped.since, REPLICA_TIMEOUT) => {
-            Some(PermittedLoss::SilentReplica)
-        }
-        Phase::Starting if has_passed(dropped.since, STARTUP_TIMEOUT) => {
-            Some(PermittedLoss::SlowStart)
-        }
-        Phase::Down if has_passed(elected.since, REPLICA_TIMEOUT) => Some(PermittedLoss::StaysDown),
-        Phase::Down if has_left_earlier => Some(PermittedLoss::LeftEarlier),
-        _ => None,
-    }
+    let last_leader = &cluster.brokers[cluster.last_leader];
+    let deadline = match dropped.phase {
+        Phase::Silent => dropped.since + REPLICA_TIMEOUT,
+        Phase::Starting => last_leader.since + STARTUP_TIMEOUT,
+        Phase::Down => last_leader.since + REPLICA_TIMEOUT,
+        Phase::Responding | Phase::Stopping => return false,
+    };
+    last_leader.phase == Phase::Responding && deadline <= cluster.seconds
 }
 
 /// The elections that were checked, and how often each rule permitted a loss.
@@ -258,21 +252,9 @@ fn check_outages(settings: Settings) -> Vec<PermittedLoss> {
     tally.losses.into_keys().collect()
 }
 
-const TIMEOUTS: [PermittedLoss; 5] = [
-    PermittedLoss::SilentLastLeader,
-    PermittedLoss::SilentReplica,
-    PermittedLoss::SlowStart,
-    PermittedLoss::StaysDown,
-    PermittedLoss::LeftEarlier,
-];
-
-/// In the full sweep, each timeout must also cost records, or the delays would not be on both sides of it.
+/// Some history must cost records, or the delays would not be on both sides of the timeouts.
 fn check_clean_elections(settings: Settings) {
-    let rules = check_outages(settings);
-    let required = sweep_size(&[PermittedLoss::StaysDown][..], &TIMEOUTS[..]);
-    for rule in required {
-        assert!(rules.contains(rule), "no history needs {rule:?}");
-    }
+    assert_eq!(check_outages(settings), [PermittedLoss::TooManyLostDisks]);
 }
 
 const RECOMMENDED: Settings = Settings {
@@ -282,12 +264,12 @@ const RECOMMENDED: Settings = Settings {
 };
 
 #[test]
-fn with_eligible_leader_replicas_only_a_documented_timeout_loses_records() {
+fn with_a_minimum_isr_of_two_one_lost_disk_costs_no_record() {
     check_clean_elections(RECOMMENDED);
 }
 
 #[test]
-fn with_a_minimum_isr_of_one_only_a_documented_timeout_loses_records() {
+fn with_a_minimum_isr_of_one_only_a_lost_disk_costs_records() {
     let settings = Settings {
         min_isr: 1,
         ..RECOMMENDED
@@ -296,7 +278,7 @@ fn with_a_minimum_isr_of_one_only_a_documented_timeout_loses_records() {
 }
 
 #[test]
-fn without_eligible_leader_replicas_only_a_documented_timeout_loses_records() {
+fn without_eligible_leader_replicas_only_a_lost_disk_costs_records() {
     let settings = Settings {
         has_elr: false,
         ..RECOMMENDED

@@ -352,6 +352,7 @@ impl Script {
         self.decision_text(&lines, &decision)
     }
 
+    /// With `kafka`, the broker does not support log ends in heartbeats.
     fn heartbeat(&mut self, args: &Args) -> String {
         let broker_id: i32 = args.positional[0].parse().unwrap();
         let end = self.harness.end.0;
@@ -368,6 +369,7 @@ impl Script {
             unreached_brokers: args.keyed.get("unreached").map(|list| ids(list, ',')),
             awaits_peers: args.has("awaits"),
             is_metadata_disk_full: args.has("full"),
+            log_ends: (!args.has("kafka")).then(Vec::new),
             ..self.health.get(&broker_id).cloned().unwrap_or_default()
         };
         let decision = self.harness.send(request, 2);

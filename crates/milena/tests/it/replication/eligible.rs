@@ -159,11 +159,11 @@ fn a_replica_with_all_acknowledged_records_may_lead() {
     brokers.take(2).kill();
     wait_for_state(&client, (-1, &[], &[2, 3], &[2]));
     brokers.restart(3);
-    wait_for_state(&client, (-1, &[], &[2], &[2]));
+    wait_for_state(&client, (-1, &[], &[2], &[2, 3]));
     brokers.restart(2);
     wait_for_state(&client, (2, &[2, 3], &[], &[]));
     assert_eq!(write(&client, TOPIC, 200, 100, -1), 0);
-    // Changing `min.insync.replicas` invalidates the eligible replicas.
+    // With a lower `min.insync.replicas`, the leader commits without the eligible replica.
     brokers.take(3).stop();
     wait_for_state(&client, (2, &[2], &[3], &[]));
     let (_, leader) = until("a leader", || client.leader(TOPIC, 0));

@@ -9,10 +9,7 @@
 use std::ops::ControlFlow;
 
 use milena_base::{Plant, planted};
-use milena_controller::{EpochEnd, LogEnd};
-
-/// Each of these costs a round trip. A log without a checkpoint of its high watermark could have hundreds.
-pub(crate) const UNCOMMITTED_ENDS_MAX: usize = 8;
+use milena_controller::{EpochEnd, LogEnd, UNCOMMITTED_ENDS_MAX};
 
 /// A log that ends at 0 has neither a start offset nor an epoch to search for.
 pub(crate) const EMPTY_LOG: LogEnd = LogEnd {

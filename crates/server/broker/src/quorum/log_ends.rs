@@ -304,6 +304,7 @@ impl PendingQuery {
 #[cfg(test)]
 mod tests {
     use milena_base::{BrokerId, Prng, Uuid};
+    use milena_controller::UNCOMMITTED_ENDS_MAX;
     use milena_protocol::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
     use milena_protocol::list_offsets_response::{
         ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -313,7 +314,6 @@ mod tests {
     use super::*;
     use crate::events::mailbox::Action;
     use crate::events::peers::RawResponse;
-    use crate::partitions::epoch_search::UNCOMMITTED_ENDS_MAX;
 
     /// A log: the start offset of each leader epoch, and the log start and end offsets.
     struct Log {

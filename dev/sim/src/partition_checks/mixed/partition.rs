@@ -17,7 +17,6 @@ use crate::node::Node;
 use crate::partition_checks::replica::is_being_added;
 use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::Time;
-use crate::quorum_checks::is_last_leader_unknown;
 
 /// The leadership of one epoch.
 #[derive(Debug)]
@@ -47,8 +46,6 @@ pub struct MixedPartition {
     pub published_epoch: i32,
     /// The epochs whose leaders were neither in sync nor eligible.
     pub unclean_epochs: BTreeSet<Epoch>,
-    /// The epochs whose leaders were elected while the last leader was unknown.
-    epochs_after_unknown_leader: BTreeSet<Epoch>,
     /// The offsets that disks may have lost.
     lost_on_disks: Vec<Range<i64>>,
     /// The highest log end offset of any leader.
@@ -92,10 +89,6 @@ impl MixedPartition {
         let old = self.assigned.get_or_insert_with(|| new.clone());
         if old.partition_epoch >= new.partition_epoch {
             return;
-        }
-        if is_last_leader_unknown(old) {
-            self.epochs_after_unknown_leader
-                .insert(Epoch(old.leader_epoch + 1));
         }
         // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/operations/scaling.md`).
         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
@@ -308,12 +301,7 @@ impl MixedPartition {
         self.last_lossy_epoch = self.last_lossy_epoch.max(Some(earlier));
         let was_unclean = self.was_unclean(earlier, later);
         let was_only_copy = self.may_have_lost_only_copy(lost.last);
-        // Without the last leader's log, an unreplicated record of a later epoch wins (`docs/durability.md`).
-        let was_outranked = self.epochs_after_unknown_leader.contains(&later)
-            && successor
-                .batch_at(lost.last)
-                .is_some_and(|it| it.epoch > lost.epoch);
-        let is_permitted = was_unclean && rules.allows_unclean || was_only_copy || was_outranked;
+        let is_permitted = was_unclean && rules.allows_unclean || was_only_copy;
         self.has_permitted_loss |= is_permitted;
         // A recovery truncates a log at damage (`docs/operations/damaged-files.md`).
         if is_permitted || self.damaged_files > 0 {

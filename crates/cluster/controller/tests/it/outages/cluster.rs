@@ -29,7 +29,7 @@ pub enum Phase {
     Down,
     /// It has registered, and opens its logs.
     Starting,
-    /// It is unfenced, but the controller's queries fail.
+    /// It is unfenced, but reports no log.
     Silent,
     Responding,
     Stopping,
@@ -53,8 +53,6 @@ pub struct Cluster {
     pub settings: Settings,
     pub brokers: [Broker; 3],
     pub seconds: u64,
-    /// The second at which the last broker failed.
-    pub last_failure: u64,
     /// The last leader in the metadata before the partition had none.
     pub last_leader: usize,
     returns: Vec<(usize, Disk)>,
@@ -94,7 +92,6 @@ impl Cluster {
             settings,
             brokers,
             seconds: 0,
-            last_failure: 0,
             last_leader: 0,
             returns: Vec::new(),
             controller,
@@ -120,7 +117,6 @@ impl Cluster {
                 self.pass_time(&[1, 1, 1]);
             }
             self.enter(index, Phase::Down);
-            self.last_failure = self.seconds;
             match scenario.failure {
                 Failure::Stops | Failure::Blackout => {}
                 Failure::Crashes => self.pass_time(&[10, 50]),
@@ -188,6 +184,12 @@ impl Cluster {
             }
         }
         self.run_controller()
+    }
+
+    /// The number of brokers that have returned with fewer records.
+    pub fn lost_disks(&self) -> usize {
+        let disks = self.returns.iter().map(|(_, disk)| disk);
+        disks.filter(|disk| **disk != Disk::Intact).count()
     }
 
     /// Waits for each number of seconds in turn, regardless of elections.
@@ -331,6 +333,7 @@ impl Cluster {
             current_metadata_offset: self.metadata_end.0 - 1,
             want_fence: broker.phase == Phase::Starting,
             want_shut_down: broker.phase == Phase::Stopping,
+            log_ends: Some(Vec::new()),
             ..BrokerHeartbeatRequest::default()
         });
     }
