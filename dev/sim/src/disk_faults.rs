@@ -83,6 +83,7 @@ impl World {
         let text = String::from_utf8_lossy(&text.unwrap_or_default()).replace(&old_id, &new_id);
         replace(&target.disk, path, text.as_bytes()).expect("a disk that is well");
         target.loses_logs = true;
+        target.loses_metadata = true;
         self.stop(node, down);
     }
 }

@@ -90,6 +90,7 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             armed: None,
             down_for: 0,
             loses_logs: false,
+            loses_metadata: false,
             restores: false,
             disk_copy: None,
             lost_checkpoint: None,
@@ -394,7 +395,7 @@ impl Node {
             let found = self.disk.list(dir).expect("the directory was formatted");
             let retained = ["__cluster_metadata-0", "meta.properties"];
             // A disk that has lied may have damaged the metadata log, too.
-            let retained = &retained[usize::from(self.has_ignored_fsync)..];
+            let retained = &retained[usize::from(self.has_ignored_fsync || self.loses_metadata)..];
             for entry in found
                 .iter()
                 .filter(|entry| !retained.contains(&&*entry.name))
@@ -432,6 +433,7 @@ impl Node {
         if std::mem::take(&mut self.loses_logs) {
             self.lose_logs();
             self.has_ignored_fsync = false;
+            self.loses_metadata = false;
             if std::mem::take(&mut self.restores) {
                 self.restore();
             }

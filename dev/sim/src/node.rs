@@ -426,6 +426,8 @@ pub struct Node {
     pub down_for: Time,
     /// Whether its topic logs are deleted before the next start.
     pub loses_logs: bool,
+    /// Whether its metadata log is deleted with them.
+    pub loses_metadata: bool,
     /// Whether they are then restored from the backup.
     pub restores: bool,
     pub disk_copy: Option<DiskCopy>,

@@ -304,7 +304,7 @@ pub enum Kind {
     Sick { symptom: Symptom, time: Time },
     /// It is killed, and restarts after a bit of its metadata log has flipped.
     CorruptMetadata { selector: u64 },
-    /// Like [`Kind::Replace`], and the disk has a new directory id.
+    /// Like [`Kind::Replace`], and the disk has a new directory id and no metadata log.
     Reformat { down: Time },
     /// All I/O in the node's second log directory fails, until the first restart after this time.
     BadDir { time: Time },

@@ -28,6 +28,7 @@
 //! - The high watermark never decreases, and records below it are not truncated. The exception is a leader that has
 //!   lost them because its disk was restored from an older copy. [`Effect::Lost`] then reports the lost records.
 //! - A Fetch response changes the log only if the log is still as the request described it.
+//! - A static voter that starts without any state elects only an empty log, until it has caught up with a leader.
 //! - A replica that knows of a quorum recovery never elects a log from before it, not even its own.
 //! - Either the log start offset is 0, or a snapshot holds everything below it. The bootstrap snapshot 0-0 is never
 //!   sent to another replica.

@@ -147,6 +147,8 @@ plants! {
     UnreplicatedTombstone = "unreplicated-tombstone",
     /// A voter that has lost flushed records takes part in elections.
     DamagedVoterVotes = "damaged-voter-votes",
+    /// A voter with a new disk elects a candidate that has records, although it may have lost later ones.
+    BlankVoterVotes = "blank-voter-votes",
     /// A metadata follower takes a batch that its snapshot replaced during the fetch for divergence.
     StaleMetadataFetch = "stale-metadata-fetch",
     /// A restart removes the directories of deleted partitions before their delay has passed.

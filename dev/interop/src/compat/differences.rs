@@ -104,6 +104,7 @@ operators see during a failure.
 | AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |
 | Several elections in a row end in a timeout | keeps the quorum's timeouts | doubles them from the third on, up to eight times their values, until none has expired for a minute |
 | A broker is not registered after `initial.broker.registration.timeout.ms` | stops | keeps trying while elections or the replay of metadata make progress |
+| A voter of a static quorum starts with an empty disk | votes for any candidate, which can lose metadata | votes only for an empty candidate until it has caught up |
 | A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
 | `min.insync.replicas` changes while a partition has no leader | needs an unclean election, even for an only replica | keeps the eligible leader replicas |
 | `min.insync.replicas` is set while a partition has a leader | clears the eligible leader replicas | clears them only if the ISR meets the new value |

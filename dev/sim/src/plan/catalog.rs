@@ -128,6 +128,7 @@ const SCENES: &[(&str, Source)] = &[
     ("failed-sync", Disk(DiskScene::FailedSync)),
     ("absent-replica", Disk(DiskScene::AbsentReplica)),
     ("damaged-voter", Disk(DiskScene::DamagedVoter)),
+    ("blank-voter", Faults(super::disks::blank_voter)),
     ("deleted-topic", Disk(DiskScene::DeletedTopic)),
     ("new-disk", Disk(DiskScene::NewDisk)),
     ("late-snapshot", Disk(DiskScene::LateSnapshot)),

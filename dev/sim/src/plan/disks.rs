@@ -6,8 +6,8 @@ use milena_base::Prng;
 use crate::node::HOUSEKEEPING;
 
 use super::{
-    Cut, Fault, Kind, MILLI, Peers, Plan, Roles, SECOND, Shape, TRANSIENT_TOPIC, Target, Time,
-    shape, tiered,
+    Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Shape, TRANSIENT_TOPIC, Target, Time, shape,
+    tiered,
 };
 
 /// A topic with one partition and one replica, which no client writes.
@@ -164,18 +164,31 @@ fn absent_replica(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 /// The first voter misses the records that the other two commit. When it returns, one of those is down, and the other
 /// has lost the records.
 fn damaged_voter(prng: &mut Prng) -> Vec<Fault> {
-    let (at, selector) = (2 * SECOND + prng.below(SECOND), prng.next_u64());
+    let at = 2 * SECOND + prng.below(SECOND);
+    let selector = prng.next_u64();
+    voter_loses_records(at, 7 * SECOND, Kind::CorruptMetadata { selector })
+}
+
+/// The same with a new disk, which a static quorum does not recognize.
+pub(super) fn blank_voter(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    shape.dynamic_quorum = false;
+    let at = 2 * SECOND + prng.below(SECOND);
+    // The first voter must not catch up while the last one shuts down.
+    voter_loses_records(at, 11 * SECOND, Kind::Reformat { down: 0 })
+}
+
+fn voter_loses_records(at: Time, isolation: Time, loss: Kind) -> Vec<Fault> {
     let isolate = Kind::Isolate {
         peers: Peers::Nodes,
         cut: Cut::Both,
-        time: 7 * SECOND,
+        time: isolation,
     };
     let (down, at_call) = (8 * SECOND, None);
     let later = at + 6500 * MILLI;
     vec![
         Fault::new(at, Target::Node(0), isolate),
         Fault::new(later, Target::Node(1), Kind::Kill { down, at_call }),
-        Fault::new(later, Target::Node(2), Kind::CorruptMetadata { selector }),
+        Fault::new(later, Target::Node(2), loss),
     ]
 }
 
@@ -194,13 +207,9 @@ fn deleted_topic(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// The brokers are no controllers, because a voter would need its directory id.
+/// The quorum is static, because a dynamic one would have to add a voter with a new directory id.
 fn new_disk(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
-    let roles = |controller| Roles {
-        controller,
-        broker: !controller,
-    };
-    shape.nodes = [true, true, true, false, false, false].map(roles).to_vec();
+    shape.dynamic_quorum = false;
     let (at, down) = (2 * SECOND + prng.below(2 * SECOND), prng.below(SECOND));
     let leader = Target::LeaderOf(SOLE_TOPIC);
     vec![Fault::new(at, leader, Kind::Reformat { down })]

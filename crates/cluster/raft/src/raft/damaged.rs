@@ -7,6 +7,7 @@
 use milena_base::{Now, Offset, reached};
 
 use super::Raft;
+use super::blank::Blankness;
 use crate::log::Fault;
 use crate::message::Effect;
 
@@ -40,9 +41,11 @@ impl Raft {
         reached("a replica with a damaged metadata log has caught up");
         self.log.flush(now)?;
         self.log.set_caught_up()?;
-        out.push(Effect::Notice(format!(
-            "the metadata log has all committed records again, up to offset {end}"
-        )));
+        if std::mem::replace(&mut self.blankness, Blankness::Ended) != Blankness::FirstCopy {
+            out.push(Effect::Notice(format!(
+                "the metadata log has all committed records again, up to offset {end}"
+            )));
+        }
         Ok(())
     }
 }

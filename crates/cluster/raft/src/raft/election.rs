@@ -336,6 +336,10 @@ impl Raft {
             return Ok(self.vote_response(ErrorCode::InvalidRequest, false));
         }
 
+        // A voter with a new disk cannot tell whether this candidate has all committed records (`blank.rs`).
+        if self.is_blank() && last.offset > Offset::ZERO {
+            self.end_blank_by_candidate(now, out)?;
+        }
         if epoch < self.epoch {
             return Ok(self.vote_response(ErrorCode::FencedLeaderEpoch, false));
         }

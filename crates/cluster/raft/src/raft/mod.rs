@@ -12,6 +12,7 @@
 //! Only *voters* elect the leader, and *observers* merely fetch. `role.rs` defines the roles.
 
 mod backoff;
+mod blank;
 mod damaged;
 mod describe;
 mod divergence;
@@ -48,6 +49,7 @@ use crate::snapshot::SnapshotBuilder;
 use crate::voters::{ReplicaKey, VoterSet};
 
 use backoff::TimeoutBackoff;
+use blank::Blankness;
 use leading::ParkedFetch;
 pub use superseded::{RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP};
 
@@ -93,7 +95,7 @@ pub enum SnapshotError {
 /// One replica of the quorum.
 ///
 /// Invariants: `high_watermark <= log.end_offset()`. The last [`Effect::Persist`] has the state of the current role,
-/// unless earlier votes are unknown. A fetch waits only while this replica leads.
+/// unless earlier votes are unknown or the voter is blank. A fetch waits only while this replica leads.
 #[derive(Debug)]
 pub struct Raft {
     config: RaftConfig,
@@ -108,6 +110,8 @@ pub struct Raft {
     persisted: Option<QuorumState>,
     /// Whether this replica may have voted without knowing it; see `lost_votes`.
     has_lost_votes: bool,
+    /// Whether this voter has started without any state; see `blank`.
+    blankness: Blankness,
     /// The leader and epoch of the last [`Effect::Leader`].
     announced: Option<LeaderAndEpoch>,
     /// The leader's address at that time.
@@ -168,6 +172,7 @@ impl Raft {
             high_watermark: None,
             persisted: stored.clone(),
             has_lost_votes: false,
+            blankness: Blankness::Ended,
             announced: None,
             announced_address: None,
             is_searching: false,
@@ -204,6 +209,9 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
+        if stored.is_none() && self.starts_blank() {
+            self.blankness = Blankness::Blank;
+        }
         let state = stored.unwrap_or(QuorumState {
             epoch: Epoch::ZERO,
             leader: None,
@@ -506,6 +514,7 @@ impl Raft {
         self.role = role;
         self.is_searching = false;
         self.peers.reset();
+        self.end_blank_by_role()?;
         self.persist(out);
         if was_leader {
             // The responses name the leader, so parked fetches are rejected after the role transition.
@@ -517,7 +526,8 @@ impl Raft {
     /// Requests that the state of the current role is made durable, if it has changed.
     fn persist(&mut self, out: &mut Vec<Effect>) {
         // While earlier votes are unknown, no file is written, because the next start would trust it (`lost_votes.rs`).
-        if !self.settle_lost_votes() {
+        // A blank voter must stay one after a restart (`blank.rs`).
+        if !self.settle_lost_votes() || self.is_blank() {
             return;
         }
 

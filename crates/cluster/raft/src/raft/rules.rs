@@ -22,7 +22,7 @@ impl Raft {
 
         let state = self.role.quorum_state(epoch, self.config.node);
         invariant!(
-            self.has_lost_votes || self.persisted.as_ref() == Some(&state),
+            self.has_lost_votes || self.is_blank() || self.persisted.as_ref() == Some(&state),
             "the quorum state {state:?} is not persisted"
         );
 

@@ -34,7 +34,7 @@ pub(super) fn open(
     }
     if log.has_lost_records() && config.is_controller() {
         error!(
-            "the metadata log has lost flushed records, so this controller takes no part in elections until it has \
+            "the metadata log may lack committed records, so this controller takes no part in elections until it has \
              caught up with a leader. If the other controllers cannot elect one, run milena recover-quorum"
         );
     }

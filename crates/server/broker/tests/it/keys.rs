@@ -224,10 +224,25 @@ pub fn response_bytes<R: Request>(response: &R::Response) -> RawResponse {
     RawResponse::new(version, writer.into_bytes().unwrap())
 }
 
-/// Announces the other node as the quorum's leader, and returns the connection.
+/// Votes for the other node, announces it as the quorum's leader, and returns the connection.
 pub fn follow_other_voter(node: &mut TestNode) -> ConnectionId {
     node.listener = CONTROLLER_LISTENER;
     let connection = node.connect();
+    // Without this vote, a voter with an empty log would stay out of elections until it has caught up.
+    let candidate = vote_request::PartitionData {
+        replica_id: OTHER_BROKER,
+        replica_epoch: 5,
+        ..Default::default()
+    };
+    let vote = VoteRequest {
+        topics: vec![vote_request::TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![candidate],
+        }],
+        ..Default::default()
+    };
+    node.request(connection, 0, &vote);
+
     let elected = begin_quorum_epoch_request::PartitionData {
         leader_id: OTHER_BROKER,
         leader_epoch: 5,
