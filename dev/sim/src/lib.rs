@@ -27,6 +27,7 @@ mod disk_faults;
 mod election_checks;
 mod faults;
 mod histories;
+mod isr_checks;
 mod last_batches;
 mod levels;
 mod lifecycle;

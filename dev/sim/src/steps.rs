@@ -10,6 +10,7 @@ use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
 use crate::disk_checks::{deposed_leaders_stop, new_replicas_get_logs};
+use crate::isr_checks::electable_replicas_have_records;
 use crate::node::{
     CATCH_UP, CLEANER, ExitKind, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
     TRANSACTIONS, mailbox_of,
@@ -119,6 +120,12 @@ impl World {
         };
         let checked =
             checked.and_then(|()| self.quorum_checks.check_node(target, nodes, idle, self.now));
+        let checked = match self.quorum_checks.latest_image() {
+            Some(image) => {
+                checked.and_then(|()| electable_replicas_have_records(target, nodes, image))
+            }
+            None => checked,
+        };
         let checked = if self.plan.shape.has_slow_syncs {
             checked.and_then(|()| self.power_checks.check_node(target, nodes))
         } else {

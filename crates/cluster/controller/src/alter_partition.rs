@@ -135,7 +135,8 @@ impl Controller {
         if broker != partition.leader {
             return Err(ErrorCode::InvalidRequest);
         }
-        if requested.partition_epoch < partition.partition_epoch {
+        if requested.partition_epoch < partition.partition_epoch && !planted(Plant::StaleIsrChange)
+        {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
 

@@ -34,6 +34,8 @@ plants! {
     Kafka7128 = "KAFKA-7128",
     /// A previous incarnation of a broker joins the ISR.
     Kafka14617 = "KAFKA-14617",
+    /// The controller accepts an AlterPartition request with a stale partition epoch.
+    StaleIsrChange = "stale-isr-change",
     /// A leader of the quorum that is cut off from the others goes on leading.
     Kafka15489 = "KAFKA-15489",
     /// A batch opens a transaction without verification by the coordinator.

@@ -116,6 +116,14 @@ impl Partition {
         }
     }
 
+    /// The partition epoch of the ISR that this leader knows, or `None` if the replica does not lead.
+    pub fn partition_epoch_as_leader(&self) -> Option<i32> {
+        match &self.lock().role {
+            Role::Leader(leader) => Some(leader.partition_epoch),
+            Role::Follower(_) | Role::Offline => None,
+        }
+    }
+
     /// Other in-sync replicas that have this offset, with their log end offsets (KIP-392).
     pub fn readable_at(&self, offset: Offset) -> Vec<(BrokerId, Offset)> {
         match &self.lock().role {

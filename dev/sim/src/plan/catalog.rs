@@ -53,6 +53,7 @@ const SCENES: &[(&str, Source)] = &[
         Faults(directed::stale_high_watermark),
     ),
     ("stale-isr-proposal", Faults(directed::stale_isr_proposal)),
+    ("late-isr-change", Faults(directed::late_isr_change)),
     ("late-write", Faults(directed::late_write)),
     ("late-marker", Faults(directed::late_marker)),
     ("late-end", Faults(directed::late_end)),

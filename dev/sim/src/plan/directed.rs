@@ -36,6 +36,7 @@ const SCENES: &[Scene] = &[
     late_last_leader,
     slow_returns,
     second_crash,
+    late_isr_change,
 ];
 
 /// Returns the plan of an ordinary seed that belongs to this kind. Such seeds have the scenes in turn.
@@ -151,6 +152,24 @@ pub(super) fn stale_isr_proposal(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> 
         // An election would prefer this replica to one that has just started.
         on_node(10 * SECOND, other, Kind::Restart { down: 5 * SECOND }),
         on_node(11 * SECOND, leader, CRASH),
+    ]
+}
+
+/// The request that adds a follower to the ISR arrives after its retry, when that follower has left the ISR again.
+pub(super) fn late_isr_change(shape: &mut Shape, _: &mut Prng) -> Vec<Fault> {
+    let [leader, follower, other] = separate_brokers(shape);
+    write_steadily(shape);
+    shape.slow_fetchers = 0;
+    let stall = |time| Kind::StallFetchers { time };
+    let delay_requests = Kind::LingerCalls {
+        calls: Calls::ExceptFetches,
+        time: 9 * SECOND,
+    };
+    vec![
+        assign(READY, [leader, follower, other]),
+        on_node(3 * SECOND, follower, stall(5 * SECOND)),
+        on_node(7500 * MILLI, leader, delay_requests),
+        on_node(11 * SECOND, follower, stall(8 * SECOND)),
     ]
 }
 
