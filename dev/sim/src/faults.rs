@@ -1,6 +1,6 @@
 //! Injects faults within the limits that the protocol tolerates. Only one node at a time loses power, and none does
 //! while another is recovering from an unclean shutdown, unless acknowledged writes are flushed (KIP-966 tolerates
-//! min.insync.replicas − 1 unclean losses).
+//! min.insync.replicas − 1 unclean losses). A process can be killed at any time, because that loses no data.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -128,10 +128,6 @@ impl World {
     fn skip_reason(&self, node: usize, kind: &Kind) -> Option<&'static str> {
         let target = &self.nodes[node];
         let others = || self.nodes.iter().filter(|n| n.index != node);
-        let loses = |n: &Node| {
-            let armed = matches!(n.armed, Some((ExitKind::PowerLoss, _)));
-            armed || n.loses_logs || n.unrecovered && n.last_exit == ExitKind::PowerLoss
-        };
         if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. })
             && target.config.log_dirs().len() < 2
         {
@@ -180,10 +176,6 @@ impl World {
                 let risky = others().any(|n| n.unrecovered || dies(n));
                 (risky || target.unrecovered).then_some("another has not recovered")
             }
-            Kind::Kill { .. }
-            | Kind::LoseCheckpoint { .. }
-            | Kind::Io { sync: false }
-            | Kind::DiskFull { .. } => others().any(loses).then_some("another has lost its power"),
             _ => None,
         }
     }
