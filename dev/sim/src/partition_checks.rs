@@ -149,6 +149,8 @@ pub struct PartitionChecks {
     moved_away: BTreeSet<(usize, TopicIdPartition)>,
     /// The highest local start offset of each partition's replicas.
     local_starts: BTreeMap<TopicIdPartition, Offset>,
+    /// The highest purge offset of each partition's replicas.
+    purge_offsets: BTreeMap<TopicIdPartition, Offset>,
     /// Where each value was committed.
     locations: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub leader_epochs: u64,
@@ -182,6 +184,24 @@ impl PartitionChecks {
     fn reset_if_recreated(&mut self, key: (usize, TopicIdPartition), hosted: &Hosted) {
         if self.moved_away.contains(&key) && hosted.partition.offsets().log_end == Offset::ZERO {
             self.forget_replica(key.0, key.1);
+        }
+    }
+
+    /// \[75\]: forgets a follower that has dropped its records, if it was below a purge offset. The hold prevents that,
+    /// unless the replica is new or its disk has lost records.
+    fn reset_if_copied_again(&mut self, node: &Node, nodes: &[Node], hosted: &Hosted) {
+        let id = hosted.partition.id;
+        let reader = hosted.partition.reader();
+        let purge_offset = self.purge_offsets.entry(id).or_default();
+        *purge_offset = reader.purge_offset().max(*purge_offset);
+
+        let last = self.replicas.get(&(node.index, id));
+        let has_dropped = last.is_some_and(|it| {
+            reader.log_end() < it.high_watermark && it.high_watermark < *purge_offset
+        });
+        let is_unheld = || node.intact_since > 0 || is_being_added(node, nodes, id);
+        if has_dropped && hosted.has_lost_records() && is_unheld() {
+            self.forget_replica(node.index, id);
         }
     }
 
@@ -250,6 +270,7 @@ impl PartitionChecks {
                 continue;
             }
             self.reset_if_recreated((node.index, id), &hosted);
+            self.reset_if_copied_again(node, nodes, &hosted);
             let role = hosted.partition.role();
             let is_leader = if role.offline {
                 // The same event may have committed something before the disk failed.

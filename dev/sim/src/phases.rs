@@ -250,7 +250,8 @@ impl World {
                 .iter()
                 .filter_map(|n| n.live.as_ref()?.broker.partitions.hosted(id));
             let at: Vec<_> = hosted.map(|h| h.partition.offsets()).collect();
-            let may_hang = self.partition_checks.mixed.may_hang(id, &name);
+            // A lost marker leaves its transaction open until an operator aborts it.
+            let may_hang = self.partition_checks.mixed.has_lost_records(id);
             let equal = at.iter().all(|o| {
                 o.log_end == at[0].log_end
                     && o.high_watermark == o.log_end

@@ -147,6 +147,8 @@ plants! {
     TrustedCache = "trusted-cache",
     /// Compaction removes a tombstone that an offline replica has not fetched.
     UnreplicatedTombstone = "unreplicated-tombstone",
+    /// A follower continues its log although its leader has removed a tombstone or marker that it lacks.
+    MissedPurge = "missed-purge",
     /// A voter that has lost flushed records takes part in elections.
     DamagedVoterVotes = "damaged-voter-votes",
     /// A voter with a new disk elects a candidate that has records, although it may have lost later ones.

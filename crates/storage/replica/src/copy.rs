@@ -74,6 +74,11 @@ pub fn copy_some(
 
     let offset = copy.log_end();
     let read = from.read(offset, bytes_max, Offset::MAX, true);
+    if copy.is_source_emptied(from) && copy.log_start() < offset {
+        reached("a log is emptied while it is copied to another directory");
+        copy.truncate_fully_and_start_at(start, now)?;
+        return Ok(0);
+    }
     if let Some(target) = divergence(from, copy) {
         reached("a log is truncated while it is copied to another directory");
         // The log has forgotten the epochs below its start, so the copy may differ there too.
@@ -111,6 +116,7 @@ pub fn copy_some(
     };
     let bytes = Bytes::from(bytes.map_err(|error| unreadable(&error))?);
     let batches = check_replicated(bytes).map_err(|error| unreadable(&error))?;
+    copy.adopt_purge_offset(from.purge_offset())?;
     let result = copy
         .append_as_follower(&batches, now)
         .inspect_err(|error| {

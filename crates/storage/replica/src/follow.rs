@@ -252,7 +252,7 @@ impl Partition {
 
     /// The log, if it has not changed since the fetch from `position`. The last leader epoch detects a log that was
     /// truncated and has grown to the same length again.
-    fn unchanged_log<'a>(
+    pub(crate) fn unchanged_log<'a>(
         &self,
         inner: &'a mut Inner,
         position: FetchPosition,
@@ -271,7 +271,7 @@ impl Partition {
     }
 
     /// The log, if this replica follows in exactly this leader epoch.
-    fn follower_log<'a>(
+    pub(crate) fn follower_log<'a>(
         &self,
         inner: &'a mut Inner,
         leader_epoch: Epoch,

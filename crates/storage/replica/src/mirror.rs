@@ -139,6 +139,7 @@ fn write(
         batch.stamp(batch.header().base_offset(), epoch, None);
     }
 
+    log.adopt_purge_offset(Offset::ZERO)?;
     let mut rolled = None;
     let mut rest = &*batches;
     while let Some(first) = rest.first() {

@@ -170,6 +170,7 @@ impl Partition {
         let bounded = high_watermark.clamp(reader.local_start(), reader.log_end());
         // Transactions that ended below the high watermark no longer hold back the last stable offset.
         log.on_high_watermark(bounded);
+        log.limit_assumed_purge_offset(bounded);
 
         Partition {
             id,

@@ -95,6 +95,8 @@ pub struct ReadResult {
     /// The consumer's bound, if its offset is only in remote storage. The caller then reads from there, up to this
     /// bound.
     pub remote_bound: Option<Offset>,
+    /// The log's purge offset, if a follower gets batches or must copy the log again ([`Partition::check_purged`]).
+    pub purge_offset: Option<Offset>,
 }
 
 /// Why a read failed.
@@ -177,7 +179,7 @@ impl Partition {
 
     /// Reads for a follower and records its fetch: `request.offset` is the follower's log end offset. The returned high
     /// watermark includes this fetch. The fetch is not recorded if its offset is outside the local log, or if the
-    /// follower must truncate.
+    /// follower must truncate. The result must pass [`Partition::check_purged`].
     pub fn read_as_follower(
         &self,
         request: PartitionRead,
@@ -196,6 +198,10 @@ impl Partition {
         fetch: &FollowerFetch,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
+        if request.offset < self.reader().local_start() {
+            self.on_fetch_before_log(epoch, fetch);
+        }
+
         let offsets = self.offsets();
         let mut result = self.result_without_records(offsets, request.from);
         if let Some(divergence) = self.divergence(request, offsets.log_start)? {
@@ -235,6 +241,7 @@ impl Partition {
             at_bound: false,
             has_later_segment: false,
             remote_bound: None,
+            purge_offset: None,
         }
     }
 

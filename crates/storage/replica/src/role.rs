@@ -8,6 +8,7 @@
 //! change of the partition's metadata, and a broker epoch each time that broker restarts and registers.
 
 mod catching_up;
+mod continuous_copies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,6 +19,8 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Plant, plant
 use crate::IsrProposal;
 use crate::marker_attempts::MarkerAttempts;
 use catching_up::Wait;
+use continuous_copies::CopyProgress;
+pub(crate) use continuous_copies::Standing;
 
 /// The state of a partition in committed metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +99,7 @@ struct ReplicaProgress {
     /// Whether the replica has fetched since it last left the ISR. As in Kafka, it may join only then. Its log end
     /// offset does not show whether it is alive, so a replica of an idle partition would otherwise rejoin at once.
     fetched: bool,
+    copy: CopyProgress,
 }
 
 impl ReplicaProgress {
@@ -115,6 +119,7 @@ impl ReplicaProgress {
             wait_not_before: Instant::ZERO,
             broker_epoch: -1,
             fetched: false,
+            copy: CopyProgress::UNSEEN,
         }
     }
 
@@ -192,6 +197,7 @@ impl Leader {
                 peer.log_end = previous.log_end;
                 peer.log_start = previous.log_start;
                 peer.broker_epoch = previous.broker_epoch;
+                peer.copy = previous.copy;
                 peer.last_fetch_leader_end = self.epoch_start;
             }
         }

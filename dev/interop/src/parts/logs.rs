@@ -535,8 +535,8 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
     }
     // Before the first epoch, Kafka has an empty file, and Milena has no file or one without entries.
     files.retain(|name, bytes: &mut Bytes| name != "leader-epoch-checkpoint" || !bytes.is_empty());
-    // Skip Milena's marker for regular gaps. It is named like the index of an impossible segment, so Kafka deletes it.
-    files.retain(|name, _| !(name.starts_with("09") && name.ends_with(".txnindex")));
+    // Skip Milena's gap marker and purge offset. They are named like indexes of impossible segments, so Kafka deletes them.
+    files.retain(|name, _| name.starts_with("00") || !name.ends_with(".txnindex"));
     // Milena creates the first segment only with the first record.
     let is_first = |name: &str| name.starts_with("00000000000000000000.");
     if files

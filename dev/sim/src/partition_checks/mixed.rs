@@ -6,7 +6,6 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
-mod assignments;
 mod content;
 mod deletions;
 mod history;
@@ -69,7 +68,6 @@ pub struct TopicRules {
     is_lossy: bool,
     is_flushed: bool,
     compacts: bool,
-    expires_tombstones: bool,
 }
 
 impl TopicRules {
@@ -77,7 +75,6 @@ impl TopicRules {
         for (key, value) in settings.iter().copied() {
             match key {
                 "cleanup.policy" => self.compacts |= value.contains("compact"),
-                "delete.retention.ms" => self.expires_tombstones |= value != "86400000",
                 "flush.messages" => self.is_flushed = true,
                 "retention.ms" | "retention.bytes" if value != "-1" => {
                     self.log_start_max = i64::MAX
@@ -97,7 +94,8 @@ struct Compared {
     /// The high watermark and the size.
     extent: (Offset, u64),
     at: Time,
-    /// Unlike the others, this is updated after every event.
+    /// Unlike the others, these are updated after every event.
+    incarnation: u32,
     log_end: Offset,
 }
 
@@ -130,10 +128,7 @@ impl MixedChecks {
     pub fn on_disk_loss(&mut self, node: usize, is_total: bool) {
         for ((host, id), (topic, _)) in &self.replicas {
             if *host == node && (is_total || !self.rules[topic].is_flushed) {
-                self.partitions
-                    .entry(*id)
-                    .or_default()
-                    .record_damage(node, 0);
+                self.partitions.entry(*id).or_default().record_damage(0);
             }
         }
     }
@@ -141,10 +136,7 @@ impl MixedChecks {
     /// Records that a node has lost the records of one partition from this offset on.
     pub fn on_replica_loss(&mut self, node: usize, id: TopicIdPartition, from: i64) {
         if self.replicas.contains_key(&(node, id)) {
-            self.partitions
-                .entry(id)
-                .or_default()
-                .record_damage(node, from);
+            self.partitions.entry(id).or_default().record_damage(from);
         }
     }
 
@@ -211,10 +203,6 @@ impl MixedChecks {
                     .partitions
                     .entry(TopicIdPartition::new(topic.id, *index))
                     .or_default();
-                let name = format!("{}-{index}", topic.name);
-                if partition.assignments.on_published(node, &name, assigned) {
-                    partition.nodes_with_gaps.insert(node.index);
-                }
                 partition.record_elections(assigned);
             }
         }
@@ -258,15 +246,8 @@ impl MixedChecks {
             return Ok(());
         }
 
-        partition.observe_first_copy(hosted, node, nodes);
         check_offsets(hosted, node, partition, rules)?;
-        let is_shorter =
-            std::mem::replace(&mut compared.log_end, offsets.log_end) > offsets.log_end;
-        // An empty log may be a new replica.
-        if is_shorter && !node.disk_failed && offsets.log_end > Offset::ZERO {
-            checkpoints_fit(hosted, node)?;
-            truncation_is_synced(hosted, node)?;
-        }
+        check_shortened(hosted, node, partition, compared)?;
 
         let place = (node.incarnation, role.leader_epoch.0, hosted.dir().0);
         let has_moved = place != compared.place;
@@ -285,6 +266,7 @@ impl MixedChecks {
                 place,
                 extent,
                 at: now,
+                incarnation: node.incarnation,
                 log_end: offsets.log_end,
             },
         );
@@ -329,15 +311,6 @@ impl MixedChecks {
             "{name} on {} is not compacted up to {record:?}",
             node.name()
         ))
-    }
-
-    /// Whether a marker may be lost, so that its transaction stays open until an operator aborts it.
-    pub fn may_hang(&self, id: TopicIdPartition, topic: &str) -> bool {
-        let partition = self.partitions.get(&id);
-        partition.is_some_and(|it| {
-            let may_miss_marker = |node: &usize| it.may_miss_deletions(*node, &self.rules[topic]);
-            it.has_lost_records || it.nodes_with_gaps.iter().any(may_miss_marker)
-        })
     }
 
     /// The terms in which the receiver of a write has appended it, with the batch.
@@ -446,6 +419,29 @@ fn is_in_sync(hosted: &Hosted, node: &Node, nodes: &[Node], partition: &MixedPar
     leader.is_some_and(|it| {
         it.partition.role().leader_epoch == epoch && it.partition.is_in_sync(node.id())
     })
+}
+
+/// Checks a replica whose log has become shorter since its last event.
+fn check_shortened(
+    hosted: &Hosted,
+    node: &Node,
+    partition: &MixedPartition,
+    compared: &mut Compared,
+) -> Check {
+    let end = hosted.partition.offsets().log_end;
+    let previous_end = std::mem::replace(&mut compared.log_end, end);
+    let incarnation = std::mem::replace(&mut compared.incarnation, node.incarnation);
+    if previous_end > end {
+        // An empty log may be a new replica.
+        if !node.disk_failed && end > Offset::ZERO {
+            checkpoints_fit(hosted, node)?;
+            truncation_is_synced(hosted, node)?;
+        }
+        if incarnation == node.incarnation {
+            partition.check_emptied(hosted, node, previous_end)?;
+        }
+    }
+    Ok(())
 }
 
 /// [82]: after a truncation, no checkpoint declares the future records flushed or clean. A disk that cannot be written

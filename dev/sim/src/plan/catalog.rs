@@ -35,6 +35,7 @@ const SCENES: &[(&str, Source)] = &[
     ("random", Plans(Plan::of_seed)),
     ("combined", Plans(combined::plan)),
     ("combined-damage", Plans(combined::with_damage)),
+    ("combined-purges", Plans(combined::with_purges)),
     ("mirrors", Plans(Plan::with_mirrors)),
     (
         "damage",

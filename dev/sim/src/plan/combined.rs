@@ -119,6 +119,21 @@ pub(super) fn with_damage(seed: u64) -> Plan {
     plan
 }
 
+/// Tombstones and markers expire at once and are not held, so that most absences make a follower copy its log again.
+pub(super) fn with_purges(seed: u64) -> Plan {
+    let mut plan = without_damage(seed);
+    // The checks of the ordinary topics expect that an absence costs no copy.
+    plan.shape.expires_tombstones = false;
+    let combined = plan.shape.combined.as_mut();
+    let combined = combined.expect("the plan is a combined one");
+    combined.settings.extend([
+        ("log.cleaner.wait.for.replicas", "false"),
+        ("log.cleaner.backoff.ms", "200"),
+    ]);
+    combined.topics.iter_mut().for_each(MixedTopic::purge_early);
+    plan
+}
+
 fn without_damage(seed: u64) -> Plan {
     let prng = &mut Prng::new(seed ^ 0x636f_6d62);
     let mut shape = cluster(prng);

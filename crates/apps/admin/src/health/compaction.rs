@@ -73,8 +73,8 @@ fn check_held_tombstones(snapshot: &Snapshot, command: CommandLine<'_>, report: 
             abbreviated(brokers)
         ),
         format!(
-            "Start that broker, or reassign its replicas. `{lift}` removes them now, but then the broker must return \
-             with empty disks, or deleted and aborted records can reappear."
+            "Start that broker, or reassign its replicas. `{lift}` removes them now, but then the broker copies \
+             these partitions again when it returns."
         ),
     );
 }

@@ -233,6 +233,7 @@ impl Cleaner {
                     // Tombstones that were kept for other replicas need another cleaning, even if the log has no new
                     // records.
                     let held_from = self.tombstones_held_from(&hosted, now);
+                    let held_from = held_from.min(hosted.partition.held_for_copies(now.mono));
                     let are_released = hosted.held_tombstones().are_released(held_from);
                     let is_repeatable = cleanable.first_dirty <= cleanable.first_uncleanable;
                     if is_due || (are_released && is_repeatable) {
@@ -425,14 +426,18 @@ impl Cleaner {
 
     /// Replaces a group of segments by their cleaned copy. The check for a move is repeated under the partition's lock.
     fn swap_segments(&mut self, mut job: CleaningJob, now: Now, out: &mut Outbox) {
+        let is_purging = job.cleaning.is_purging();
         let cleaning = &mut job.cleaning;
         let hosted = &job.hosted;
-        let swapped = hosted
-            .partition
-            .with_log(|log| match hosted.future_replica() {
-                None => log.replace_segments(cleaning, now),
-                Some(_) => Ok(false), // it is copied as it is
-            });
+        let swap = |log: &mut Log| match hosted.future_replica() {
+            None => log.replace_segments(cleaning, now),
+            Some(_) => Ok(false), // it is copied as it is
+        };
+        let swapped = if is_purging {
+            hosted.partition.with_log_for_purge(now.mono, swap)
+        } else {
+            hosted.partition.with_log(swap)
+        };
         match swapped {
             Some(Ok(true)) => self.jobs.push_back(job),
             Some(Ok(false)) | None => self.abandon_cleaning(job, CleanError::LogChanged, out),

@@ -1,7 +1,7 @@
 //! Decides which tombstones and transaction markers of a replica may be removed.
 //!
-//! A replica that is offline while a tombstone is written and removed never learns of the deletion. If it leads later,
-//! the deleted record returns; without its marker, so does an aborted one. So a cleaning removes them only below a high
+//! A replica that is offline while a tombstone is written and removed cannot learn of the deletion, and has to copy
+//! the whole log again (`purge.rs` in `replica`). So a cleaning removes tombstones and markers only below a high
 //! watermark that all assigned replicas have reached.
 //!
 //! A follower can learn a high watermark before it learns that the ISR has shrunk. A high watermark is therefore only a

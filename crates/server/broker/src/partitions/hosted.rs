@@ -137,7 +137,7 @@ impl Hosted {
             .allows(activity, || self.partition.role().is_leader)
     }
 
-    pub(crate) fn has_lost_records(&self) -> bool {
+    pub fn has_lost_records(&self) -> bool {
         self.condition.has(Defect::LostRecords)
     }
 

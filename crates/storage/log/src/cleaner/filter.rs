@@ -56,6 +56,8 @@ pub(super) struct Counts {
     pub keyless: u64,
     /// Expired tombstones and markers that stay because of [`CleaningRules::held_from`].
     pub held: u64,
+    /// Whether a marker is removed, or a tombstone that no later record replaces.
+    pub has_purged: bool,
 }
 
 impl CleaningRules {
@@ -72,6 +74,7 @@ impl CleaningRules {
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if discarded || newest.is_batch_superseded(header) {
             counts.read += u64::try_from(header.count()).unwrap_or(0);
+            counts.has_purged = header.is_control() && header.count() > 0;
             return Ok(without_records(header, kept_when_empty));
         }
         let selected = self.select_records(batch, newest, counts)?;
@@ -145,6 +148,8 @@ impl CleaningRules {
                 selected.tombstones += u64::from(record.value_bytes < 0);
             } else if record.key_bytes < 0 {
                 counts.keyless += 1;
+            } else if !is_superseded {
+                counts.has_purged = true;
             }
         })?;
         Ok(selected)

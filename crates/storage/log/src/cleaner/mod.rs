@@ -171,6 +171,8 @@ struct Copying {
     source: Option<SegmentReader>,
     target: Arc<Segment>,
     appender: Appender,
+    /// The offset after the last tombstone or marker that the new segment lacks.
+    purge_offset: Option<Offset>,
     is_ready: bool,
 }
 
@@ -239,6 +241,12 @@ impl Cleaning {
     /// that never fetches one keeps the records that it deletes or aborts. Call this before the first step.
     pub fn hold_tombstones_from(&mut self, offset: Offset) {
         self.rules.held_from = offset;
+    }
+
+    /// Whether the segment that is ready lacks a tombstone or marker. The [purge offset](LogReader::purge_offset) already
+    /// covers it.
+    pub fn is_purging(&self) -> bool {
+        matches!(&self.phase, Phase::Copying { current: Some(it), .. } if it.purge_offset.is_some())
     }
 
     /// Whether a truncation has removed records that this cleaning covers. Other records can have their offsets now,
@@ -488,6 +496,7 @@ impl Cleaning {
             source: None,
             target: Arc::new(Segment::create_cleaned(&self.env, base)?),
             appender: Appender::new(self.rules.now),
+            purge_offset: None,
             is_ready: false,
         })
     }
@@ -510,7 +519,7 @@ impl Cleaning {
         }
         let mut retained = RetainedBatches::default();
         for batch in source.next(self.io_buffer_bytes)? {
-            self.copy_batch(&batch, &copying.target, &mut retained)?;
+            self.copy_batch(&batch, copying, &mut retained)?;
             // A batch can grow when it is compressed again.
             if retained.bytes > 2 * self.io_buffer_bytes {
                 self.write_retained(copying, std::mem::take(&mut retained))?;
@@ -555,7 +564,7 @@ impl Cleaning {
     fn copy_batch(
         &mut self,
         batch: &Batch,
-        target: &Segment,
+        copying: &mut Copying,
         retained: &mut RetainedBatches,
     ) -> io::Result<()> {
         self.stats.bytes_read += batch.bytes().len() as u64;
@@ -563,7 +572,7 @@ impl Cleaning {
         self.markers
             .on_batch(batch, self.transactions.entry_of(batch.header()))?;
         if let Some(txn) = role.aborts {
-            target.append_aborted(txn)?;
+            copying.target.append_aborted(txn)?;
         }
         let mut counts = Counts::default();
         let retained_part = self
@@ -576,6 +585,9 @@ impl Cleaning {
         if counts.held > 0 {
             self.stats.held += counts.held;
             self.stats.held_end = batch.header().next_offset();
+        }
+        if counts.has_purged {
+            copying.purge_offset = Some(batch.header().next_offset());
         }
         let bytes = match retained_part {
             RetainedPart::Nothing => return Ok(()),
@@ -593,6 +605,9 @@ impl Cleaning {
         // The next cleaning writes a new copy.
         let synced = copying.target.sync();
         synced.map_err(milena_disk::retryable_if_full)?;
+        if let Some(offset) = copying.purge_offset {
+            self.reader.shared.purge.raise(&self.env, offset)?;
+        }
         copying.is_ready = true;
         Ok(())
     }

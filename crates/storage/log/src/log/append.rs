@@ -52,6 +52,7 @@ impl Log {
     ) -> Result<LogAppended, AppendError> {
         self.check_writable()?;
         self.write_due_files()?;
+        self.adopt_purge_offset(Offset::ZERO)?;
 
         let log_append_time = self.options.log_append_time.then_some(now.wall);
         batch.stamp(self.log_end(), epoch, log_append_time);

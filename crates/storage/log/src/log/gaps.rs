@@ -54,6 +54,9 @@ pub(in crate::log) fn allow_gaps_before_load(env: &Env, offset: Offset) -> io::R
 impl Log {
     /// Allows gaps up to `offset`, durably. The records below `offset` have to be durable or deleted.
     pub(crate) fn write_gaps_allowed_to(&mut self, offset: Offset) -> Result<(), Fault> {
+        let kept = self.keep_purge_offset();
+        self.guard(kept)?;
+
         let dir = self.dir();
         let disk = &*self.shared.env.disk;
         let target = path(&dir, offset);

@@ -15,6 +15,7 @@ mod holes;
 pub(crate) mod kept_tails;
 mod open;
 mod proven_start;
+mod purge;
 mod rebuilt_indexes;
 mod recover;
 mod repair;
@@ -30,7 +31,7 @@ mod truncate;
 mod unflushed;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
@@ -52,6 +53,7 @@ pub use delete::{Dropped, RetentionResult};
 pub use flush::Flush;
 use holes::HoleRules;
 pub use open::{OpenHints, Opened};
+use purge::PurgeOffset;
 pub use repair::{RepairError, RepairStep, SegmentRepair};
 pub use scanning::SegmentScan;
 use tiered::Tiers;
@@ -72,6 +74,7 @@ pub(crate) struct Shared {
     pub generation: Generation,
     pub unflushed: Unflushed,
     pub holes: HoleRules,
+    pub purge: PurgeOffset,
     tiers: Tiers,
     stored_findings: Mutex<findings::FileState>,
     /// Each cleaning and each repair holds a clone, so the reference counts show whether there are any.
@@ -88,6 +91,8 @@ pub(crate) struct Shared {
     /// The first offset of an open transaction; −1 if there is none.
     first_unstable: AtomicI64,
     truncated_to: AtomicI64,
+    /// How often the log was emptied since it was opened.
+    restarts: AtomicU64,
 }
 
 impl Shared {
@@ -188,6 +193,8 @@ pub struct Log {
     expected_epochs: Vec<EpochEntry>,
     /// The leader epochs before a deletion that is not stored yet ([`stored_start`]).
     epochs_before_deletion: Option<LeaderEpochs>,
+    /// See [`Log::is_source_emptied`].
+    source_restarts: u64,
     /// Whether the indexes of the active segment may not be durable. Only a clean stop makes them durable.
     indexes_dirty: bool,
     /// The indexes of the active segment are durable below this offset.

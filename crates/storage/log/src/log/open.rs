@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
@@ -39,7 +39,9 @@ use crate::error::{Fault, unless_full};
 use crate::log::compacted_txns::StoredBatches;
 use crate::log::recover::{Rebuilt, epochs_of, learn_epochs_from, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{HoleRules, Log, Segments, Shared, Tiers, Unflushed, Versions, findings};
+use crate::log::{
+    HoleRules, Log, PurgeOffset, Segments, Shared, Tiers, Unflushed, Versions, findings,
+};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
@@ -100,6 +102,7 @@ struct LogLoader<'a> {
     unindexed: BTreeSet<Offset>,
     snapshots: ProducerSnapshots,
     gaps_allowed_to: Option<Offset>,
+    purge_offset: Option<Offset>,
     epochs: LeaderEpochs,
     epochs_dirty: bool,
     /// Where the leader epoch checkpoint begins, if there is a valid one.
@@ -169,6 +172,7 @@ impl LogLoader<'_> {
             unindexed: BTreeSet::new(),
             snapshots: ProducerSnapshots::new(listing.snapshots.clone()),
             gaps_allowed_to: listing.gaps_allowed_to,
+            purge_offset: listing.purge_offset,
             epochs: LeaderEpochs::default(),
             epochs_dirty: false,
             epochs_start: None,
@@ -338,6 +342,15 @@ impl LogLoader<'_> {
         let are_missing = self.epochs_start.is_none_or(|first| start < first);
         tiers.set_epochs_lost(are_missing && start < local_start);
         tiers
+    }
+
+    fn purge_offset(&self, active: &Segment) -> PurgeOffset {
+        let assumed = if self.options.cleanup.compact {
+            self.gaps_allowed_to.unwrap_or(active.base())
+        } else {
+            Offset::ZERO
+        };
+        PurgeOffset::new(self.purge_offset, assumed)
     }
 
     /// The first offset on the disk. The checkpoint may be older than the last deletion of segments.
@@ -604,6 +617,7 @@ impl LogLoader<'_> {
         let shared = Shared {
             unflushed,
             holes: HoleRules::new(self.gaps_allowed_to),
+            purge: self.purge_offset(&active),
             tiers: self.tiers(start, local_start),
             stored_findings: Mutex::default(),
             cleanings: Arc::default(),
@@ -621,6 +635,7 @@ impl LogLoader<'_> {
             deferred_from: AtomicI64::new(Offset::MAX.0),
             first_unstable: AtomicI64::new(first_unstable.0),
             truncated_to: AtomicI64::new(Offset::MAX.0),
+            restarts: AtomicU64::new(0),
         };
         Ok(Parts {
             shared: Arc::new(shared),
@@ -718,6 +733,7 @@ impl Parts {
             are_epochs_due: false,
             expected_epochs: Vec::new(),
             epochs_before_deletion: None,
+            source_restarts: 0,
             indexes_dirty: self.is_end_unsynced,
             indexed_to: self.indexed_to,
             last_flush: now,

@@ -2,11 +2,13 @@
 //! renamed, and the copy takes the state that is not in the records.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use milena_base::Now;
 
 use crate::error::Fault;
 use crate::log::Log;
+use crate::reader::LogReader;
 
 impl Log {
     /// Durably renames the partition's directory within the same log directory. Reads and flushes can continue.
@@ -32,9 +34,17 @@ impl Log {
         self.shared.env.discard();
     }
 
+    /// Whether `source`, which this log copies, was emptied since the last call. It may have grown again, with the same
+    /// leader epochs but without some tombstones, so a comparison of the epochs would not show that.
+    pub fn is_source_emptied(&mut self, source: &LogReader) -> bool {
+        let restarts = source.shared.restarts.load(Ordering::SeqCst);
+        std::mem::replace(&mut self.source_restarts, restarts) != restarts
+    }
+
     /// Takes over the state of `other`, which holds the same records: its options, its log start and log end offset,
     /// and its leader epochs. The last epoch may have no record yet. The caller flushes this log afterwards.
     pub fn take_state_of(&mut self, other: &Log, now: Now) -> Result<(), Fault> {
+        self.adopt_purge_offset(other.reader().purge_offset())?;
         if self.log_end() < other.log_end() {
             drop(self.roll_at(other.log_end(), now)?);
         }

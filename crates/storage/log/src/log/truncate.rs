@@ -1,6 +1,7 @@
 //! Truncates a log: a follower does so where its log diverges from the leader's (KIP-101).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use milena_base::{Now, Offset, Plant, planted, reached};
 
@@ -166,6 +167,7 @@ impl Log {
         self.producers = ProducerState::starting_at(offset);
         self.publish_first_unstable();
         self.bump_generation_after_truncation();
+        self.shared.restarts.fetch_add(1, Ordering::SeqCst);
         self.sync_file_names()
     }
 
@@ -199,8 +201,7 @@ impl Log {
     pub(super) fn lower_end_offsets(&mut self, offset: Offset) {
         self.shared.tiers.truncate_to(offset);
         self.shared.record_truncation(offset);
-        let ordering = std::sync::atomic::Ordering::Release;
-        self.shared.log_end.store(offset.0, ordering);
+        self.shared.log_end.store(offset.0, Ordering::Release);
         self.indexed_to = self.indexed_to.min(offset);
         if self.recovery_point() > offset {
             self.set_recovery_point(offset);

@@ -9,6 +9,7 @@ mod fetching;
 mod machine;
 mod marker_attempts;
 mod publication;
+mod purges;
 mod rejected;
 mod replicas;
 mod stable;

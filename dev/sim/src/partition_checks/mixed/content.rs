@@ -64,9 +64,6 @@ impl<'a> Content<'a> {
         self.has_only_written_records()?;
         self.has_all_records(rules, &table)?;
         self.has_same_epochs()?;
-        if self.partition.may_miss_deletions(self.node, rules) {
-            return Ok(());
-        }
         self.revives_no_key(&table)?;
         self.has_same_open_transactions()?;
         self.has_same_outcomes()
@@ -130,8 +127,7 @@ impl<'a> Content<'a> {
                 let is_removable = record.value.is_none()
                     || self.history.is_obsolete(table, batch, record)
                     || self.is_decided_obsolete(batch, record)
-                    || self.was_obsolete(record)
-                    || self.depends_on_missed_marker(rules, record);
+                    || self.was_obsolete(record);
                 if !(rules.compacts && is_removable) {
                     return self.fail("last-values-stay", format!("lacks {record:?}"));
                 }
@@ -187,22 +183,6 @@ impl<'a> Content<'a> {
         (self.partition.has_lost_records || has_unseen_commits)
             && histories
                 .any(|it| it.find(batch).is_some() && it.is_obsolete(&table(it), batch, record))
-    }
-
-    /// A replica that has missed a marker applies the producer's next one, so compaction can keep the wrong value of that
-    /// transaction's keys (`docs/durability.md`).
-    fn depends_on_missed_marker(&self, rules: &TopicRules, record: &Record) -> bool {
-        let lacks_marker = |batch: &Written| {
-            let marker = batch
-                .transaction
-                .and_then(|it| self.history.marker_after(it, batch.last));
-            marker.is_some_and(|it| self.stored(it).is_none_or(|stored| stored.marker.is_none()))
-        };
-        let mut with_key = self.history.batches.iter().filter(|batch| {
-            let mut records = batch.records.iter();
-            records.any(|it| it.key == record.key && it.offset >= record.offset)
-        });
-        self.partition.may_miss_deletions(self.node, rules) && with_key.any(|it| lacks_marker(it))
     }
 
     /// [75]: a tombstone outlasts the earlier values of its key.

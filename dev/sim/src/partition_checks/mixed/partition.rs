@@ -5,16 +5,14 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use milena_base::{BrokerId, Epoch, Offset};
+use milena_base::{Epoch, Offset};
 use milena_broker::storage::Hosted;
 use milena_metadata::{LeaderRecoveryState, Partition};
 
 use super::TopicRules;
-use super::assignments::Assignments;
 use super::deletions::Deletion;
 use super::history::{History, Written};
 use crate::node::Node;
-use crate::partition_checks::replica::is_being_added;
 use crate::partition_checks::{Check, violation, walk_intact};
 use crate::plan::Time;
 
@@ -32,13 +30,6 @@ pub struct Term {
     high_watermark: Offset,
 }
 
-/// A new replica that still copies the records from before its assignment.
-#[derive(Debug)]
-struct FirstCopy {
-    source: BrokerId,
-    end: Offset,
-}
-
 #[derive(Debug, Default)]
 pub struct MixedPartition {
     pub terms: BTreeMap<Epoch, Term>,
@@ -52,12 +43,6 @@ pub struct MixedPartition {
     written_to: i64,
     /// The value of `written_to` when a leader last needed only one replica.
     unprotected_to: i64,
-    /// The nodes whose disks may have lost records, that have continued a log after its removal, or whose first copy
-    /// came from two leaders.
-    pub nodes_with_gaps: BTreeSet<usize>,
-    first_copies: BTreeMap<usize, FirstCopy>,
-    /// Whether one of those has led since, so that the others may have copied its log.
-    has_spread_gaps: bool,
     /// The acknowledged DeleteRecords requests.
     pub deletions: Vec<Deletion>,
     /// The nodes that have lost transaction indexes.
@@ -68,7 +53,6 @@ pub struct MixedPartition {
     pub has_permitted_loss: bool,
     /// The latest epoch whose commits a disk may have lost, or a later leader has lacked.
     last_lossy_epoch: Option<Epoch>,
-    pub assignments: Assignments,
     /// The latest published state.
     assigned: Option<Arc<Partition>>,
     /// The damaged files that were not repaired in place. While there are any, only `repair_comparison.rs` judges the
@@ -100,8 +84,7 @@ impl MixedPartition {
         *old = new.clone();
     }
 
-    pub fn record_damage(&mut self, node: usize, from: i64) {
-        self.nodes_with_gaps.insert(node);
+    pub fn record_damage(&mut self, from: i64) {
         self.lost_on_disks.push(from..self.written_to);
         self.last_lossy_epoch = self.terms.keys().next_back().copied();
     }
@@ -129,34 +112,23 @@ impl MixedPartition {
         committed.max().unwrap_or(0)
     }
 
-    /// Tombstones and markers are held only until all replicas have had them. A disk that loses one afterwards may not
-    /// get it again, and neither may a replica that was assigned away and back in its absence (`docs/durability.md`).
-    pub fn may_miss_deletions(&self, node: usize, rules: &TopicRules) -> bool {
-        let may_lack_one = self.has_spread_gaps || self.nodes_with_gaps.contains(&node);
-        rules.compacts && rules.expires_tombstones && may_lack_one
-    }
-
-    /// No tombstone was held for a new replica before its assignment. If the leader changes during its first copy, it
-    /// can get a value from a log that is not compacted yet, and continue in one without the tombstone
-    /// (`docs/durability.md`).
-    pub fn observe_first_copy(&mut self, hosted: &Hosted, node: &Node, nodes: &[Node]) {
-        let source = hosted.partition.role().leader;
-        let log_end = hosted.partition.offsets().log_end;
-        if log_end == Offset::ZERO && is_being_added(node, nodes, hosted.partition.id) {
-            let latest = self.terms.values().next_back();
-            let end = Offset(latest.map_or(0, |term| term.history.committed));
-            self.first_copies
-                .insert(node.index, FirstCopy { source, end });
+    /// [75]: a replica that has all committed records never drops them to copy its leader's log again. Its log has just
+    /// become shorter than `previous_end`. A repair also empties a log.
+    pub fn check_emptied(&self, hosted: &Hosted, node: &Node, previous_end: Offset) -> Check {
+        let offsets = hosted.partition.offsets();
+        let is_emptied = offsets.log_end == offsets.log_start && hosted.has_lost_records();
+        let term = self.terms.get(&hosted.partition.role().leader_epoch);
+        let was_complete = term.is_some_and(|it| {
+            (offsets.log_end.0 + 1..=previous_end.0).contains(&it.history.committed)
+        });
+        if is_emptied && was_complete && self.damaged_offsets.is_empty() {
+            let name = &hosted.partition.name;
+            return violation(
+                "complete-replicas-stay",
+                format!("{name} on {} ended at {previous_end}", node.name()),
+            );
         }
-
-        let Some(copy) = self.first_copies.get(&node.index) else {
-            return;
-        };
-        if log_end >= copy.end {
-            self.first_copies.remove(&node.index);
-        } else if source.0 >= 0 && source != copy.source {
-            self.nodes_with_gaps.insert(node.index);
-        }
+        Ok(())
     }
 
     /// Takes the appends and the high watermark of a leader.
@@ -191,7 +163,6 @@ impl MixedPartition {
             },
         )?;
         term.log_start = offsets.log_start.0;
-        self.has_spread_gaps |= self.nodes_with_gaps.contains(&node.index);
         term.history.committed = term.history.committed.max(offsets.high_watermark.0);
 
         let min_isr = effective_min_isr(hosted, node);

@@ -38,6 +38,17 @@ pub struct MixedTopic {
 }
 
 impl MixedTopic {
+    /// Makes it start as a compacted topic with short-lived tombstones, if it may be one.
+    pub(super) fn purge_early(&mut self) {
+        for (key, value) in self.configs.iter_mut().filter(|_| self.compacts) {
+            match (*key, *value) {
+                ("delete.retention.ms", _) => *value = "100",
+                ("cleanup.policy", "delete") => *value = "compact",
+                _ => {}
+            }
+        }
+    }
+
     /// Draws a value for each setting that an operator may change.
     pub fn draw_settings(&self, prng: &mut Prng) -> Vec<Setting> {
         let mut choices: Vec<(&str, &[&str])> = vec![

@@ -57,7 +57,7 @@ impl PartitionReader<'_> {
                 .view
                 .is_kept_out_of_isr(follower_fetch.follower, id, min_isr)
         };
-        let mut result = match self.pass {
+        let result = match self.pass {
             ReadPass::Retry | ReadPass::Device(_) => self.read_local(found, read)?,
             ReadPass::First => {
                 let outcome = self.record_and_read(found, read, follower_fetch, wakeups, out);
@@ -74,6 +74,8 @@ impl PartitionReader<'_> {
                 result
             }
         };
+
+        let mut result = partition.check_purged(read, follower_fetch, result)?;
 
         let bytes = result
             .slice
@@ -112,8 +114,12 @@ impl PartitionReader<'_> {
         result: ReadResult,
         hosted: Arc<Hosted>,
     ) -> PartitionData {
+        // The follower of a compacted topic takes a missing purge offset for an unknown one.
+        let is_needed = |offset: &Offset| *offset > Offset::ZERO || hosted.is_compacted();
+        let purge_offset = result.purge_offset.filter(is_needed);
         PartitionData {
             epoch_starts: self.epoch_starts(&result, &hosted),
+            purge_offset: purge_offset.unwrap_or(Offset::NONE).0,
             ..attempt.add_result(partition, result, hosted)
         }
     }

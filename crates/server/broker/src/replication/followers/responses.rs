@@ -12,7 +12,7 @@ use milena_replica::fetcher::{
     ActionOutcome, FetchPosition, Fetcher, FollowerAction, LeaderOffset, OutOfRangeAction,
     PartitionResult, RequestOutcome,
 };
-use milena_replica::{AppendFailure, Divergence, Truncation};
+use milena_replica::{AppendFailure, CopySource, Divergence, Truncation};
 use tracing::{info, warn};
 
 use super::remote_start::skips_uploaded_records;
@@ -22,8 +22,10 @@ use crate::events::maintenance::HousekeepingTask;
 use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
+use crate::partitions::condition::Defect;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::io_health::IoGuard;
+use crate::partitions::marks::Mark;
 use crate::partitions::truncations::LoweredCheckpoints;
 use crate::waiting::syncs::request_sync;
 
@@ -116,12 +118,9 @@ fn on_partition_data(
             position,
             divergence,
         } => {
-            let partition = &hosted.partition;
-            let leader_log_start = Offset(data.log_start_offset);
-            let result = lowered.track_truncation(&hosted, || {
-                partition.truncate_to_divergence(position, divergence, leader_log_start, now)
+            let (result, reason) = lowered.track_truncation(&hosted, || {
+                truncate(broker, &hosted, position, divergence, &data, now)
             });
-            let reason = "truncated to the offset where the leader's log diverges";
             on_truncated(broker, &hosted, position, result, reason, out)
         }
         FollowerAction::TruncateToHighWatermark { position } => {
@@ -153,6 +152,52 @@ fn begin_io_for<'a>(
         }
         _ => partitions.begin_io_unless_stalled(hosted),
     }
+}
+
+/// Obeys a diverging epoch. Also returns the reason for the log.
+fn truncate(
+    broker: &Broker,
+    hosted: &Hosted,
+    position: FetchPosition,
+    divergence: Divergence,
+    data: &PartitionData,
+    now: Now,
+) -> (Result<Truncation, AppendFailure>, &'static str) {
+    let start = Offset(data.log_start_offset);
+    if data.purge_offset >= 0 {
+        let reason = "copying the log again, because the leader has removed tombstones or transaction markers that \
+                      this replica may lack";
+        (copy_again(broker, hosted, position, start, now), reason)
+    } else {
+        let reason = "truncated to the offset where the leader's log diverges";
+        let partition = &hosted.partition;
+        (
+            partition.truncate_to_divergence(position, divergence, start, now),
+            reason,
+        )
+    }
+}
+
+/// Empties the log of a follower that is below its leader's purge offset. The mark comes first. Until the replica is in
+/// sync, it then serves no consumer, and an election prefers the others.
+fn copy_again(
+    broker: &Broker,
+    hosted: &Hosted,
+    position: FetchPosition,
+    leader_log_start: Offset,
+    now: Now,
+) -> Result<Truncation, AppendFailure> {
+    if hosted.partition.role().leader_epoch == position.leader_epoch {
+        hosted.condition.set(Defect::LostRecords, true);
+        broker.partitions.write_mark(hosted, Mark::RecordsLost);
+    }
+    hosted
+        .partition
+        .copy_again(position, leader_log_start, now)?;
+    Ok(Truncation {
+        log_end: leader_log_start,
+        complete: true,
+    })
 }
 
 /// Logs what a truncation removed, and wakes the fetches whose offsets may now be out of range.
@@ -225,13 +270,20 @@ impl FetchedPartition<'_> {
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
         let log_start = self.hosted.partition.reader().log_start();
+        let source = CopySource {
+            purge_offset: (data.purge_offset >= 0).then_some(Offset(data.purge_offset)),
+            log_start: Offset(data.log_start_offset),
+            high_watermark,
+        };
         let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
-            self.hosted.partition.append_as_follower(
+            let partition = &self.hosted.partition;
+            partition.adopt_purge_offset(self.leader_epoch, &batches, source, now)?;
+            partition.append_as_follower(
                 self.leader_epoch,
                 self.fetched_from,
                 &batches,
                 high_watermark,
-                Offset(data.log_start_offset),
+                source.log_start,
                 now,
             )
         });

@@ -9,6 +9,7 @@ use milena_disk::DirEntry;
 
 use crate::log::gaps::gaps_allowed_by;
 use crate::log::kept_tails::KeptTail;
+use crate::log::purge::purge_offset_in;
 use crate::names::{
     CLEANED, DELETED, FINDINGS, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, SWAP,
     leading_offset,
@@ -26,6 +27,7 @@ pub(super) struct Listing {
     pub has_findings: bool,
     /// The offset up to which gaps are allowed, if there is a gap marker file.
     pub gaps_allowed_to: Option<Offset>,
+    pub purge_offset: Option<Offset>,
 }
 
 /// Whether a segment's index files have a possible length.
@@ -56,9 +58,12 @@ pub(super) fn clean_up_and_list(env: &Env) -> io::Result<Listing> {
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
         add_entry(&mut listing, &mut orphans, entry);
     }
-    for ((kind, base), len) in orphans {
+    // In descending order, the highest purge offset comes first.
+    for ((kind, base), len) in orphans.into_iter().rev() {
+        let purge_offset = purge_offset_in(kind, base).filter(|_| listing.purge_offset.is_none());
         match listing.segments.get_mut(&base) {
             Some(lens) => set_len(lens, kind, len),
+            None if purge_offset.is_some() => listing.purge_offset = purge_offset,
             // An index without its log file comes from an interrupted deletion.
             None => env.disk.remove_file(&kind.path(&env.dir(), base))?,
         }

@@ -4,6 +4,7 @@ mod crashes;
 mod epochs;
 mod model;
 mod power;
+mod purges;
 mod rules;
 mod snapshots;
 mod txn_indexes;

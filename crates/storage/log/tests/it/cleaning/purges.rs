@@ -1,0 +1,122 @@
+//! The purge offset: how far a log lacks tombstones and markers.
+
+use std::path::Path;
+
+use milena_base::Offset;
+use milena_disk::SimDisk;
+use milena_log::{Log, LogOptions};
+
+use super::rules::{dump, end_txn, new_log, put, put_as_producer, roll};
+use super::{clean, clean_holding, cleaner, compacted};
+use crate::harness::*;
+
+fn purge_offset(log: &Log) -> i64 {
+    log.reader().purge_offset().0
+}
+
+fn remove_purge_file(fixture: &LogFixture) {
+    let names = fixture.file_names();
+    let name = names.iter().find(|it| it.starts_with("03")).unwrap();
+    fixture.disk.remove_file(&fixture.dir().join(name)).unwrap();
+}
+
+/// A tombstone at offset 1 that expires at 3,000, and later records. Returns the end of the clean part.
+fn add_tombstone(log: &mut Log) -> Option<Offset> {
+    for record in [("a", "1"), ("a", "-"), ("b", "-"), ("b", "1")] {
+        put(log, &[record]);
+    }
+    roll(log);
+    Some(clean(log, None, 2_000, &cleaner()).unwrap().0)
+}
+
+#[test]
+fn only_the_removal_of_a_last_tombstone_raises_it() {
+    let (fixture, mut log) = new_log();
+    let cleaned_to = add_tombstone(&mut log);
+    clean_holding(&mut log, cleaned_to, 4_000, &cleaner(), Offset(1)).unwrap();
+    log.close_cleanly(at(4_000)).unwrap();
+    let mut log = fixture.open_new();
+    assert_eq!(purge_offset(&log), 0);
+
+    clean(&mut log, cleaned_to, 4_000, &cleaner()).unwrap();
+    assert_eq!(purge_offset(&log), 2);
+    assert!(
+        fixture
+            .file_names()
+            .contains(&"03000000000000000002.txnindex".into())
+    );
+}
+
+#[test]
+fn the_removal_of_a_marker_raises_it() {
+    let (_fixture, mut log) = new_log();
+    put_as_producer(&mut log, 7, 0, true, &[("a", "aborted")]);
+    end_txn(&mut log, 7, false);
+    put_as_producer(&mut log, 7, 1, false, &[("a", "1")]);
+    roll(&mut log);
+    let mut cleaned_to = None;
+    for (now, expected) in [(2_000, 0), (4_000, 0), (6_000, 2)] {
+        cleaned_to = Some(clean(&mut log, cleaned_to, now, &cleaner()).unwrap().0);
+        assert_eq!(purge_offset(&log), expected, "{:?}", dump(&log));
+    }
+}
+
+#[test]
+fn it_is_durable_before_the_removal() {
+    for calls in 1..200 {
+        let disk = SimDisk::new(calls);
+        let fixture = LogFixture::simulated(&disk, compacted());
+        fixture.disk.sync_dir(Path::new("/")).unwrap();
+        let mut log = fixture.open_new();
+        let cleaned_to = add_tombstone(&mut log);
+        log.flush(at(2_000).mono).unwrap();
+        disk.crash_at(calls);
+        let is_complete = clean(&mut log, cleaned_to, 4_000, &cleaner()).is_ok();
+        drop(log);
+        disk.power_cut();
+
+        let (log, _) = fixture.open_after_crash(Offset(4), Offset::ZERO);
+        let has_tombstone = dump(&log).join(",").contains("a=-");
+        assert!(has_tombstone || purge_offset(&log) == 2, "{calls}");
+        if is_complete {
+            return;
+        }
+    }
+    panic!("the cleaning never completes");
+}
+
+#[test]
+fn without_the_file_only_a_compacted_log_is_assumed_to_lack_tombstones() {
+    let (mut fixture, mut log) = new_log();
+    add_tombstone(&mut log);
+    log.close_cleanly(at(4_000)).unwrap();
+    remove_purge_file(&fixture);
+
+    let mut log = fixture.open_new();
+    assert_eq!(purge_offset(&log), 4);
+    log.limit_assumed_purge_offset(Offset(3));
+    assert_eq!(purge_offset(&log), 3);
+    log.close_cleanly(at(4_000)).unwrap();
+
+    fixture.options = LogOptions::default();
+    assert_eq!(purge_offset(&fixture.open_new()), 0);
+}
+
+#[test]
+fn a_copy_keeps_only_the_part_of_its_sources_offset_that_it_has_reached() {
+    let (_source_fixture, mut source) = new_log();
+    add_tombstone(&mut source);
+    let batches = super::rules::all_batches(&source);
+    let first = milena_records::check_replicated(batches[0].bytes().clone()).unwrap();
+
+    let (fixture, mut log) = new_log();
+    log.adopt_purge_offset(Offset(100)).unwrap();
+    log.append_as_follower(&first, at(2_000)).unwrap();
+    drop(log);
+    let (mut log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
+    assert_eq!(purge_offset(&log), 2);
+
+    // It is elected before the copy is complete.
+    put(&mut log, &[("c", "1")]);
+    assert_eq!((purge_offset(&log), log.log_end()), (2, Offset(3)));
+}
