@@ -64,6 +64,7 @@ operators see during a failure.
 | All log directories, or the disk of the metadata log, hang for 30 s | waits for them | has itself fenced until they respond, if other replicas are known to be healthy |
 | All in-sync replicas of a partition are lost | elects the last known leader | waits for all replicas that had the committed records, lists them in `LastKnownElr`, and elects the most complete log; an unclean election picks the most complete live one |
 | An expired tombstone or transaction marker is missing from a replica | removes it, so the deleted record can return | keeps it until all replicas have it, unless `log.cleaner.wait.for.replicas=false`. A replica that has missed one copies the log again |
+| Compaction meets a tombstone or marker whose time has passed on the leader from which it was copied | removes it together with its records, so a consumer can miss the deletion | keeps it for another `delete.retention.ms` |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
 
 ### Disks and logs

@@ -18,6 +18,7 @@ use milena_log::MilenaLog;
 
 const SEEDS: u64 = 40;
 const STEPS: u64 = 150;
+const CLEANINGS_MAX: u64 = 1_000;
 
 pub fn run() -> Result<(), String> {
     let mut kafka = Kafka::start()?;
@@ -300,6 +301,23 @@ impl Run {
         }
     }
 
+    /// Returns whether the map was full before the end of the dirty part.
+    fn clean_once(&mut self, kafka: &mut Kafka, keys: u64) -> Result<bool, String> {
+        let Cleanings { to, now, .. } = self.cleanings;
+        let command = format!("clean {to} {keys} {now}");
+        let expected = kafka.execute(&command)?;
+        let actual = self.milena.execute(&command, None)?;
+        self.check_equal(&command, &actual, &expected)?;
+
+        let offsets = actual.split(' ').filter_map(|word| word.parse().ok());
+        let [_, end, cleaned_to] = Vec::<i64>::from_iter(offsets)[..] else {
+            return Ok(false);
+        };
+        self.cleanings.to = cleaned_to;
+        self.cleanings.count += 1;
+        Ok(cleaned_to < end)
+    }
+
     /// Runs both cleaners, with an offset map that may or may not fit all keys.
     fn clean(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         self.run_on_both(kafka, "high")?;
@@ -309,14 +327,11 @@ impl Run {
         }
         self.cleanings.now += self.prng.below(400) as i64;
         let keys = 3 + self.prng.below(30);
-        let Cleanings { to, now, .. } = self.cleanings;
-        let command = format!("clean {to} {keys} {now}");
-        let expected = kafka.execute(&command)?;
-        let actual = self.milena.execute(&command, None)?;
-        self.check_equal(&command, &actual, &expected)?;
-        if let Some(to) = actual.split(' ').nth(2).and_then(|word| word.parse().ok()) {
-            self.cleanings.to = to;
-            self.cleanings.count += 1;
+        // A full map leaves delete horizons in the dirty part, which only Milena renews. At the same time, they stay equal.
+        for _ in 0..CLEANINGS_MAX {
+            if !self.clean_once(kafka, keys)? {
+                break;
+            }
         }
         if self.prng.chance(1, 2) {
             self.stop_and_swap(kafka)

@@ -5,6 +5,10 @@
 //! the tombstone, which writes the end of the time into the batch (its delete horizon). The owner can keep
 //! tombstones and transaction markers beyond that time, until all replicas have them.
 //!
+//! A horizon in the dirty part does not count, and is written again. It comes from the leader's cleaning, and may have
+//! passed while this replica was offline. The value and its tombstone would then go together, so a consumer that has
+//! just read the value here would miss the deletion.
+//!
 //! Messages of formats 0 and 1 become batches of format 2, as in Kafka 4.
 //!
 //! A batch without records stays as an empty batch if it is the last one of its producer. The producer's epoch and last
@@ -37,6 +41,7 @@ pub(super) struct CleaningRules {
     pub delete_retention_ms: i64,
     /// Tombstones and markers at and above this offset stay after their delete horizon.
     pub held_from: Offset,
+    pub first_dirty: Offset,
 }
 
 /// The part of a batch that stays.
@@ -88,18 +93,17 @@ impl CleaningRules {
         if self.is_expired(header) && self.is_held(header) {
             counts.held += selected.tombstones + u64::from(empty_txn);
         }
-        let new_horizon =
-            (selected.tombstones > 0 || empty_txn) && header.delete_horizon().is_none();
-        if selected.retained == records && !new_horizon && !header.is_old() {
-            return Ok(RetainedPart::WholeBatch);
-        }
-        let horizon = if new_horizon {
-            Some(Timestamp(
-                self.now.0.saturating_add(self.delete_retention_ms),
-            ))
+        let horizon = if selected.tombstones > 0 || empty_txn {
+            let new = Timestamp(self.now.0.saturating_add(self.delete_retention_ms));
+            self.own_horizon(header).or(Some(new))
+        } else if header.is_control() {
+            self.own_horizon(header)
         } else {
             header.delete_horizon()
         };
+        if selected.retained == records && horizon == header.delete_horizon() && !header.is_old() {
+            return Ok(RetainedPart::WholeBatch);
+        }
         let retained = retain_records(batch, &selected.keep, horizon, Limits::default());
         retained.map(RetainedPart::SomeRecords).map_err(invalid)
     }
@@ -111,7 +115,13 @@ impl CleaningRules {
     }
 
     fn is_expired(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon().is_some_and(|at| at <= self.now)
+        self.own_horizon(header).is_some_and(|at| at <= self.now)
+    }
+
+    /// The delete horizon of a batch, if an earlier cleaning of this log has passed it.
+    fn own_horizon(&self, header: &BatchHeader) -> Option<Timestamp> {
+        let is_clean = header.last_offset() < self.first_dirty;
+        header.delete_horizon().filter(|_| is_clean)
     }
 
     fn is_held(&self, header: &BatchHeader) -> bool {

@@ -208,6 +208,7 @@ impl Log {
             now,
             delete_retention_ms: self.options.delete_retention_ms,
             held_from: Offset::MAX,
+            first_dirty: cleanable.first_dirty,
         };
         let dirty = cleanable.first_dirty..cleanable.first_uncleanable;
         let mut cleaning = Cleaning {

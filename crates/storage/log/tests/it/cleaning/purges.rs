@@ -120,3 +120,27 @@ fn a_copy_keeps_only_the_part_of_its_sources_offset_that_it_has_reached() {
     put(&mut log, &[("c", "1")]);
     assert_eq!((purge_offset(&log), log.log_end()), (2, Offset(3)));
 }
+
+#[test]
+fn a_copied_tombstone_outlasts_its_value_although_it_has_expired() {
+    let (_leader_fixture, mut leader) = new_log();
+    add_tombstone(&mut leader);
+    let tombstone = super::rules::all_batches(&leader)[0].bytes().clone();
+
+    let (_fixture, mut log) = new_log();
+    put(&mut log, &[("a", "1")]);
+    let fetched = milena_records::check_replicated(tombstone).unwrap();
+    log.append_as_follower(&fetched, at(9_000)).unwrap();
+    put(&mut log, &[("b", "1")]);
+    roll(&mut log);
+
+    let mut cleaned_to = None;
+    for (now, expected) in [
+        (9_000, "1..1 horizon a=-@1"),
+        (9_999, "1..1 horizon a=-@1"),
+        (10_000, "2..2 b=1@2"),
+    ] {
+        cleaned_to = Some(clean(&mut log, cleaned_to, now, &cleaner()).unwrap().0);
+        assert_eq!(dump(&log)[0], expected);
+    }
+}

@@ -20,6 +20,13 @@ fn with_open_txn() -> (LogFixture, Log) {
     (fixture, log)
 }
 
+fn clean_at(log: &mut Log, times: &[i64]) {
+    let mut cleaned_to = None;
+    for now in times {
+        cleaned_to = Some(clean(log, cleaned_to, *now, &cleaner()).unwrap().0);
+    }
+}
+
 /// Ends the transaction at offset 4, overwrites these keys, and cleans until nothing more is removed.
 fn after_compaction(commit: bool, overwritten: &[(&str, &str)]) -> (LogFixture, Log) {
     let (fixture, mut log) = with_open_txn();
@@ -27,9 +34,7 @@ fn after_compaction(commit: bool, overwritten: &[(&str, &str)]) -> (LogFixture, 
     put(&mut log, overwritten);
     roll(&mut log);
     log.expire_producers(at(1 << 40).wall);
-    for now in [2_000, 4_000, 6_000] {
-        clean(&mut log, None, now, &cleaner()).unwrap();
-    }
+    clean_at(&mut log, &[2_000, 4_000, 6_000]);
     (fixture, log)
 }
 
@@ -108,9 +113,7 @@ fn a_transaction_whose_first_segment_is_deleted_ends_only_if_compaction_has_pass
 
         let mut log = fixture.open_new();
         if is_committed {
-            for now in [2_000, 4_000] {
-                clean(&mut log, None, now, &cleaner()).unwrap();
-            }
+            clean_at(&mut log, &[2_000, 4_000]);
         }
         assert_eq!(dump(&log).len(), 3);
         assert_eq!(
