@@ -75,8 +75,6 @@ pub struct CommittedPartition {
     /// The largest high watermark that the leader of each epoch has shown.
     exposed_in: BTreeMap<i32, i64>,
     leaders: BTreeMap<i32, usize>,
-    /// The highest local start offset of any leader.
-    leaders_local_start: Offset,
     /// Set for a compacted partition, whose durable units are records rather than batches.
     pub table: Option<Table>,
 }
@@ -303,11 +301,6 @@ impl PartitionChecks {
     /// Returns the highest local start offset that any replica of the partition has had.
     fn record_local_start(&mut self, id: TopicIdPartition, hosted: &Hosted) -> Offset {
         let start = hosted.partition.reader().local_start();
-        if hosted.partition.role().is_leader
-            && let Some(known) = self.partitions.get_mut(&id)
-        {
-            known.leaders_local_start = known.leaders_local_start.max(start);
-        }
         let highest = self.local_starts.entry(id).or_default();
         *highest = start.max(*highest);
         *highest
@@ -452,12 +445,6 @@ impl PartitionChecks {
     /// Where a value was committed.
     pub fn location(&self, value: u64) -> Option<(TopicIdPartition, i64)> {
         self.locations.get(&value).copied()
-    }
-
-    /// Whether a value was committed, and a leader has since lacked it on its disk.
-    pub fn has_left_a_leader(&self, value: u64) -> bool {
-        self.location(value)
-            .is_some_and(|(id, offset)| Offset(offset) < self.partitions[&id].leaders_local_start)
     }
 
     /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must

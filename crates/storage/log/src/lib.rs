@@ -70,6 +70,7 @@ pub use options::{Cleanup, LogOptions, Tiering};
 pub use producers::{
     AppendOrigin, BATCHES_REMEMBERED, BatchCheck, BatchMetadata, CompletedTxn, EndMarker,
     ProducerBatch, ProducerEntry, ProducerState, format_snapshot, parse_snapshot,
+    parse_snapshot_entries,
 };
 pub use proof::{
     DeletionRequest, DisablingProof, LogStartProof, RetentionPermit, RetentionProof,

@@ -134,6 +134,7 @@ operators see during a failure.
 | An idempotent producer skips sequence numbers just after a leader change | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can write its retries twice | returns NOT_LEADER_OR_FOLLOWER for the first 5 s, if the partition has several replicas |
 | A producer alternates between topic names and ids after it has skipped sequence numbers at a new leader | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it tracks rejected batches separately by name and by id |
 | A producer has skipped sequence numbers at a new leader, which loses and regains the leadership within 30 s | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it still expects the retry of the rejected batch |
+| A producer repeats one of its last five batches after a restart of the leader | may remember only the last one | remembers all five, so `kafka-dump-log.sh` prints up to five lines for a producer of a snapshot |
 | A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
 | A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |

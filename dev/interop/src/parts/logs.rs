@@ -544,6 +544,8 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name == "leader-epoch-checkpoint" {
             files.insert(name, epochs_with_records(&bytes, end).into())
+        } else if name.ends_with(".snapshot") {
+            files.insert(name, last_entries(&bytes).into())
         } else {
             files.insert(name, bytes.into())
         };
@@ -561,6 +563,13 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
         files.clear();
     }
     Ok(files)
+}
+
+/// The entries of a producer snapshot, without those that only Milena has for a producer's earlier batches.
+fn last_entries(snapshot: &[u8]) -> Vec<u8> {
+    let entries = snapshot.get(10..).unwrap_or_default().as_chunks::<46>().0;
+    let producers = entries.chunk_by(|a, b| a[..8] == b[..8]);
+    producers.flat_map(|it| it[it.len() - 1]).collect()
 }
 
 /// Both drop an epoch without records on reopening. Kafka persists that immediately, and Milena with the next record.

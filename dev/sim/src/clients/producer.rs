@@ -261,14 +261,11 @@ impl Producer {
         let code = code.and_then(ErrorCode::from_code);
         let batch = &mut queue.batches[at];
         batch.refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-        // A leader searches only its local log for a first copy (`docs/durability.md`).
-        let is_duplicate = code == Some(ErrorCode::DuplicateSequenceNumber)
-            || batch.refused && cx.partition_checks.has_left_a_leader(batch.values[0]);
         match (result, code) {
             (Some(result), Some(ErrorCode::None)) => {
                 return self.on_acknowledged(target, at, &result, cx);
             }
-            _ if is_duplicate => {
+            (_, Some(ErrorCode::DuplicateSequenceNumber)) => {
                 queue.batches[at].acked = true;
                 queue.drop_acked();
             }

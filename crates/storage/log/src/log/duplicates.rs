@@ -1,7 +1,7 @@
 //! Finds the first copy of a repeated batch that the producer state does not remember. Without it, the sequence number
 //! would look out of order, and the client would begin a new epoch and append the batch twice. This happens in two
 //! cases:
-//! - After a restart, the producer snapshot holds only the last batch, as in Kafka.
+//! - After a restart, a producer snapshot of Apache Kafka or an older version holds only the last batch.
 //! - After a leader change, Java's producer sends new batches to the new leader while five are still in flight to the
 //!   old one. Their retries can follow a whole request timeout later.
 //!

@@ -9,11 +9,10 @@ use milena_base::{Offset, Timestamp, reached};
 use milena_disk::{OpenMode, read_all};
 
 use crate::names::FileKind;
-use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
+use crate::producers::{
+    ProducerEntry, ProducerState, SNAPSHOT_BYTES_MAX, format_snapshot, parse_snapshot,
+};
 use crate::segment::{Env, deleted_name};
-
-/// The largest snapshot file, with about a million producers. A file is read as a whole.
-const SNAPSHOT_BYTES_MAX: u64 = 64 << 20;
 
 /// Snapshot files that are not synced yet, by offset. Each has a number, since a file may be written again while a
 /// flush is still syncing the old one.

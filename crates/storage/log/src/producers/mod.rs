@@ -13,7 +13,8 @@ use milena_base::{Offset, Plant, Timestamp, planted};
 pub(crate) use check::AppendRejection;
 pub use check::{AppendOrigin, BatchCheck, EndMarker, ProducerBatch};
 pub use entry::{BATCHES_REMEMBERED, BatchMetadata, ProducerEntry};
-pub use snapshot::{format_snapshot, parse_snapshot};
+pub(crate) use snapshot::SNAPSHOT_BYTES_MAX;
+pub use snapshot::{format_snapshot, parse_snapshot, parse_snapshot_entries};
 
 /// A transaction that has ended. Its marker is at `last_offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl ProducerState {
     }
 
     /// The producers by id.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = &ProducerEntry> {
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = &ProducerEntry> + Clone {
         self.producers.values()
     }
 

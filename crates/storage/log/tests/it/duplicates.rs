@@ -67,6 +67,23 @@ fn a_deleted_batch_is_not_reported_as_stored() {
 }
 
 #[test]
+fn the_last_five_batches_are_recognized_after_a_restart_although_they_are_deleted() {
+    let fixture = LogFixture::new(small_options());
+    let mut log = fixture.open_new();
+    for sequence in 0..10 {
+        append(&mut log, producer_batch(1, 0, sequence, 1, false));
+    }
+    log.close_cleanly(at(1_000)).unwrap();
+
+    let mut log = fixture.open_new();
+    log.advance_log_start(&DeletionRequest(Offset(9)));
+    assert_eq!(retry(&mut log, 1, 4, 1), OUT_OF_ORDER);
+    for sequence in 5..10 {
+        assert_eq!(retry(&mut log, 1, sequence, 1), Ok(Offset(sequence.into())));
+    }
+}
+
+#[test]
 fn the_search_is_bounded_by_the_batches_of_other_producers() {
     let fixture = LogFixture::new(LogOptions::default());
     let mut log = fixture.open_new();

@@ -7,7 +7,8 @@ use std::path::Path;
 use milena_base::{Offset, Timestamp};
 use milena_cli::output::{self, out};
 use milena_log::{
-    OffsetEntry, TimeEntry, parse_offset_index, parse_snapshot, parse_time_index, parse_txn_index,
+    OffsetEntry, TimeEntry, parse_offset_index, parse_snapshot_entries, parse_time_index,
+    parse_txn_index,
 };
 
 use super::batches::Batches;
@@ -213,7 +214,7 @@ fn check_time(
 }
 
 pub fn producers(file: &Path) -> Result<(), String> {
-    let entries = match parse_snapshot(&read(file)?) {
+    let entries = match parse_snapshot_entries(&read(file)?) {
         Ok(entries) => entries,
         Err(error) => {
             output::err(format_args!("{}\n", with_path(file, error)));
