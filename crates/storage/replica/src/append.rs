@@ -15,7 +15,6 @@ use milena_records::ValidBatch;
 
 use crate::Partition;
 use crate::partition::Inner;
-use crate::rejected::check_gap_after_election;
 use crate::role::{Leader, Role};
 use crate::verify::{self, TransactionCheck};
 
@@ -127,8 +126,7 @@ impl Partition {
         // A batch must not overtake an earlier one that its producer is about to retry. `reject` records the retriable
         // errors for this check (`rejected.rs`).
         if origin == AppendOrigin::Client {
-            rejected.check(&header, leader.first_epoch, now.mono)?;
-            check_gap_after_election(log, leader, &header, now.mono)?;
+            rejected.check_order(log, leader, &header, now.mono)?;
         }
         let mut reject = |code| rejected.insert(&header, leader.first_epoch, code, now.mono);
         if acks_all && !leader.has_enough_in_sync(min_insync) {

@@ -11,11 +11,15 @@
 //!
 //! A new leader does not know what the previous one has rejected. For a few seconds after its election, it assumes that
 //! any gap in a producer's sequence numbers is such a batch, and returns a retriable error.
+//!
+//! A log without any record expects sequence 0 (KAFKA-15591), and rejects another one once, with a retriable error. A
+//! producer retries its oldest batch first. If it repeats the same one, it has no earlier batch, and only continues its
+//! numbers in a topic that was recreated. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Epoch, ErrorCode, Instant, reached};
+use milena_base::{Epoch, ErrorCode, Instant, Offset, reached};
 use milena_log::Log;
 use milena_records::{BatchHeader, sequence_distance};
 
@@ -33,7 +37,7 @@ const HANDOVER: Duration = Duration::from_secs(5);
 
 /// Fails with a retriable error if the batch skips sequence numbers that may have gone to the previous leader. Only the
 /// error changes: the log would reject the same batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
-pub(crate) fn check_gap_after_election(
+fn check_gap_after_election(
     log: &Log,
     leader: &Leader,
     header: &BatchHeader,
@@ -48,6 +52,13 @@ pub(crate) fn check_gap_after_election(
         ));
     }
     Ok(())
+}
+
+/// Whether the batch would be the first one in the log, although its producer has sent earlier ones.
+/// `verify.rs` checks the first batch of a transaction.
+fn skips_first_batch(log: &Log, header: &BatchHeader) -> bool {
+    let is_idempotent = header.has_producer_id() && !header.is_transactional();
+    is_idempotent && log.log_end() == Offset::ZERO && header.base_sequence() > 0
 }
 
 /// Whether there is a gap between the producer's last batch in the log and this one. A new producer epoch starts at 0.
@@ -80,30 +91,50 @@ struct Rejection {
 pub(crate) struct RejectedBatches(BTreeMap<i64, Rejection>);
 
 impl RejectedBatches {
-    /// Fails with the earlier error if the batch follows a rejected one. A retry of the rejected batch clears the
-    /// entry.
-    pub(crate) fn check(
+    /// Fails with a retriable error if a client's batch may overtake an earlier one of its producer.
+    pub(crate) fn check_order(
+        &mut self,
+        log: &Log,
+        leader: &Leader,
+        header: &BatchHeader,
+        now: Instant,
+    ) -> Result<(), AppendFailure> {
+        let is_retry = self.check(header, leader.first_epoch, now)?;
+        if skips_first_batch(log, header) && !is_retry {
+            reached("the first batch of a log has a later sequence number");
+            let code = ErrorCode::NotLeaderOrFollower;
+            self.insert(header, leader.first_epoch, code, now);
+            let reason = "the partition has no records, so an earlier batch may be missing".into();
+            return Err(AppendFailure::Rejected(code, reason));
+        }
+        check_gap_after_election(log, leader, header, now)
+    }
+
+    /// Fails with the earlier error if the batch follows a rejected one. Returns whether it is the retry of the rejected
+    /// batch, which clears the entry.
+    fn check(
         &mut self,
         header: &BatchHeader,
         first_epoch: Epoch,
         now: Instant,
-    ) -> Result<(), AppendFailure> {
+    ) -> Result<bool, AppendFailure> {
         let id = header.producer_id();
         let Some(earlier) = self.0.get(&id) else {
-            return Ok(());
+            return Ok(false);
         };
 
         let is_current = earlier.first_epoch == first_epoch
             && earlier.producer_epoch == header.producer_epoch()
             && now < earlier.until;
-        if !is_current || header.base_sequence() == earlier.sequence {
+        let is_retry = is_current && header.base_sequence() == earlier.sequence;
+        if !is_current || is_retry {
             self.0.remove(&id);
         } else if sequence_distance(earlier.sequence, header.base_sequence()).is_some() {
             reached("a batch follows one that was rejected");
             let reason = format!("the batch with sequence {} was rejected", earlier.sequence);
             return Err(AppendFailure::Rejected(earlier.code, reason));
         }
-        Ok(())
+        Ok(is_retry)
     }
 
     /// Records that a batch was rejected with a retriable error.

@@ -319,6 +319,10 @@ final class KnownDifferences {
                     "Produce /responses/partitionResponses/errorCode: (NONE|OUT_OF_ORDER_SEQUENCE_NUMBER),"
                             + " Milena NOT_LEADER_OR_FOLLOWER",
                     ProducerConditions::followsMisroutedBatch),
+            diverging(
+                    "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
+                    "Produce /responses/partitionResponses/errorCode: NONE, Milena NOT_LEADER_OR_FOLLOWER",
+                    ProducerConditions::skipsFirstBatchOfLog),
             harmless(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: UNKNOWN_TOPIC_OR_PARTITION,"

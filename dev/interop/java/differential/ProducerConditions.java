@@ -44,6 +44,13 @@ final class ProducerConditions {
                 .anyMatch(List.of("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID", "NOT_LEADER_OR_FOLLOWER")::contains);
     }
 
+    /** Apache Kafka has stored the batch as the first one of its partition. */
+    static boolean skipsFirstBatchOfLog(Finding finding) {
+        return batch(finding.exchange()).path("sequence").asInt() > 0
+                && !isTransactional(finding.exchange())
+                && finding.exchange().response.findPath("baseOffset").asLong(-1) == 0;
+    }
+
     /** The tester moves a leader only with a reassignment. */
     static boolean followsLeaderChange(Finding finding) {
         return batch(finding.exchange()).path("sequence").asInt() > 0

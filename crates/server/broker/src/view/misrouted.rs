@@ -6,9 +6,8 @@
 //! every retry of the first would be out of order. If the log has that state, the second batch is out of order itself.
 //! librdkafka then begins a new producer epoch, in which its retries are stored again.
 //!
-//! Requiring sequence number 0 in an empty log is no remedy. A running producer continues its sequence after its topic
-//! was recreated or lost its only disk, and librdkafka ends it on OUT_OF_ORDER_SEQUENCE_NUMBER. So a batch is rejected
-//! only if this broker has just rejected an earlier one, and with a retriable error.
+//! So a batch gets a retriable error if this broker has just rejected an earlier one. `rejected.rs` in `replica` covers
+//! the batches that were rejected by a leader, or by another broker.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -59,7 +59,7 @@ fn node_that_rejected(sequence: i32) -> TestNode {
 fn batches_do_not_overtake_one_that_came_before_the_topic() {
     for sequences in [[0, 1, 2], [40, 41, 42], [i32::MAX, 0, 1]] {
         let mut node = node_that_rejected(sequences[0]);
-        assert_eq!(produce(&mut node, PRODUCER + 1, 5), Ok(0));
+        assert_eq!(produce(&mut node, PRODUCER + 1, 0), Ok(0));
         for &sequence in &sequences[1..] {
             let rejected = produce(&mut node, PRODUCER, sequence);
             assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
@@ -87,16 +87,18 @@ fn a_known_producer_gets_the_same_error_as_its_rejected_batch() {
 #[test]
 fn an_abandoned_batch_costs_its_successor_one_retry() {
     let mut node = node_that_rejected(0);
+    assert_eq!(produce(&mut node, PRODUCER + 1, 0), Ok(0));
     let rejected = produce(&mut node, PRODUCER, 1);
     assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(0));
+    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(1));
 }
 
 #[test]
 fn a_rejected_batch_is_forgotten_after_the_request_timeout() {
     let mut node = node_that_rejected(0);
+    assert_eq!(produce(&mut node, PRODUCER + 1, 0), Ok(0));
     node.advance_ms(30_000);
-    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(0));
+    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(1));
 }
 
 /// librdkafka's producer would end on a sequence error.
@@ -115,5 +117,6 @@ fn a_producer_continues_its_sequence_in_a_recreated_topic() {
         0
     );
     create_topic_on(&mut node, TOPIC, 1, &[1]);
-    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(0));
+    let attempts = [1, 1].map(|sequence| produce(&mut node, PRODUCER, sequence));
+    assert_eq!(attempts, [Err(ErrorCode::NotLeaderOrFollower), Ok(0)]);
 }

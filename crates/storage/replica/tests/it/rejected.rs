@@ -66,10 +66,30 @@ fn no_batch_overtakes_one_that_lacked_replicas() {
 }
 
 #[test]
+fn an_empty_log_waits_for_the_oldest_batch_of_a_producer() {
+    let retriable = Err(ErrorCode::NotLeaderOrFollower);
+    // The first batch has gone to another broker.
+    let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+    assert_eq!(send(&partition, 0, 2, 0), retriable);
+    assert_eq!(send(&partition, 0, 4, 0), retriable);
+    for sequence in [0, 2, 4] {
+        assert_eq!(send(&partition, 0, sequence, 1), Ok(sequence.into()));
+    }
+
+    // The topic was recreated.
+    let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+    assert_eq!(send(&partition, 0, 50, 0), retriable);
+    assert_eq!(send(&partition, 0, 52, 0), retriable);
+    assert_eq!(send(&partition, 0, 50, 1), Ok(0));
+    assert_eq!(send(&partition, 0, 52, 1), Ok(2));
+}
+
+#[test]
 fn a_gap_is_retriable_only_just_after_a_leader_change() {
     let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
     let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
     let retriable = Err(ErrorCode::NotLeaderOrFollower);
+    assert_eq!(send(&partition, 0, 10, 0), retriable);
     assert_eq!(send(&partition, 0, 10, 0), Ok(0));
     assert_eq!(send(&partition, 0, 14, 0), out_of_order, "the first leader");
     elect(&partition, Epoch(2), 100);
@@ -126,6 +146,16 @@ fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() 
 fn at_most_a_thousand_producers_are_tracked_until_their_rejections_expire() {
     for (others, seconds, is_tracked) in [(999, 0, true), (1000, 29, false), (1000, 30, true)] {
         let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+        // An empty log would reject the last batch anyway.
+        let first = records(1, 1_000).build();
+        partition
+            .append_as_leader(
+                first,
+                true,
+                AppendOrigin::Client,
+                Now::from_millis(0, 1_000),
+            )
+            .unwrap();
         partition.set_min_insync(2);
         // A batch without a sequence number takes no entry.
         for (id, sequence) in (100..100 + others).map(|id| (id, 0)).chain([(99, -1)]) {
