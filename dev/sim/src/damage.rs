@@ -380,10 +380,7 @@ impl World {
             let Some(live) = node.live.as_ref().filter(|_| !has_other_corruption) else {
                 continue;
             };
-            if injected.is_none()
-                && !node.has_lost_indexes
-                && live.broker.damage.rebuilt_indexes() > 0
-            {
+            if injected.is_none() && live.broker.damage.rebuilt_indexes() > 0 {
                 return violation(
                     "no-false-alarm",
                     format!("n{} has rebuilt an index", node.id()),
@@ -406,12 +403,7 @@ impl World {
                 // Every read in a failed directory returns an error, so a finding there is true.
                 let is_unreadable = node.bad_dir_until > 0
                     && node.config.log_dirs()[replica.hosted.dir()].starts_with(SECOND_DIR);
-                let lacks_index = node.has_lost_indexes
-                    && replica
-                        .findings
-                        .iter()
-                        .all(|it| it.kind.name().contains("index"));
-                if !is_expected && !is_unreadable && !lacks_index {
+                if !is_expected && !is_unreadable {
                     return violation(
                         "no-false-alarm",
                         format!("n{}: {:?}", node.id(), replica.findings),

@@ -84,7 +84,6 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             corruption: Corruption::Intact,
             has_ignored_fsync: false,
             doomed_indexes: Vec::new(),
-            has_lost_indexes: false,
             disk_failed: false,
             is_out_of_space: false,
             armed: None,
@@ -425,7 +424,8 @@ impl Node {
         self.disk_failed = false;
         self.is_out_of_space = false;
         for path in std::mem::take(&mut self.doomed_indexes) {
-            self.has_lost_indexes |= self.disk.remove_file(&path).is_ok();
+            // Compaction may have replaced the segment before the node stopped.
+            let _ = self.disk.remove_file(&path);
         }
         if let Some(forgotten) = self.lost_checkpoint.take() {
             self.lose_checkpoint(&forgotten);

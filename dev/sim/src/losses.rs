@@ -121,11 +121,6 @@ impl World {
             for name in
                 names.filter(|it| it.ends_with(suffix) && *it < active && self.prng.chance(2, 3))
             {
-                if name.ends_with(".txnindex") {
-                    self.partition_checks
-                        .mixed
-                        .on_index_loss(node, hosted.partition.id);
-                }
                 paths.push(folder.join(name));
             }
         }

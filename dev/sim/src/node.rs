@@ -415,8 +415,6 @@ pub struct Node {
     pub has_ignored_fsync: bool,
     /// The index files that are removed before the next start.
     pub doomed_indexes: Vec<PathBuf>,
-    /// Whether index files were removed, which the node may report and rebuild.
-    pub has_lost_indexes: bool,
     /// Whether a disk fault was injected, so that a halt is expected.
     pub disk_failed: bool,
     /// Whether a write fails for lack of space in this incarnation, which may crash it or fail a log directory.

@@ -82,6 +82,7 @@ operators see during a failure.
 | A remote segment has a timestamp in the future | keeps it until that time has expired | deletes it `retention.ms` after its upload |
 | A broker without remote storage has a replica of a tiered topic | refuses to start | logs a warning, and neither uploads nor reads remote segments |
 | A recovery or a truncation begins in a segment from which compaction has removed a transaction's marker | can open the transaction again, which stops `read_committed` consumers | keeps it closed |
+| A transaction index has vanished while the broker was down | serves the aborted records | rebuilds it at the start |
 | Compaction meets an abort marker that the transaction index lacks | keeps the aborted value and removes the committed one | removes nothing, rebuilds the index, and then compacts |
 | Compaction rewrites a batch with a record that is dated before 1970 | stops compacting the partition | keeps the record and its date |
 | Compaction rewrites a batch whose records share an offset | stops compacting the partition if two of them remain | gives them the consecutive offsets that were acknowledged |
@@ -130,7 +131,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | An idempotent producer's batch follows one that was rejected for lack of space or replicas | appends it if the partition has no state of the producer, which loses the rejected one | rejects it with the same error until the earlier batch is retried, for up to 30 s |
-| An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591) | appends it if the partition has no state of the producer, which loses the earlier one | returns NOT_LEADER_OR_FOLLOWER once, as it does for any first sequence number but 0 in a partition that has never had a record. The producer of a recreated topic continues with its retry |
+| An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591) | appends it if the partition has no state of the producer, which loses the earlier one | returns NOT_LEADER_OR_FOLLOWER once, as it does outside transactions for any first sequence number but 0 in a partition that has never had a record. The producer of a recreated topic continues with its retry |
 | An idempotent producer skips sequence numbers just after a leader change | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka can write its retries twice | returns NOT_LEADER_OR_FOLLOWER for the first 5 s, if the partition has several replicas |
 | A producer alternates between topic names and ids after it has skipped sequence numbers at a new leader | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it tracks rejected batches separately by name and by id |
 | A producer has skipped sequence numbers at a new leader, which loses and regains the leadership within 30 s | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it still expects the retry of the rejected batch |

@@ -483,6 +483,10 @@ impl Run {
         self.run_on_both(kafka, "close")?;
         self.compared += compare(&self.dirs[0], &self.dirs[1], end)?;
         self.dirs.swap(0, 1);
+        if start != "0" {
+            // An outdated mark would make Milena rebuild the producers, and keep deleted ones as in `crash_and_swap`.
+            remove_abort_marks(&self.dirs[0]).map_err(|e| e.to_string())?;
+        }
         self.open(kafka, true, &start)
     }
 
@@ -508,6 +512,16 @@ fn lists_aborted(actual: &str, expected: &str) -> bool {
         is_listed || word.ends_with('?')
     });
     has_all && actual.next().is_none()
+}
+
+fn remove_abort_marks(dir: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "aborts") {
+            std::fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -554,6 +568,7 @@ fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {
     files.retain(|name, bytes: &mut Bytes| name != "leader-epoch-checkpoint" || !bytes.is_empty());
     // Skip Milena's gap marker and purge offset. They are named like indexes of impossible segments, so Kafka deletes them.
     files.retain(|name, _| name.starts_with("00") || !name.ends_with(".txnindex"));
+    files.retain(|name, _| !name.ends_with(".aborts"));
     // Milena creates the first segment only with the first record.
     let is_first = |name: &str| name.starts_with("00000000000000000000.");
     if files

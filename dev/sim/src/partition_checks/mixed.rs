@@ -182,14 +182,6 @@ impl MixedChecks {
         partition.map_or_else(Losses::default, |it| it.losses(logs, &self.rules[topic]))
     }
 
-    pub fn on_index_loss(&mut self, node: usize, id: TopicIdPartition) {
-        self.partitions
-            .entry(id)
-            .or_default()
-            .lost_indexes
-            .insert(node);
-    }
-
     /// Takes the leader epochs from a node's metadata, if that has changed.
     pub fn on_published(&mut self, node: &Node, live: &Live) {
         let image = live.broker.view.image();
@@ -300,8 +292,7 @@ impl MixedChecks {
     pub fn uncompacted(&self, hosted: &Hosted, node: &Node) -> Option<String> {
         let name = &hosted.partition.name;
         let partition = self.partitions.get(&hosted.partition.id)?;
-        // A transaction index cannot always be rebuilt, and compaction then waits for an operator.
-        if !hosted.rules().check.compacted || partition.lost_indexes.contains(&node.index) {
+        if !hosted.rules().check.compacted {
             return None;
         }
         let record = Content::read(hosted, node.index, partition)

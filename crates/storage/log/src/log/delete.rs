@@ -390,6 +390,7 @@ impl Log {
             paths.extend(renamed);
         }
         for segment in removed {
+            segment.remove_abort_mark();
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);
             paths.extend(self.guard(renamed)?);
             let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());

@@ -46,7 +46,7 @@ use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
 use crate::producers::ProducerState;
-use crate::segment::{Appender, Env, Segment, rename_to_deleted};
+use crate::segment::{Appender, Env, Segment, rename_to_deleted, set_abort_mark};
 use files::Listing;
 use wide::Splitter;
 
@@ -141,6 +141,17 @@ impl Log {
         }
         Ok((log, opened))
     }
+
+    /// Adds and removes marks, so that exactly the segments with a transaction index have one.
+    fn correct_abort_marks(&self, marked: &BTreeSet<Offset>) {
+        let segments = self.shared.segments.load();
+        let indexed = segments.iter().filter(|it| it.has_aborts());
+        let indexed = BTreeSet::from_iter(indexed.map(|it| it.base()));
+        for base in indexed.symmetric_difference(marked) {
+            set_abort_mark(&self.shared.env, *base, indexed.contains(base));
+            self.shared.unflushed.dir.mark_changed();
+        }
+    }
 }
 
 impl LogLoader<'_> {
@@ -197,6 +208,7 @@ impl LogLoader<'_> {
         let has_findings = loader.has_findings;
         let log = loader.finish(partition, next, topic_id)?;
         let mut log = log.into_log(options, now.mono);
+        log.correct_abort_marks(&listing.abort_marks);
         log.restore_kept_tails(listing.kept_tails);
         if has_findings {
             log.restore_findings();
@@ -212,10 +224,14 @@ impl LogLoader<'_> {
             let next = bases
                 .get(index + 1)
                 .map_or(*base, |next| (*next).min(furthest));
-            if !files::are_plausible(lens) {
+            let lacks_aborts = lens.txn_index == 0 && listing.abort_marks.contains(base);
+            if lacks_aborts {
+                reached("a start rebuilds a transaction index that has vanished");
+            }
+            if lacks_aborts || !files::are_plausible(lens) {
                 self.damaged.insert(*base);
             }
-            if lens.offset_index.is_none() || lens.time_index.is_none() {
+            if lacks_aborts || lens.offset_index.is_none() || lens.time_index.is_none() {
                 self.unindexed.insert(*base);
             }
             let segment = Segment::from_files(&self.env, *base, *lens, next);

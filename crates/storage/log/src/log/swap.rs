@@ -17,7 +17,7 @@ use super::kept_tails::KeptTail;
 use super::{Deletion, Log, Segments, Shared};
 use crate::error::Fault;
 use crate::names::{CLEANED, FileKind, SWAP};
-use crate::segment::{Env, Segment, rename_to_deleted, suffixed};
+use crate::segment::{Env, Segment, rename_to_deleted, set_abort_mark, suffixed};
 
 /// A swap that is possible for as long as its caller holds the partition's lock.
 pub(crate) struct Swap {
@@ -101,6 +101,7 @@ impl Log {
         }
         let mut paths = Vec::new();
         for segment in old {
+            segment.remove_abort_mark();
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::OF_SEGMENT);
             paths.extend(self.guard(renamed)?);
             if segment.base() != base {
@@ -116,6 +117,9 @@ impl Log {
         let renamed = rename(&env, target, SWAP, "");
         self.guard(renamed)?;
         target.mark_swapped();
+        if target.has_aborts() {
+            set_abort_mark(&env, base, true);
+        }
         self.shared.unflushed.dir.mark_changed();
         let due = now.mono + self.options.file_delete_delay;
         self.deletions.push(Deletion { due, paths });

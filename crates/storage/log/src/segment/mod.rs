@@ -1,6 +1,7 @@
 //! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without the
 //! partition's lock.
 
+mod abort_marks;
 mod condition;
 mod date;
 mod env;
@@ -26,6 +27,7 @@ use milena_disk::{CachedFile, Disk, File, OpenMode, Stat, open_empty};
 use crate::damage::DamageKind;
 use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
+pub(crate) use abort_marks::{parse_abort_mark, set_abort_mark};
 use condition::SegmentCondition;
 pub(crate) use condition::Status;
 use date::DateCheck;
@@ -136,6 +138,7 @@ impl Segment {
         let path = FileKind::TxnIndex.path(&env.dir(), base);
         if env.disk.stat(&path)?.is_some() {
             env.disk.remove_file(&path)?;
+            set_abort_mark(env, base, false);
         }
         let empty = |kind: FileKind| open_empty(&*env.disk, &kind.path(&env.dir(), base));
         let segment = Segment::from_files(env, base, FileLens::default(), base);
@@ -217,9 +220,14 @@ impl Segment {
         Ok(())
     }
 
+    /// Whether the transaction index has an entry.
+    pub(crate) fn has_aborts(&self) -> bool {
+        self.txns_len.load(Ordering::Acquire) > 0
+    }
+
     /// The files that this segment must have, with the log file first.
     pub(crate) fn file_kinds(&self) -> impl Iterator<Item = FileKind> {
-        let has_aborted = self.txns_len.load(Ordering::Acquire) > 0;
+        let has_aborted = self.has_aborts();
         let kinds = FileKind::OF_SEGMENT.into_iter();
         kinds.filter(move |kind| *kind != FileKind::TxnIndex || has_aborted)
     }

@@ -290,6 +290,10 @@ impl Segment {
         written?;
         self.txns_len
             .store(length + TXN_ENTRY_BYTES as u32, Ordering::Release);
+        // A cleaned segment gets its mark when it replaces the old ones.
+        if length == 0 && !self.is_cleaned.load(Ordering::Acquire) {
+            super::set_abort_mark(&self.env, self.base, true);
+        }
         Ok(())
     }
 
@@ -328,6 +332,9 @@ impl Segment {
             .count()
             * TXN_ENTRY_BYTES;
         if retained_bytes < self.txns_len.load(Ordering::Relaxed) as usize {
+            if retained_bytes == 0 {
+                self.remove_abort_mark();
+            }
             self.txns_len
                 .store(retained_bytes as u32, Ordering::Release);
             let file = self.txns_file()?;

@@ -239,8 +239,6 @@ impl<'a> Content<'a> {
     /// [75]: a transaction keeps its marker while it has records, and the index lists it if it was aborted.
     fn has_same_outcomes(&self) -> Check {
         let reader = self.hosted.partition.reader();
-        // Until a lost index is rebuilt, consumers can get aborted records.
-        let has_index = !self.partition.lost_indexes.contains(&self.node);
         for batch in self.batches.iter().filter(|it| !it.records.is_empty()) {
             let marker = batch
                 .transaction
@@ -262,7 +260,7 @@ impl<'a> Content<'a> {
             let is_listed = entries
                 .iter()
                 .any(|it| Some(it.producer_id) == batch.transaction);
-            if has_index && is_listed != (marker.marker == Some(ControlType::Abort)) {
+            if is_listed != (marker.marker == Some(ControlType::Abort)) {
                 return self.fail(
                     "outcomes-stay",
                     format!("has {entries:?} for {batch:?} and {marker:?}"),

@@ -45,8 +45,6 @@ pub struct MixedPartition {
     unprotected_to: i64,
     /// The acknowledged DeleteRecords requests.
     pub deletions: Vec<Deletion>,
-    /// The nodes that have lost transaction indexes.
-    pub lost_indexes: BTreeSet<usize>,
     /// Whether a leader has lacked committed records, for a permitted reason.
     pub has_lost_records: bool,
     /// Whether that reason was another one than a damaged file.

@@ -15,12 +15,16 @@ use crate::names::{
     leading_offset,
 };
 use crate::segment::scan::{Scan, Step};
-use crate::segment::{Env, FileLens, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES};
+use crate::segment::{
+    Env, FileLens, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, parse_abort_mark,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub segments: BTreeMap<Offset, FileLens>,
     pub snapshots: BTreeSet<Offset>,
+    /// The segments that had a transaction index.
+    pub abort_marks: BTreeSet<Offset>,
     pub kept_tails: Vec<KeptTail>,
     pub epochs_len: Option<u64>,
     pub metadata_len: Option<u64>,
@@ -90,7 +94,10 @@ fn add_entry(
         None if entry.name == LEADER_EPOCH_CHECKPOINT => listing.epochs_len = Some(entry.len),
         None if entry.name == PARTITION_METADATA => listing.metadata_len = Some(entry.len),
         None if entry.name == FINDINGS => listing.has_findings = true,
-        None => listing.kept_tails.extend(KeptTail::parse(&entry.name)),
+        None => {
+            listing.abort_marks.extend(parse_abort_mark(&entry.name));
+            listing.kept_tails.extend(KeptTail::parse(&entry.name));
+        }
     }
 }
 

@@ -8,11 +8,20 @@ use super::rules::{dump, end_txn, new_log, put, put_as_producer, roll};
 use super::{clean, cleaner};
 use crate::harness::*;
 
+/// Removes a file, and the abort mark with a transaction index, as in a directory of Apache Kafka.
+fn remove_unnoticed(fixture: &LogFixture, kind: FileKind, base: i64) {
+    let path = kind.path(&fixture.dir(), Offset(base));
+    if kind == FileKind::TxnIndex {
+        std::fs::remove_file(path.with_extension("aborts")).unwrap();
+    }
+    std::fs::remove_file(path).unwrap();
+}
+
 /// Restarts the log without these files of the segment at `base`.
 fn lose(fixture: &LogFixture, log: Log, kinds: &[FileKind], base: i64) -> Log {
     log.close_cleanly(at(1_000)).unwrap();
     for kind in kinds {
-        std::fs::remove_file(kind.path(&fixture.dir(), Offset(base))).unwrap();
+        remove_unnoticed(fixture, *kind, base);
     }
     fixture.open_new()
 }
@@ -59,6 +68,68 @@ fn with_abort(rolls_before_marker: bool) -> (LogFixture, Log) {
     }
     end_txn(&mut log, 7, false);
     (fixture, log)
+}
+
+fn marks(fixture: &LogFixture) -> Vec<String> {
+    let names = fixture.file_names().into_iter();
+    names.filter(|it| it.ends_with(".aborts")).collect()
+}
+
+#[test]
+fn a_start_rebuilds_an_index_that_has_vanished() {
+    for (is_closed, is_cleaned, is_crash) in [
+        (false, false, false),
+        (false, false, true),
+        (true, false, true),
+        (true, true, false),
+    ] {
+        let (fixture, mut log) = with_abort(true);
+        if is_closed {
+            roll(&mut log);
+        }
+        if is_cleaned {
+            clean(&mut log, None, 2_000, &cleaner()).unwrap();
+        }
+        let aborted = |log: &Log| {
+            log.reader()
+                .aborted_transactions(Offset(0), Offset(4))
+                .unwrap()
+        };
+        let before = aborted(&log);
+        log.close_cleanly(at(2_000)).unwrap();
+
+        let [mark] = &marks(&fixture)[..] else {
+            panic!("{:?}", fixture.file_names());
+        };
+        std::fs::remove_file(fixture.dir().join(mark).with_extension("txnindex")).unwrap();
+        let log = if is_crash {
+            fixture.open_after_crash(Offset(4), Offset::ZERO).0
+        } else {
+            fixture.open_new()
+        };
+        assert_eq!((before.len(), aborted(&log)), (1, before));
+    }
+}
+
+#[test]
+fn exactly_the_segments_with_an_index_have_a_mark() {
+    let (fixture, log) = with_abort(true);
+    let expected = ["00000000000000000003.aborts"];
+    assert_eq!(marks(&fixture), expected);
+    log.close_cleanly(at(1_000)).unwrap();
+
+    // Apache Kafka leaves wrong marks behind, and creates none.
+    let mark = fixture.dir().join(expected[0]);
+    std::fs::rename(&mark, mark.with_file_name("00000000000000000000.aborts")).unwrap();
+    let mut log = fixture.open_new();
+    assert_eq!(marks(&fixture), expected);
+
+    log.truncate_to(Offset(3), at(1_000)).unwrap();
+    assert_eq!(marks(&fixture), [""; 0]);
+    end_txn(&mut log, 7, false);
+    log.truncate_fully_and_start_at(Offset(9), at(1_000))
+        .unwrap();
+    assert_eq!(marks(&fixture), [""; 0]);
 }
 
 #[test]
@@ -120,7 +191,7 @@ fn an_empty_snapshot_does_not_excuse_a_lost_index() {
         log.close_cleanly(at(1_000)).unwrap();
         let snapshot = FileKind::ProducerSnapshot;
         for (kind, base) in [(kind, 3), (snapshot, 3), (snapshot, 4)] {
-            std::fs::remove_file(kind.path(&fixture.dir(), Offset(base))).unwrap();
+            remove_unnoticed(fixture, kind, base);
         }
         fixture.open_new()
     };
@@ -164,7 +235,7 @@ fn an_emptied_batch_keeps_its_abort_marker_without_an_index() {
     clean(&mut log, None, 2_000, &cleaner()).unwrap();
     let mut log = lose(&fixture, log, &[FileKind::TxnIndex], 0);
     for now in [4_000, 6_000] {
-        clean(&mut log, None, now, &cleaner()).unwrap();
+        clean(&mut log, Some(Offset(4)), now, &cleaner()).unwrap();
     }
     assert_eq!(dump(&log), ["0..0 a=committed@0", "1..2", "3..3 abort"]);
 }

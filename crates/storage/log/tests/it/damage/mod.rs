@@ -69,8 +69,13 @@ impl Stopped {
         replace(disk, &path, &bytes).unwrap();
     }
 
+    /// A transaction index goes with its abort mark, so that a start does not notice the loss.
     fn remove(&self, kind: FileKind, base: i64) {
-        self.0.disk.remove_file(&self.path(kind, base)).unwrap();
+        let path = self.path(kind, base);
+        self.0.disk.remove_file(&path).unwrap();
+        if kind == FileKind::TxnIndex {
+            let _ = self.0.disk.remove_file(&path.with_extension("aborts"));
+        }
     }
 
     fn remove_gap_marker(&self) {
