@@ -83,9 +83,15 @@ fn log_end_after_power_cut(node: &Node, partition: &str) -> Offset {
         if end.is_some_and(|end| end < Offset(base)) {
             break; // recovery truncates the log at a gap
         }
-        let stored = batches(bytes.into()).map_while(Result::ok);
-        let last = stored.take_while(|batch| batch.check_crc().is_ok()).last();
-        end = Some(last.map_or(Offset(base), |batch| batch.header().next_offset()));
+        let mut next = Offset(base);
+        for batch in batches(bytes.into()).map_while(Result::ok) {
+            // No checksum covers the base offset, which a torn write can leave as zero.
+            if batch.check_crc().is_err() || batch.header().base_offset() < next {
+                break;
+            }
+            next = batch.header().next_offset();
+        }
+        end = Some(next);
     }
     end.unwrap_or(Offset::ZERO)
 }
