@@ -36,7 +36,7 @@ pub fn init(name: &Str) -> InitProducerIdRequest {
     }
 }
 
-pub fn fetch_offset(group: &Str) -> OffsetFetchRequest {
+pub fn fetch_offset(group: &Str, require_stable: bool) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopics {
         name: TOPIC.into(),
         partition_indexes: vec![0],
@@ -48,7 +48,7 @@ pub fn fetch_offset(group: &Str) -> OffsetFetchRequest {
             topics: Some(vec![topic]),
             ..OffsetFetchRequestGroup::default()
         }],
-        require_stable: true,
+        require_stable,
         ..OffsetFetchRequest::default()
     }
 }

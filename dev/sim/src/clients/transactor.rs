@@ -64,6 +64,9 @@ pub struct Transactor {
     /// Whether the broker adds partitions implicitly and each transaction has a new epoch (KIP-890).
     implicit: bool,
     is_fast: bool,
+    /// A request for stable offsets writes a record that is not flushed, which a scene with outages must not have. Any
+    /// other request must return the same offset there, because InitProducerId has ended the last transaction.
+    requires_stable: bool,
     /// Whether it writes to mixed topics. It then uses keys, and has neither a group offset nor a history.
     is_mixed: bool,
     producer: (i64, i16),
@@ -108,6 +111,7 @@ impl Transactor {
             coordinators: Coordinators::default(),
             implicit: shape.adds_implicitly,
             is_fast: shape.has_fast_transactions,
+            requires_stable: !shape.flushes_by_topic(),
             producer: (-1, -1),
             sequences: BTreeMap::new(),
             steps: VecDeque::from([Step::Init, Step::FetchOffset]),
@@ -221,7 +225,10 @@ impl Transactor {
         let version = |old: i16, new: i16| if implicit { new } else { old };
         match step {
             Step::Init => cx.send(node, requests::init(name), 5, tag),
-            Step::FetchOffset => cx.send(node, requests::fetch_offset(name), 8, tag),
+            Step::FetchOffset => {
+                let request = requests::fetch_offset(name, self.requires_stable);
+                cx.send(node, request, 8, tag)
+            }
             Step::AddPartitions => {
                 let request = requests::add_partitions(name, producer, &self.writes);
                 cx.send(node, request, 3, tag);
