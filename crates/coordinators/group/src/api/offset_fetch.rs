@@ -152,10 +152,11 @@ impl ShardOperation<GroupShard> for FetchOffsets {
         Err(error)
     }
 
-    /// Consumers before 3.9 retry only after `NOT_COORDINATOR`.
+    /// Every client retries `COORDINATOR_LOAD_IN_PROGRESS`. Java's consumers before 3.9 fail on
+    /// `COORDINATOR_NOT_AVAILABLE`, and librdkafka never starts the partitions after `NOT_COORDINATOR`.
     fn failed(_: Self::Output, error: ErrorCode) -> Self::Output {
         Err(match error {
-            ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
+            ErrorCode::CoordinatorNotAvailable => ErrorCode::CoordinatorLoadInProgress,
             other => other,
         })
     }
