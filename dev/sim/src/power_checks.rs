@@ -4,6 +4,7 @@
 //! watermark, the power is cut on a copy of each in-sync replica's disk, with the loss of everything that is not synced.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use milena_base::{Offset, TopicIdPartition};
 use milena_broker::storage::Hosted;
@@ -41,7 +42,7 @@ fn check_in_sync_replicas(hosted: &Hosted, nodes: &[Node]) -> Check {
     let (name, high_watermark) = (&partition.name, partition.high_watermark());
     let is_in_sync = |node: &&Node| partition.is_in_sync(node.id());
     for node in nodes.iter().filter(is_in_sync) {
-        let end = log_end_after_power_cut(node, &name.to_string());
+        let end = log_end_after_power_cut(node, node.config.log_dirs().iter(), &name.to_string());
         if end < high_watermark {
             let id = node.id();
             let details = format!("{name}: {high_watermark} is committed, n{id} has synced {end}");
@@ -56,7 +57,9 @@ fn check_in_sync_replicas(hosted: &Hosted, nodes: &[Node]) -> Check {
 pub fn truncation_is_synced(hosted: &Hosted, node: &Node) -> Check {
     let name = &hosted.partition.name;
     let end = hosted.partition.offsets().log_end;
-    let synced_end = log_end_after_power_cut(node, &name.to_string());
+    // An offline directory can still have the log of a replica that was removed earlier.
+    let dir = &node.config.log_dirs()[hosted.dir()];
+    let synced_end = log_end_after_power_cut(node, std::iter::once(dir), &name.to_string());
     if synced_end > end {
         let details = format!(
             "{name} on {} ends at {end}, and at {synced_end} after a power cut",
@@ -68,13 +71,14 @@ pub fn truncation_is_synced(hosted: &Hosted, node: &Node) -> Check {
 }
 
 /// The end of the valid batches that a partition's directory would have after a power cut.
-fn log_end_after_power_cut(node: &Node, partition: &str) -> Offset {
+fn log_end_after_power_cut<'a>(
+    node: &Node,
+    log_dirs: impl Iterator<Item = &'a PathBuf>,
+    partition: &str,
+) -> Offset {
     let disk = node.disk.fork(0);
     disk.power_cut_losing_all();
-    let log_dirs = node.config.log_dirs();
-    let files = log_dirs
-        .iter()
-        .flat_map(|dir| disk.files(&dir.join(partition)));
+    let files = log_dirs.flat_map(|dir| disk.files(&dir.join(partition)));
     let mut end = None;
     for (name, bytes) in files {
         let Some(Ok(base)) = name.strip_suffix(".log").map(str::parse) else {
