@@ -12,7 +12,7 @@ and would print 1000000 as 1e+06. YAML reads `off` as false. */}}
 {{- if $value }}{{ fail "balancer.mode must be off, on-join or continuous" }}{{ end -}}
 off
 {{- else if and (eq $key "broker.demotion.mode") (kindIs "bool" $value) }}
-{{- if $value }}{{ fail "broker.demotion.mode must be act, report or off" }}{{ end -}}
+{{- if $value }}{{ fail "broker.demotion.mode must be act, disks, report or off" }}{{ end -}}
 off
 {{- else }}
 {{- toString $value }}

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -17,11 +17,21 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Connects to the first address that accepts. `limit` limits the name lookup and each attempt. If all attempts fail,
 /// the last error is returned.
 pub async fn connect_tcp(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
+    connect_prepared_tcp(host, port, limit, |_| Ok(())).await
+}
+
+/// Like [`connect_tcp`], and calls `prepare` with each socket before its handshake.
+pub async fn connect_prepared_tcp(
+    host: &str,
+    port: u16,
+    limit: Duration,
+    prepare: impl Fn(&TcpSocket) -> io::Result<()>,
+) -> io::Result<TcpStream> {
     let addresses = timeout(limit, resolve(host, port)).await;
     let mut addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
     // Like Java's clients, reach `localhost` from 127.0.0.1, which is the address that ACLs and quotas name.
     addresses.sort_by_key(|address| address.ip() == Ipv6Addr::LOCALHOST);
-    connect_first(addresses, limit).await
+    connect_first(addresses, limit, prepare).await
 }
 
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
@@ -32,7 +42,11 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     run_on_thread(move || Ok(name.to_socket_addrs()?.collect())).await?
 }
 
-async fn connect_first(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<TcpStream> {
+async fn connect_first(
+    addresses: Vec<SocketAddr>,
+    limit: Duration,
+    prepare: impl Fn(&TcpSocket) -> io::Result<()>,
+) -> io::Result<TcpStream> {
     let mut addresses = addresses.into_iter();
     let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
@@ -40,7 +54,16 @@ async fn connect_first(addresses: Vec<SocketAddr>, limit: Duration) -> io::Resul
         let next = addresses.next();
         let is_last = next.is_none();
         if let Some(address) = next {
-            attempts.spawn(async move { timeout(limit, TcpStream::connect(address)).await });
+            let socket = if address.is_ipv4() {
+                TcpSocket::new_v4()
+            } else {
+                TcpSocket::new_v6()
+            };
+            let socket = socket.and_then(|socket| prepare(&socket).map(|()| socket));
+            attempts.spawn(timeout(
+                limit,
+                async move { socket?.connect(address).await },
+            ));
         }
         // After the last address, only the timeouts of the attempts apply.
         let delay = if is_last {
@@ -86,7 +109,7 @@ mod tests {
     fn connect(addresses: Vec<SocketAddr>, limit: Duration) -> Result<SocketAddr, io::ErrorKind> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
-        let stream = runtime.block_on(connect_first(addresses, limit));
+        let stream = runtime.block_on(connect_first(addresses, limit, |_| Ok(())));
         let peer = stream.and_then(|stream| stream.peer_addr());
         peer.map_err(|error| error.kind())
     }

@@ -89,12 +89,6 @@ impl MemoryBudget {
         self.eighth()
     }
 
-    /// The kernel's memory for the receive buffers of producers, or `None` if the operator has chosen their size.
-    pub fn receive_buffer_bytes(self, config: &NodeConfig) -> Option<u64> {
-        let is_automatic = config.has_default(keys::SOCKET_RECEIVE_BUFFER_BYTES);
-        is_automatic.then(|| 2 * self.eighth())
-    }
-
     /// The memory for the cleaner's key maps.
     pub fn dedupe_bytes(self, config: &NodeConfig) -> u64 {
         self.limit_default(config, keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE)
@@ -192,8 +186,8 @@ mod tests {
 
     use super::*;
 
-    /// The MiB for requests, receive buffers, the cleaner and the remote cache.
-    fn shares(budget_mib: u64, extra: &str) -> [Option<u64>; 4] {
+    /// The MiB for requests, the cleaner and the remote cache.
+    fn shares(budget_mib: u64, extra: &str) -> [Option<u64>; 3] {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\n{extra}"
@@ -203,7 +197,6 @@ mod tests {
         let budget = MemoryBudget(budget_mib << 20);
         let bytes = [
             budget.request_bytes(config),
-            budget.receive_buffer_bytes(config),
             Some(budget.dedupe_bytes(config)),
             Some(budget.remote_cache_bytes(config)),
         ];
@@ -212,16 +205,16 @@ mod tests {
 
     #[test]
     fn limits_follow_the_budget() {
-        assert_eq!(shares(16, ""), [8, 16, 8, 8].map(Some));
-        assert_eq!(shares(512, ""), [64, 128, 64, 64].map(Some));
-        assert_eq!(shares(8192, ""), [1024, 2048, 128, 64].map(Some));
+        assert_eq!(shares(16, ""), [8, 8, 8].map(Some));
+        assert_eq!(shares(512, ""), [64, 64, 64].map(Some));
+        assert_eq!(shares(8192, ""), [1024, 128, 64].map(Some));
     }
 
     #[test]
     fn a_key_that_is_set_overrides_its_share() {
-        let keys = "queued.max.request.bytes=-1\nsocket.receive.buffer.bytes=-1\n\
+        let keys = "queued.max.request.bytes=-1\n\
                     log.cleaner.dedupe.buffer.size=134217728\nremote.storage.cache.bytes=67108864";
-        assert_eq!(shares(128, keys), [None, None, Some(128), Some(64)]);
+        assert_eq!(shares(128, keys), [None, Some(128), Some(64)]);
         let requests = shares(128, "queued.max.request.bytes=209715200")[0];
         assert_eq!(requests, Some(200));
     }

@@ -21,7 +21,6 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -340,7 +339,7 @@ impl ConnectionTask {
 
         turn.traffic.bytes_in.add(count as u64);
         self.request_times.on_read();
-        self.memory.on_read(count);
+        self.memory.on_transfer(count);
         self.peer.had_activity = true;
         Poll::Ready(Ok(count))
     }
@@ -401,7 +400,6 @@ impl ConnectionTask {
             let is_from_broker = |head: &[u8]| broker.is_from_broker(client, &head[10..]);
             self.memory
                 .admit(pools, &mut self.connection.input, is_from_broker);
-            self.memory.check_socket(pools, self.peer.stream.as_fd())?;
         }
         Ok(!self.memory.is_waiting())
     }
@@ -419,11 +417,6 @@ impl ConnectionTask {
             MemoryEvent::Reserved(reservation) => {
                 self.memory.on_reserved(reservation, input);
                 self.peer.had_activity = true;
-                return Ok(ControlFlow::Continue(()));
-            }
-            MemoryEvent::IdleCheck => {
-                let socket = self.peer.stream.as_fd();
-                self.memory.check_idle(pools, socket, is_reading)?;
                 return Ok(ControlFlow::Continue(()));
             }
             MemoryEvent::Check => {}

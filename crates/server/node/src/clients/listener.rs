@@ -353,7 +353,7 @@ mod tests {
 
     // Sees: socket.send.buffer.bytes, socket.receive.buffer.bytes
     #[test]
-    fn buffer_sizes_are_the_system_defaults_unless_set() {
+    fn connections_get_the_buffer_sizes_of_their_listener() {
         let configured = options(&[
             ("socket.send.buffer.bytes", "40000"),
             ("socket.receive.buffer.bytes", "30000"),
@@ -363,7 +363,12 @@ mod tests {
             (Some(40_000), Some(30_000))
         );
         let unset = options(&[("socket.send.buffer.bytes", "-1")]);
-        assert_eq!((unset.send_bytes, unset.receive_bytes), (None, None));
+        assert_eq!(
+            (unset.send_bytes, unset.receive_bytes),
+            (None, Some(102_400))
+        );
+        let automatic = options(&[("socket.receive.buffer.bytes", "-1")]);
+        assert_eq!(automatic.receive_bytes, None);
         let sockets = bind("localhost", 0, configured).expect("a listener");
         let listener = sockets.iter().last().expect("a socket");
         let address = listener.local_addr().expect("bound");

@@ -7,8 +7,6 @@
 //! Two cases cannot be solved by waiting. A stranger's large login has a deadline that includes its time in the queue.
 //! And a response takes its memory before its size is known, so it is dropped if far too many others are unread.
 
-use std::io;
-use std::os::fd::BorrowedFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -17,7 +15,6 @@ use milena_connection::{IncomingRequest, InputBuffer, READ_AHEAD_BYTES};
 use tokio::time::{Sleep, sleep};
 
 use crate::connections::memory::{Contribution, MemoryPools, PendingReservation, Reservation};
-use crate::connections::receive_buffers::BulkSender;
 use crate::connections::send_queues::SendQueueLimit;
 
 /// Checks are counted instead of time, so that a pause of the node itself is not taken for a stalled client.
@@ -36,11 +33,6 @@ const STALLED_READER_CHECKS: u32 = 30 * CHECKS_PER_SECOND;
 const LOGIN_CHECKS: u32 = 5 * CHECKS_PER_SECOND;
 /// Unread responses up to this size are part of a connection's own memory.
 const UNCOUNTED_RESPONSE_BYTES_MAX: usize = 64 * 1024;
-/// The receive buffer is checked after this many bytes. Only large reads count, because only they make it grow.
-const RECEIVE_CHECK_BYTES: usize = 128 * 1024;
-/// A connection without a large read for this long takes no share of the receive buffers.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const LARGE_READ_BYTES_MIN: usize = 8 * 1024;
 
 /// The state of the request that is being received.
 #[derive(Default)]
@@ -70,8 +62,6 @@ pub enum MemoryEvent {
     Reserved(Reservation),
     /// [`ConnectionMemory::check`] is due.
     Check,
-    /// [`ConnectionMemory::check_idle`] is due.
-    IdleCheck,
 }
 
 #[derive(Default)]
@@ -87,11 +77,6 @@ pub struct ConnectionMemory {
     /// The checks during which the node has waited for this request, and the bytes that it had at the last one.
     request_checks: u32,
     checked_bytes: usize,
-    bulk_sender: Option<BulkSender>,
-    unchecked_received_bytes: usize,
-    idle_timer: Option<Pin<Box<Sleep>>>,
-    /// Whether it has received much since the last idle check.
-    has_received: bool,
     pub send_queue_limit: SendQueueLimit,
 }
 
@@ -113,10 +98,6 @@ impl ConnectionMemory {
         let Some(bytes) = large_request_bytes(input) else {
             return;
         };
-        if bytes >= RECEIVE_CHECK_BYTES && self.bulk_sender.as_ref().is_none_or(BulkSender::is_idle)
-        {
-            self.unchecked_received_bytes = RECEIVE_CHECK_BYTES; // before a large read makes the buffer grow
-        }
         let bytes = bytes as u32;
         self.request = match std::mem::take(&mut self.request) {
             RequestState::Paused(reservation) if input.pending_bytes() > self.checked_bytes => {
@@ -138,7 +119,6 @@ impl ConnectionMemory {
             && let Some(pool) = pools.pool_for(bytes, is_from_broker(head))
         {
             self.request = RequestState::Waiting(pool.reserve(bytes));
-            self.unchecked_received_bytes = self.unchecked_received_bytes.max(RECEIVE_CHECK_BYTES);
         }
     }
 
@@ -218,47 +198,11 @@ impl ConnectionMemory {
         }
     }
 
-    pub fn on_read(&mut self, bytes: usize) {
-        self.on_transfer(bytes);
-        if bytes >= LARGE_READ_BYTES_MIN {
-            self.unchecked_received_bytes = self.unchecked_received_bytes.saturating_add(bytes);
-        }
-    }
-
     pub fn on_transfer(&mut self, bytes: usize) {
         self.transferred_bytes += bytes;
         if self.transferred_bytes >= PROGRESS_BYTES_MIN {
             self.transferred_bytes = 0;
             self.stalled_checks = 0;
-        }
-    }
-
-    /// Keeps the socket's receive buffer within its share.
-    pub fn check_socket(&mut self, pools: &MemoryPools, socket: BorrowedFd<'_>) -> io::Result<()> {
-        let is_due = self.unchecked_received_bytes >= RECEIVE_CHECK_BYTES;
-        let Some(buffers) = pools.receive_buffers.as_ref().filter(|_| is_due) else {
-            return Ok(());
-        };
-        let read_bytes = std::mem::take(&mut self.unchecked_received_bytes);
-        let sender = self.bulk_sender.get_or_insert_with(|| buffers.register());
-        self.has_received = true;
-        buffers.check(sender, socket, read_bytes)
-    }
-
-    /// `is_reading` is false if bytes may be waiting in the socket.
-    pub fn check_idle(
-        &mut self,
-        pools: &MemoryPools,
-        socket: BorrowedFd<'_>,
-        is_reading: bool,
-    ) -> io::Result<()> {
-        self.idle_timer = None;
-        let is_idle = !std::mem::take(&mut self.has_received)
-            && is_reading
-            && matches!(self.request, RequestState::Unreserved);
-        match (&pools.receive_buffers, &mut self.bulk_sender) {
-            (Some(buffers), Some(sender)) if is_idle => buffers.on_idle(sender, socket),
-            _ => Ok(()),
         }
     }
 
@@ -284,9 +228,7 @@ impl ConnectionMemory {
     pub fn is_idle(&self) -> bool {
         matches!(self.request, RequestState::Unreserved)
             && self.unread_responses.is_none()
-            && self.bulk_sender.is_none()
             && matches!(self.send_queue_limit, SendQueueLimit::Short)
-            && self.unchecked_received_bytes == 0
     }
 
     pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<MemoryEvent> {
@@ -294,30 +236,14 @@ impl ConnectionMemory {
         if (holds_memory || self.login_checks.is_some()) && self.check_timer.is_none() {
             self.check_timer = Some(Box::pin(sleep(CHECK_INTERVAL)));
         }
-        if self.idle_timer.is_none()
-            && self
-                .bulk_sender
-                .as_ref()
-                .is_some_and(BulkSender::takes_share)
-        {
-            self.idle_timer = Some(Box::pin(sleep(IDLE_CHECK_INTERVAL)));
-        }
         if let RequestState::Waiting(queued) | RequestState::Resuming(queued) = &mut self.request
             && let Poll::Ready(reservation) = queued.as_mut().poll(context)
         {
             return Poll::Ready(MemoryEvent::Reserved(reservation));
         }
-        let mut is_due = |timer: &mut Option<Pin<Box<Sleep>>>| {
-            timer
-                .as_mut()
-                .is_some_and(|it| it.as_mut().poll(context).is_ready())
-        };
-        if is_due(&mut self.check_timer) {
-            Poll::Ready(MemoryEvent::Check)
-        } else if is_due(&mut self.idle_timer) {
-            Poll::Ready(MemoryEvent::IdleCheck)
-        } else {
-            Poll::Pending
+        match &mut self.check_timer {
+            Some(timer) => timer.as_mut().poll(context).map(|()| MemoryEvent::Check),
+            None => Poll::Pending,
         }
     }
 
@@ -534,7 +460,7 @@ mod tests {
     #[test]
     fn a_slow_sender_keeps_only_what_has_arrived_and_queues_for_the_rest() {
         let pools = pools();
-        let used = || pools.usage()[0].used_bytes as usize;
+        let used = || pools.usage().next().unwrap().used_bytes as usize;
         let [mut slow, mut fast, _second, _third] = fill(&pools, READ_AHEAD_BYTES);
         let mut waiting = Sender::begin(&pools, MIB, READ_AHEAD_BYTES, false);
         fast.input.buffer().put_bytes(0, 500_000);

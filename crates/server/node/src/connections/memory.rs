@@ -19,7 +19,6 @@ use milena_broker::settings::MemoryBudget;
 use milena_config::{NodeConfig, keys};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::receive_buffers::ReceiveBuffers;
 use super::send_queues::LongSendQueues;
 
 /// The memory for the large requests of other brokers. A quarter of it fits a Fetch request for 200,000 partitions.
@@ -47,12 +46,6 @@ impl Total {
 pub struct Contribution {
     total: Total,
     amount: u64,
-}
-
-impl Contribution {
-    pub fn amount(&self) -> u64 {
-        self.amount
-    }
 }
 
 impl Drop for Contribution {
@@ -243,8 +236,6 @@ pub struct MemoryPools {
     response_bytes_max: u64,
     /// The number of responses that wait for a socket or a disk.
     pub queued_responses: Total,
-    /// `None` if `socket.receive.buffer.bytes` applies.
-    pub receive_buffers: Option<ReceiveBuffers>,
     pub long_send_queues: LongSendQueues,
 }
 
@@ -268,7 +259,6 @@ impl MemoryPools {
             response_bytes: Total::default(),
             queued_responses: Total::default(),
             response_bytes_max: budget.response_bytes(),
-            receive_buffers: budget.receive_buffer_bytes(config).map(ReceiveBuffers::new),
             long_send_queues: LongSendQueues::new(config, budget),
         }
     }
@@ -320,8 +310,7 @@ impl MemoryPools {
         waits.max_by_key(|(wait, _)| *wait)
     }
 
-    /// The pools in the memory of the process, which excludes the kernel's buffers.
-    pub fn resident_usage(&self) -> impl Iterator<Item = PoolUsage> {
+    pub fn usage(&self) -> impl Iterator<Item = PoolUsage> {
         let requests = self.request_pools().chain([&self.logins]);
         let responses = PoolUsage {
             name: "responses",
@@ -330,11 +319,6 @@ impl MemoryPools {
             waiting: None,
         };
         requests.map(|pool| pool.usage()).chain([responses])
-    }
-
-    pub fn usage(&self) -> Vec<PoolUsage> {
-        let receive_buffers = self.receive_buffers.as_ref().map(ReceiveBuffers::usage);
-        self.resident_usage().chain(receive_buffers).collect()
     }
 }
 

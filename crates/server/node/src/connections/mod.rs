@@ -4,7 +4,6 @@ pub mod admission;
 pub mod connection_rates;
 pub mod host_names;
 pub mod memory;
-pub mod receive_buffers;
 pub mod retention;
 pub mod send_queues;
 

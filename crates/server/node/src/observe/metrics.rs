@@ -275,7 +275,7 @@ fn system_stats(node: &NodeContext) -> SystemStats {
         listeners: current.listeners,
         requests_queued: node.offload.queued_count(),
         responses_queued: node.memory.queued_responses.get(),
-        memory_pools: node.memory.usage(),
+        memory_pools: node.memory.usage().collect(),
         request_memory: node.memory.request_memory(),
         process: platform::process(started),
     }

@@ -9,7 +9,7 @@ use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
@@ -20,8 +20,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// not limit the bytes in flight to a distant one.
 pub const UNSENT_BYTES_MAX: i32 = 128 * 1024;
 
-/// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
-/// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.
+/// Socket options. Most apply only if they are configured, because the system's buffers grow on demand, and its backlog is
+/// longer. The listeners' receive buffer always applies: in an overload, requests would time out in a larger one, and
+/// their retries would be stored again.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketOptions {
     /// `socket.listen.backlog.size`.
@@ -40,7 +41,10 @@ impl SocketOptions {
         SocketOptions {
             backlog: non_default_value(keys::SOCKET_LISTEN_BACKLOG_SIZE),
             send_bytes: bytes(keys::SOCKET_SEND_BUFFER_BYTES),
-            receive_bytes: bytes(keys::SOCKET_RECEIVE_BUFFER_BYTES),
+            receive_bytes: config
+                .get(keys::SOCKET_RECEIVE_BUFFER_BYTES)
+                .try_into()
+                .ok(),
         }
     }
 
@@ -48,7 +52,7 @@ impl SocketOptions {
     pub fn for_peer(config: &NodeConfig, channel: PeerChannel) -> SocketOptions {
         let key = keys::REPLICA_SOCKET_RECEIVE_BUFFER_BYTES;
         let is_set = matches!(channel, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_))
-            && !config.has_default(key);
+            && config.is_set(key);
         let bytes = is_set.then(|| usize::try_from(config.get(key)).ok());
         SocketOptions {
             receive_bytes: bytes.flatten(),
@@ -58,9 +62,9 @@ impl SocketOptions {
 
     /// Connects without a timeout, because the link enforces one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = milena_http_client::connect_tcp(host, port, Duration::MAX).await?;
-        self.apply(&stream)?;
-        Ok(stream)
+        // Linux 6.1 keeps the window of the handshake if the receive buffer is set after it.
+        let prepare = |socket: &TcpSocket| self.apply(socket);
+        milena_http_client::connect_prepared_tcp(host, port, Duration::MAX, prepare).await
     }
 
     /// A listener's connections have what it has.

@@ -98,7 +98,7 @@ fn largest_holder(node: &NodeContext) -> (&'static str, u64) {
     let entries =
         entries.map(|(name, count, typical_bytes)| (name, count.max(0) as u64 * typical_bytes));
 
-    let pools = node.memory.resident_usage().chain(broker_pools(broker));
+    let pools = node.memory.usage().chain(broker_pools(broker));
     let holders = pools
         .map(|pool| (pool.name, pool.used_bytes))
         .chain(entries);

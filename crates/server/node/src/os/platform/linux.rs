@@ -25,36 +25,6 @@ pub fn limit_unsent_bytes(socket: BorrowedFd<'_>, bytes: i32) {
     set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes);
 }
 
-/// Lets the kernel size a receive buffer again after its size was set. Before Linux 5.14, it stays fixed.
-pub fn resume_receive_buffer_tuning(socket: BorrowedFd<'_>) {
-    const SO_BUF_LOCK: i32 = 72;
-    const SOCK_SNDBUF_LOCK: i32 = 1;
-    let mut locks = 0i32;
-    let mut length = size_of::<i32>() as libc::socklen_t;
-    let fd = socket.as_raw_fd();
-    let pointer = (&raw mut locks).cast();
-    // SAFETY: the pointer and the length describe `locks`, which outlives the call.
-    unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, SO_BUF_LOCK, pointer, &raw mut length) };
-    // `socket.send.buffer.bytes` stays in effect.
-    set_option(
-        socket,
-        libc::SOL_SOCKET,
-        SO_BUF_LOCK,
-        locks & SOCK_SNDBUF_LOCK,
-    );
-}
-
-/// Grows a receive buffer that the kernel sizes to half of `bytes`, plus the kernel's overhead for the packets.
-///
-/// By itself, the kernel grows a buffer only if a round trip delivers more than any earlier one, which a buffer that was
-/// shrunk cannot.
-pub fn grow_receive_buffer(socket: BorrowedFd<'_>, bytes: u64) {
-    // The kernel makes room for the low-water mark. Unlike with `SO_RCVBUF`, `net.core.rmem_max` does not limit that.
-    let window_bytes = i32::try_from(bytes / 2).unwrap_or(i32::MAX);
-    set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, window_bytes);
-    set_option(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, 1);
-}
-
 /// Sets an option that the kernel may lack. The socket also works without it.
 fn set_option(socket: BorrowedFd<'_>, level: i32, name: i32, value: i32) {
     let pointer = (&raw const value).cast();

@@ -26,14 +26,6 @@ pub fn set_corked(_socket: BorrowedFd<'_>, _is_corked: bool) -> io::Result<()> {
 #[cfg_attr(test, allow(dead_code))]
 pub const fn limit_unsent_bytes(_socket: BorrowedFd<'_>, _bytes: i32) {}
 
-/// In POSIX, a buffer whose size was set stays fixed.
-#[cfg_attr(test, allow(dead_code))]
-pub const fn resume_receive_buffer_tuning(_socket: BorrowedFd<'_>) {}
-
-/// POSIX cannot grow a buffer without fixing its size.
-#[cfg_attr(test, allow(dead_code))]
-pub const fn grow_receive_buffer(_socket: BorrowedFd<'_>, _bytes: u64) {}
-
 /// POSIX has no settings for the allocator.
 #[cfg_attr(test, allow(dead_code))]
 pub const fn return_freed_memory_early() {}
