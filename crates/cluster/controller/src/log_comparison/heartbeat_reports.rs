@@ -60,6 +60,7 @@ fn log_end(log: &ReportedLog) -> LogEnd {
         epoch: log.last_epoch,
         offset: log.log_end_offset,
         start_offset: log.log_start_offset,
+        high_watermark: log.high_watermark,
         has_lost_records: log.has_lost_records,
         uncommitted_ends: uncommitted_ends.collect(),
     }

@@ -15,6 +15,9 @@
 //! intact one. Any other log is *discarded* if it may diverge from that one, whatever its epoch. This applies only above
 //! its own high watermark, because a committed record there proves that more disks have lost records.
 //!
+//! A log is also discarded if it starts below all last known eligible replicas, because it may have missed a deletion
+//! that they have acknowledged. Again, a committed record beyond the best of them takes precedence.
+//!
 //! A log that was emptied by retention or DeleteRecords may have no leader epoch, but its start offset proves that all
 //! earlier offsets were committed. A replica that ends below that offset is stale. If it became the leader, deleted
 //! records would return and offsets would be used twice, so only an unclean election can elect it.
@@ -40,6 +43,8 @@ pub struct LogEnd {
     pub offset: i64,
     /// The log start offset.
     pub start_offset: i64,
+    /// The offsets below this one were committed. After a crash, it can be lower than it was.
+    pub high_watermark: i64,
     /// Whether the broker knows that this log lacks records that it once had. Apache Kafka's brokers never report this.
     pub has_lost_records: bool,
     /// The earlier epochs that end at or above the replica's high watermark, latest first. The list may be cut short.
@@ -65,15 +70,29 @@ impl LogEnd {
 
     /// Whether this log has uncommitted records of a later epoch, without proof that it has the last record of `other`.
     fn may_diverge_from(&self, other: &LogEnd) -> bool {
-        let mut ends = self.uncommitted_ends.iter();
-        let shared = ends.find(|end| end.epoch <= other.epoch);
         // The epoch of an emptied log may be that of a leader that wrote nothing.
         let has_records = other.start_offset < other.offset;
         let lacks_last = |end: &EpochEnd| {
             end.offset < other.offset || has_records && (0..other.epoch).contains(&end.epoch)
         };
         let is_cut_short = self.uncommitted_ends.len() >= UNCOMMITTED_ENDS_MAX;
-        (0..self.epoch).contains(&other.epoch) && shared.map_or(is_cut_short, lacks_last)
+        (0..self.epoch).contains(&other.epoch)
+            && self.shared_end(other).map_or(is_cut_short, lacks_last)
+    }
+
+    /// Whether this log has records of a later epoch in place of records that `other` knows to be committed. An
+    /// eligible replica has those only if its disk has gone back in time.
+    fn contradicts(&self, other: &LogEnd) -> bool {
+        let is_below_committed = |end: &EpochEnd| end.offset < other.high_watermark;
+        (0..self.epoch).contains(&other.epoch)
+            && self.shared_end(other).is_some_and(is_below_committed)
+    }
+
+    /// Where the epochs end that `other` may have too, unless this log has committed a later record.
+    fn shared_end(&self, other: &LogEnd) -> Option<&EpochEnd> {
+        self.uncommitted_ends
+            .iter()
+            .find(|end| end.epoch <= other.epoch)
     }
 }
 
@@ -94,6 +113,23 @@ fn most_complete<'a>(logs: &[(BrokerId, &'a LogEnd)]) -> Option<(BrokerId, &'a L
     let is_emptied = |log: &LogEnd| log.start_offset == log.offset && log.epoch < 0;
     let emptied = current.find(|(_, log)| is_emptied(log) && log.offset == longest_log.offset);
     Some(emptied.unwrap_or(longest))
+}
+
+/// Removes the logs that cannot replace the best of the `eligible` ones.
+fn discard_outdated(logs: &mut Vec<(BrokerId, &LogEnd)>, eligible: &[(BrokerId, &LogEnd)]) {
+    let mut trusted = eligible.to_vec();
+    trusted.retain(|(_, log)| !eligible.iter().any(|(_, other)| log.contradicts(other)));
+    let Some((_, best)) = most_complete(&trusted) else {
+        return;
+    };
+    if logs.iter().any(|(_, log)| log.may_diverge_from(best)) {
+        reached("a log with a later epoch diverges from the best eligible one");
+    }
+    let may_lack_deletion = |log: &LogEnd| {
+        let starts_lower = |(_, other): &(_, &LogEnd)| log.start_offset < other.start_offset;
+        trusted.iter().all(starts_lower) && log.high_watermark <= best.offset
+    };
+    logs.retain(|(_, log)| !log.may_diverge_from(best) && !may_lack_deletion(log));
 }
 
 impl Controller {
@@ -168,17 +204,12 @@ impl Controller {
             |replica: &BrokerId| Some((*replica, self.log_end(partition, leaderless, *replica)?));
         let mut logs = Vec::from_iter(partition.replicas.iter().filter_map(reported));
 
-        let mut trusted = logs.clone();
-        trusted.retain(|(id, _)| {
+        let mut eligible = logs.clone();
+        eligible.retain(|(id, _)| {
             last_known_eligible(partition).contains(id)
                 && self.intact_log(key, partition, leaderless, *id).is_some()
         });
-        if let Some((_, best)) = most_complete(&trusted) {
-            if logs.iter().any(|(_, log)| log.may_diverge_from(best)) {
-                reached("a log with a later epoch diverges from the best eligible one");
-            }
-            logs.retain(|(_, log)| !log.may_diverge_from(best));
-        }
+        discard_outdated(&mut logs, &eligible);
         most_complete(&logs).map(|(replica, _)| replica)
     }
 

@@ -20,6 +20,7 @@ pub const EMPTY: LogEnd = LogEnd {
     epoch: -1,
     offset: 0,
     start_offset: 0,
+    high_watermark: 0,
     has_lost_records: false,
     uncommitted_ends: Vec::new(),
 };
@@ -244,6 +245,8 @@ impl Harness {
                 assert!(
                     (elected.epoch, elected.offset) >= (other.epoch, other.offset)
                         || elected.start_offset >= other.offset
+                        || elected.start_offset > other.start_offset
+                            && other.high_watermark <= elected.offset
                         || !other.uncommitted_ends.is_empty(),
                     "{replica} has more than {change:?}: {before:?}"
                 );

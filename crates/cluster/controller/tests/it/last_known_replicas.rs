@@ -117,6 +117,33 @@ fn another_replica_wins_only_with_proof_that_it_has_all_committed_records() {
 }
 
 #[test]
+fn a_replica_that_has_missed_a_deletion_wins_only_with_further_committed_records() {
+    for (logs, leader) in [
+        ("1=0/70..100 2=0/70..100 3=0/101@100", 1),
+        ("1=0/70..100 2=0/70..100 3=0/101@101", 3),
+        // One of the eligible replicas starts as low, so no deletion was acknowledged.
+        ("1=0/70..100 2=0/100 3=0/101@100", 3),
+    ] {
+        let mut cluster = Cluster::after_crashes(logs);
+        cluster.wait(5, ALL);
+        assert_eq!(cluster.leader(), leader, "{logs}");
+    }
+}
+
+#[test]
+fn a_restored_disk_with_unreplicated_records_loses_to_committed_ones() {
+    for (logs, leader) in [
+        ("1=0/100@90 2=2/60,0/50 3=0/20", 1),
+        ("1=2/60,0/50 2=0/100@90 3=0/20", 2),
+        ("1=2/60,0/50 2=0/100@50 3=0/20", 1),
+    ] {
+        let mut cluster = Cluster::after_crashes(logs);
+        cluster.wait(5, ALL);
+        assert_eq!(cluster.leader(), leader, "{logs}");
+    }
+}
+
+#[test]
 fn they_are_remembered_until_the_isr_has_its_minimum() {
     let mut cluster = Cluster::after_crashes("1=0/100 2=0/100 3=0/20");
     assert_eq!(cluster.last_known(), [1, 2]);

@@ -737,10 +737,14 @@ impl Script {
 
     /// `t-0 1=5/1000 2=4/200..700`: the last leader epoch and the log end offset of each broker, optionally with the
     /// log start offset. `1=5/1000,3/600` adds that epoch 3 ends at 600, and that no later record is committed.
+    /// The high watermark follows an `@`, and is otherwise at the end of the earliest epoch.
     fn logs(&mut self, args: &Args) -> String {
         let (topic, partition) = topic_partition(args.positional[0]);
         let id = TopicIdPartition::new(self.topic_id(topic), partition);
         for (broker, end) in &args.keyed {
+            let (end, high_watermark) = end
+                .split_once('@')
+                .unwrap_or((end, end.rsplit(['/', '.']).next().unwrap()));
             let mut ends = end.split(',').map(|end| end.split_once('/').unwrap());
             let (epoch, offsets) = ends.next().unwrap();
             let earlier = ends.map(|(epoch, offset)| EpochEnd {
@@ -752,6 +756,7 @@ impl Script {
                 epoch: epoch.parse().unwrap(),
                 offset: end.parse().unwrap(),
                 start_offset: start.parse().unwrap(),
+                high_watermark: high_watermark.parse().unwrap(),
                 has_lost_records: false,
                 uncommitted_ends: earlier.collect(),
             };

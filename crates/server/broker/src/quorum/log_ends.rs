@@ -411,6 +411,11 @@ mod tests {
                 epoch: written_epochs.next_back().map_or(-1, |(epoch, _)| *epoch),
                 offset: self.end,
                 start_offset: self.start,
+                // Only a log with an epoch responds to a probe.
+                high_watermark: self
+                    .epochs
+                    .first()
+                    .map_or(self.start, |_| self.high_watermark.max(self.start)),
                 has_lost_records: self.has_lost_records(),
                 uncommitted_ends: self.uncommitted_ends(),
             }

@@ -157,13 +157,13 @@ fn the_response_waits_for_the_checkpoint_that_a_kill_leaves() {
 }
 
 #[test]
-fn a_withdrawn_follower_is_not_awaited() {
+fn a_follower_in_a_lost_directory_is_not_awaited() {
     let result = result_after(2, |node| {
         let topic = assign::TopicData {
             topic_id: hosted(node, TOPIC).partition.id.topic_id,
             partitions: vec![assign::PartitionData::default()],
         };
-        let withdrawal = AssignReplicasToDirsRequest {
+        let assignment = AssignReplicasToDirsRequest {
             broker_id: OTHER_BROKER,
             broker_epoch: follower_epoch(node),
             directories: vec![assign::DirectoryData {
@@ -172,7 +172,7 @@ fn a_withdrawn_follower_is_not_awaited() {
             }],
         };
         node.listener = CONTROLLER_LISTENER;
-        assert_eq!(send(node, 0, &withdrawal).error_code, 0);
+        assert_eq!(send(node, 0, &assignment).error_code, 0);
         node.advance_ms(1000);
     });
     assert_eq!(result, (ErrorCode::None, 2));

@@ -271,6 +271,7 @@ impl Cluster {
                     epoch: if broker.log_end == 0 { -1 } else { 0 },
                     offset: broker.log_end,
                     start_offset: 0,
+                    high_watermark: 0,
                     has_lost_records: broker.has_lost_records,
                     uncommitted_ends: Vec::new(),
                 };

@@ -51,6 +51,7 @@ impl LogReports {
             last_epoch: log.epoch,
             log_start_offset: log.start_offset,
             log_end_offset: log.offset,
+            high_watermark: log.high_watermark,
             has_lost_records: hosted.has_lost_records(),
             uncommitted_ends: uncommitted_ends.collect(),
         })
