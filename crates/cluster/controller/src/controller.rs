@@ -299,6 +299,7 @@ impl Controller {
         use MetadataRecord as R;
         self.state.replay(record, offset)?;
         self.schedule_comparison_after(record);
+        self.schedule_completions_after(record);
         self.replay_for_demotions(record);
         self.tokens.replay(record);
 

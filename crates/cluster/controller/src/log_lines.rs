@@ -15,7 +15,7 @@ use milena_base::{BrokerId, TopicIdPartition, Uuid};
 use milena_config::Scope;
 use milena_metadata::{
     ConfigResource, DEMOTION_STATE, Demotion, Demotions, LeaderRecoveryState, NO_LEADER,
-    NO_LEADER_CHANGE,
+    NO_LEADER_CHANGE, Partition,
 };
 use milena_protocol::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
@@ -23,6 +23,7 @@ use milena_protocol::{
 };
 
 use crate::Controller;
+use crate::reassignment::has_caught_up;
 use crate::state::ControllerState;
 
 /// The maximum number of items listed in one line. The rest are only counted.
@@ -34,7 +35,7 @@ const PARTITIONS_NAMED_MAX: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
     pub text: String,
-    /// Whether records may be lost, or a broker is *sick*, which means running with a bad disk or network.
+    /// Whether records may be lost, a reassignment waits, or a broker is *sick*, which means running with a bad disk or network.
     pub is_warning: bool,
 }
 
@@ -83,6 +84,8 @@ struct ChangeLog {
     /// Elections that are formally unclean, although no replica has more records than the new leader.
     recovered: Partitions,
     reassigned: Vec<String>,
+    /// Reassignments that begin to wait, so that the ISR keeps its minimum.
+    postponed: Partitions,
     demotions: Vec<LogLine>,
 }
 
@@ -191,6 +194,9 @@ impl ChangeLog {
                 add_to(&mut self.unclean);
             }
         }
+        if before.is_some_and(|partition| begins_to_wait(partition, record)) {
+            add_to(&mut self.postponed);
+        }
         if let Some(replicas) = &record.replicas {
             let partition = record.partition_id;
             self.reassigned
@@ -278,11 +284,15 @@ impl ChangeLog {
         };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(by_leader.map(plain));
-        lines.extend(election_warning(
+        lines.extend(warning(
+            "a reassignment keeps its old replicas until min.insync.replicas of the remaining ones are in sync",
+            &self.postponed,
+        ));
+        lines.extend(warning(
             "unclean election: the new leader was not in sync, and records that only other replicas have may be lost",
             &self.unclean,
         ));
-        lines.extend(election_warning(
+        lines.extend(warning(
             "election after a crash: no replica has more records than the new leader, so only a failed machine or disk can have lost any",
             &self.recovered,
         ));
@@ -290,7 +300,14 @@ impl ChangeLog {
     }
 }
 
-fn election_warning(risk: &str, partitions: &Partitions) -> Option<LogLine> {
+fn begins_to_wait(before: &Partition, record: &PartitionChangeRecord) -> bool {
+    let is_reassigning = before.is_reassigning() || record.removing_replicas.is_some();
+    is_reassigning
+        && !has_caught_up(before)
+        && before.merge(record).is_ok_and(|it| has_caught_up(&it))
+}
+
+fn warning(risk: &str, partitions: &Partitions) -> Option<LogLine> {
     (!partitions.is_empty()).then(|| LogLine {
         text: format!("{risk}: {}", by_topic(partitions)),
         is_warning: true,
@@ -309,7 +326,7 @@ fn demotion_lines(state: &ControllerState, record: &ConfigRecord) -> Vec<LogLine
         let status = match (new.is_enforced, &new.stopping[..]) {
             // The symptom may be load that would move with the leaderships, so a demotion would not help.
             (false, _) if new.follows_load => "sick, but not demoted".to_owned(),
-            (false, _) => "sick, but broker.demotion.mode=report does not demote it".to_owned(),
+            (false, _) => "sick, but not demoted in this broker.demotion.mode".to_owned(),
             (true, []) => "demoted".to_owned(),
             (true, ids) => format!("demoted, but may replace the stopping brokers {ids:?} in ISRs"),
         };

@@ -191,7 +191,10 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn complete_reassignment(&mut self, in_sync: &[BrokerId]) {
         let completed =
             reassignment::complete(&self.removing, &self.adding, &self.replicas, in_sync);
-        if let Some(replicas) = completed {
+        let is_safe = |replicas: &Vec<_>| {
+            reassignment::keeps_minimum(self.partition, in_sync, replicas, self.env.min_isr)
+        };
+        if let Some(replicas) = completed.filter(is_safe) {
             self.isr.retain(|r| replicas.contains(r));
             self.elr.retain(|r| replicas.contains(r));
             self.replicas = replicas;

@@ -11,10 +11,13 @@
 //! The controller copies nothing: a new replica fetches like any follower, and every change of a partition with a
 //! leader checks whether the reassignment is [`complete`]. A *cancellation* drops the added replicas. A *rollback* is a
 //! second reassignment that removes a replica which the first one is still adding.
+//!
+//! Neither a completion nor a cancellation may drop a replica that the partition needs for `min.insync.replicas`
+//! ([`keeps_minimum`]). The former waits, and the latter is refused.
 
 use std::collections::BTreeSet;
 
-use milena_base::{ApiError, BrokerId, ErrorCode, TopicIdPartition, Uuid};
+use milena_base::{ApiError, BrokerId, ErrorCode, Instant, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::alter_partition_reassignments_request::ReassignablePartition;
 use milena_protocol::alter_partition_reassignments_response::{
@@ -25,16 +28,18 @@ use milena_protocol::list_partition_reassignments_response::{
 };
 use milena_protocol::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, PartitionChangeRecord,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRecord,
+    PartitionChangeRecord,
 };
 
 use crate::Controller;
+use crate::configs::MIN_INSYNC_REPLICAS;
 use crate::decision::{Decision, RecordList};
 use crate::error_text::{MessageLimit, error_fields, shortened};
 use crate::partition_change::ElectionKind;
 
-/// The number of rollbacks that one step completes.
-const ROLLBACKS_MAX: usize = 1000;
+/// The number of reassignments that one step completes.
+const COMPLETIONS_MAX: usize = 1000;
 
 /// The replicas after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too. After a rollback, a replica is both added
@@ -66,6 +71,36 @@ pub(crate) fn complete(
         return None;
     }
     Some(new_replicas)
+}
+
+/// Whether only `staying` can remain of a partition's replicas, without taking the ISR or the copies of all committed
+/// records below the minimum. `isr` is the ISR after the current change.
+pub(crate) fn keeps_minimum(
+    partition: &Partition,
+    isr: &[BrokerId],
+    staying: &[BrokerId],
+    min_isr: usize,
+) -> bool {
+    let suffice = |replicas: &[BrokerId]| {
+        let kept = replicas.iter().filter(|id| staying.contains(id)).count();
+        kept == replicas.len() || kept >= min_isr.min(staying.len())
+    };
+    let lists = [
+        isr,
+        &partition.isr,
+        &partition.elr,
+        &partition.last_known_elr,
+    ];
+    let mut complete = partition.replicas.clone();
+    complete.retain(|id| lists.iter().any(|list| list.contains(id)));
+    suffice(isr) && suffice(&complete)
+}
+
+/// Whether a reassignment has copied all that it adds, so that only [`keeps_minimum`] can delay it.
+pub(crate) fn has_caught_up(partition: &Partition) -> bool {
+    let (removing, adding) = (&partition.removing_replicas, &partition.adding_replicas);
+    partition.has_leader()
+        && complete(removing, adding, &partition.replicas, &partition.isr).is_some()
 }
 
 fn without(ids: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
@@ -193,6 +228,17 @@ impl Controller {
             }
         }
 
+        let min_isr = self
+            .state
+            .topic(id)
+            .map_or(1, |it| self.effective_min_isr(it, index));
+        if !unclean_enabled && !keeps_minimum(partition, &partition.isr, &replicas, min_isr) {
+            return Err(invalid(format!(
+                "Cancelling would leave {topic}:{index} below min.insync.replicas. First let its original replicas \
+                 catch up, or lower that value."
+            )));
+        }
+
         let key = TopicIdPartition::new(id, index);
         let record = self.change(key, partition, |change| {
             if unclean_enabled {
@@ -241,20 +287,26 @@ impl Controller {
         Ok(record)
     }
 
-    /// Completes the rollbacks that an older controller or Apache Kafka's left unfinished. Returns whether there may be
-    /// more.
-    pub(crate) fn complete_rollbacks(&self) -> (RecordList, bool) {
+    pub(crate) fn schedule_completions_after(&mut self, record: &MetadataRecord) {
+        if matches!(record, MetadataRecord::Config(it) if it.name == MIN_INSYNC_REPLICAS)
+            && self.state.index.reassigning().next().is_some()
+        {
+            self.timers.complete_reassignments_at(Instant::ZERO);
+        }
+    }
+
+    /// Completes the reassignments that no change of their partition will: those that have waited for a lower minimum
+    /// ISR, and the rollbacks that an older controller or Apache Kafka's left. Returns whether there may be more.
+    pub(crate) fn complete_reassignments(&self) -> (RecordList, bool) {
         let mut records = RecordList::default();
         let changes = self.state.index.reassigning().filter_map(|id| {
             let partition = self.state.partition(id)?;
-            let is_removed = |replica| partition.removing_replicas.contains(replica);
-            let is_rollback = partition.adding_replicas.iter().any(is_removed);
-            is_rollback.then(|| self.change(id, partition, |_| {}))?
+            has_caught_up(partition).then(|| self.change(id, partition, |_| {}))?
         });
-        for (change, version) in changes.take(ROLLBACKS_MAX) {
+        for (change, version) in changes.take(COMPLETIONS_MAX) {
             records.push(change, version);
         }
-        let has_more = records.len() == ROLLBACKS_MAX;
+        let has_more = records.len() == COMPLETIONS_MAX;
         (records, has_more)
     }
 

@@ -33,8 +33,8 @@ enum Task {
     /// Compares the logs of partitions without a leader: after a change, and when a wait ends.
     CompareLogs,
     RemoveExpiredTokens,
-    /// Completes reassignments that were reverted under an earlier controller. Runs when this one becomes active.
-    CompleteRollbacks,
+    /// Runs when this controller becomes active, and after a change of `min.insync.replicas`.
+    CompleteReassignments,
     /// After a migration from ZooKeeper: turns eligible leader replicas on, once every replica is in sync
     /// (`migrated.rs`).
     EnableElr,
@@ -79,6 +79,7 @@ impl Timers {
             ),
             (Task::CompareLogs, Some(Duration::MAX)),
             (Task::ReviewDemotions, Some(Duration::MAX)),
+            (Task::CompleteReassignments, Some(Duration::MAX)),
             (
                 Task::RemoveExpiredTokens,
                 config
@@ -98,16 +99,16 @@ impl Timers {
                 due: now + interval,
             })
         };
-        let mut timers = Vec::from_iter(intervals.into_iter().filter_map(task));
+        let mut timers = Timers(Vec::from_iter(intervals.into_iter().filter_map(task)));
 
         if controller.state.index.reassigning().next().is_some() {
-            timers.push(Timer {
-                task: Task::CompleteRollbacks,
-                interval: Duration::MAX,
-                due: now,
-            });
+            timers.complete_reassignments_at(now);
         }
-        Timers(timers)
+        timers
+    }
+
+    pub fn complete_reassignments_at(&mut self, now: Instant) {
+        self.run_at(Task::CompleteReassignments, now);
     }
 
     /// Schedules an immediate check for expired broker sessions.
@@ -214,7 +215,7 @@ impl Controller {
             }
             Task::CompareLogs => self.compare_logs(now),
             Task::RemoveExpiredTokens => self.remove_expired_tokens(wall),
-            Task::CompleteRollbacks => self.complete_rollbacks(),
+            Task::CompleteReassignments => self.complete_reassignments(),
             Task::EnableElr => (self.elr_after_migration(), false),
             Task::ReviewDemotions => return self.review_demotions(quorum, now),
         };

@@ -93,6 +93,7 @@ fn in_progress(
 ) {
     let offline = brokers::offline(snapshot);
     let mut moving = Vec::new();
+    let mut postponed = Vec::new();
     let mut blocked = Vec::new();
     let mut leaderless = Vec::new();
     let mut missing = BTreeSet::new();
@@ -103,6 +104,8 @@ fn in_progress(
             &mut blocked
         } else if current.is_some_and(|it| it.leader.is_none()) {
             &mut leaderless
+        } else if waits_for_old_replicas(snapshot, partition) {
+            &mut postponed
         } else {
             &mut moving
         };
@@ -120,23 +123,40 @@ fn in_progress(
             format!("Start broker {missing}, or {cancel}."),
         );
     }
-    if !leaderless.is_empty() {
-        let subject = partitions_have(&leaderless);
-        report.advice(
-            CHECK,
-            format!("{subject} {description} that waits for a leader."),
+
+    let no_action = format!(
+        "No action is needed. If `{list}` shows no progress, check the throttles and disks."
+    );
+    for (partitions, state, remedy) in [
+        (
+            leaderless,
+            "that waits for a leader",
             "Follow the remedy for the missing leader. The move then continues.",
-        );
+        ),
+        (
+            postponed,
+            "that waits until more of the remaining replicas are in sync",
+            "Start the brokers of those replicas, or reassign them too. The move then completes.",
+        ),
+        (moving, "in progress", &no_action),
+    ] {
+        if !partitions.is_empty() {
+            let subject = partitions_have(&partitions);
+            report.advice(CHECK, format!("{subject} {description} {state}."), remedy);
+        }
     }
-    if !moving.is_empty() {
-        report.advice(
-            CHECK,
-            format!("{} {description} in progress.", partitions_have(&moving)),
-            format!(
-                "No action is needed. If `{list}` shows no progress, check the throttles and disks."
-            ),
-        );
-    }
+}
+
+/// Whether a reassignment has not completed although all replicas that it adds are in sync.
+fn waits_for_old_replicas(snapshot: &Snapshot, partition: &TopicPartition) -> bool {
+    let all = snapshot.reassignments.as_ref().ok();
+    let ongoing = all.and_then(|all| all.get(partition));
+    ongoing
+        .zip(snapshot.partition(partition))
+        .is_some_and(|(ongoing, current)| {
+            let is_in_sync = |id| current.isr.contains(id);
+            ongoing.adding.iter().all(is_in_sync) && !ongoing.replicas.iter().all(is_in_sync)
+        })
 }
 
 fn leftover_throttles(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {

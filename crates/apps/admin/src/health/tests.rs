@@ -210,6 +210,23 @@ fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
 }
 
 #[test]
+fn a_reassignment_that_has_caught_up_waits_for_the_remaining_replicas() {
+    let mut snapshot = cluster(3);
+    add_topic(&mut snapshot, "t", ALL, &[1, 3], "2");
+    let ongoing = Reassignment {
+        replicas: BrokerId::from_wire(ALL),
+        adding: vec![BrokerId(3)],
+        removing: vec![BrokerId(1)],
+    };
+    snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
+    let report = format!("{:?}", run_checks(&snapshot));
+    assert!(
+        report.contains("waits until more of the remaining"),
+        "{report}"
+    );
+}
+
+#[test]
 fn voters_are_lagging_offline_or_replaced() {
     assert_findings(&run_checks(&cluster(2)), &["The cluster has 2 controllers"]);
     let mut snapshot = cluster(3);
