@@ -91,7 +91,8 @@ impl Partition {
 
         let previous_start = leader.low_watermark(|id| id == fetch.follower);
         leader.on_fetch(fetch, log, now)?;
-        leader.track_copy(fetch, reader.log_start(), reader.purge_offset(), now.mono);
+        let stored = reader.log_start()..reader.log_end();
+        leader.track_copy(fetch, stored, reader.purge_offset(), now.mono);
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);
         Ok(FollowerFetchResult {

@@ -253,11 +253,21 @@ impl Leader {
         self.isr.len() >= self.min_isr(configured)
     }
 
+    /// The replicas that the controller may have in the ISR. One can appear twice.
+    fn members(&self) -> impl Iterator<Item = &BrokerId> {
+        self.isr.iter().chain(self.pending.iter().flatten())
+    }
+
+    fn is_member(&self, replica: BrokerId) -> bool {
+        self.members().any(|id| *id == replica)
+    }
+
     /// The offset up to which all replicas in `isr`, `pending` and `follower_wait` have the log. `log_end` is the
     /// leader's own limit. The result is −1 while the log end offset of one of them is unknown.
     pub fn replicated(&self, log_end: Offset) -> Offset {
-        let members = self.isr.iter().chain(self.pending.iter().flatten());
-        let members = members.chain(self.follower_wait.iter().map(|wait| &wait.follower));
+        let members = self
+            .members()
+            .chain(self.follower_wait.iter().map(|wait| &wait.follower));
         let end_offsets = members.map(|id| {
             if *id == self.local_id {
                 log_end
@@ -277,14 +287,8 @@ impl Leader {
     /// See [`Partition::commit_deletion`](crate::Partition::commit_deletion). While the ISR is below its minimum, the
     /// replicas that have left it are still eligible.
     pub(crate) fn commit_deletion(&mut self, offset: Offset, min_insync: i32) -> bool {
-        let is_member = |id| {
-            self.isr
-                .iter()
-                .chain(self.pending.iter().flatten())
-                .any(|it| *it == id)
-        };
         let is_stored = self
-            .low_watermark(is_member)
+            .low_watermark(|id| self.is_member(id))
             .is_none_or(|low| low >= offset);
         if !(is_stored && self.has_enough_in_sync(min_insync) || planted(Plant::UnstoredDeletion)) {
             return false;

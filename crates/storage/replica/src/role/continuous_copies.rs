@@ -5,6 +5,7 @@
 //! also ends with this leadership, because another leader compacts differently, and with the follower's process, because
 //! the next one may have an older disk.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use milena_base::{Instant, Offset};
@@ -44,16 +45,17 @@ impl Leader {
     pub(crate) fn track_copy(
         &mut self,
         fetch: &FollowerFetch,
-        log_start: Offset,
+        log: Range<Offset>,
         purge_offset: Offset,
         now: Instant,
     ) {
-        if fetch.offset >= purge_offset || fetch.offset == log_start {
+        if fetch.offset >= purge_offset || fetch.offset == log.start {
             self.begin_continuous_copy(fetch);
         }
-        let is_in_sync = self.isr.contains(&fetch.follower);
+        // A broker that is stopping leaves the ISR with all records, and may still fetch.
+        let is_complete = self.isr.contains(&fetch.follower) || fetch.offset >= log.end;
         if let Some(peer) = self.peers.get_mut(&fetch.follower) {
-            peer.copy.running_until = if is_in_sync {
+            peer.copy.running_until = if is_complete {
                 Instant::ZERO
             } else {
                 now + COPY_IDLE_MAX
@@ -91,8 +93,7 @@ impl Leader {
 
         // A member of the ISR can be elected at any time, so it keeps its log even if the purge offset is wrong. If it
         // lacks committed records, it lags and is removed first.
-        let mut members = self.isr.iter().chain(self.pending.iter().flatten());
-        match members.any(|id| *id == fetch.follower) {
+        match self.is_member(fetch.follower) {
             true if fetch.offset >= offsets.high_watermark => Standing::Continue,
             true => Standing::Wait,
             // The fetch was not recorded, and the next one will be.

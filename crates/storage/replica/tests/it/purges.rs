@@ -133,6 +133,8 @@ fn removals_wait_for_a_running_copy_and_end_an_idle_one() {
 
     assert!(continues(&leader, 8, 5));
     assert_eq!(leader.held_for_copies(now().mono), Offset(8));
+    fetch(&leader, 12, 5).unwrap();
+    assert_eq!(leader.held_for_copies(now().mono), Offset::MAX);
 }
 
 #[test]
