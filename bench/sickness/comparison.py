@@ -1,4 +1,4 @@
-"""Compares a scene under `broker.demotion.mode=act` with the same scene under `off`."""
+"""Compares a scene under a `broker.demotion.mode` that acts with the same scene under `off`."""
 
 import signal
 import threading
@@ -127,7 +127,7 @@ def run(name: str, scene: Scene, seconds: int, at_controller: bool, properties: 
         return result
 
 
-def harms(act: Run, off: Run) -> list[str]:
+def harms(act: Run, off: Run, excuses_onset: bool) -> list[str]:
     """Describes each way in which acting was worse than doing nothing."""
     found = ["a healthy broker was demoted"] if act.healthy_demoted else []
     for stream in STREAMS:
@@ -135,7 +135,7 @@ def harms(act: Run, off: Run) -> list[str]:
         outage, baseline = act.longest_outage_s[stream], off.longest_outage_s[stream]
         if outage > baseline + EXTRA_OUTAGE_MAX_S:
             found.append(f"{name} had no writes for {outage:.0f} s instead of {baseline:.0f} s")
-        excused = [0.0, *off.lost[stream]]
+        excused = [0.0, *off.lost[stream]] if excuses_onset else off.lost[stream]
         if lost := [at for at in act.lost[stream] if all(abs(at - other) > NOTICED_WITHIN_S for other in excused)]:
             found.append(f"{name} lost {len(lost)} more records")
     return found

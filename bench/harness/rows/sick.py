@@ -23,7 +23,7 @@ FAULT_S = 20
 BAD_SECONDS = Metric("bad_s", "time with slow writes", "s", needs_warm_up=False)
 TITLES = {
     "disk-slow": "A node's disk is slow",
-    "packet-loss": "A node loses a fifth of its packets",
+    "packet-loss": "With `broker.demotion.mode=act`, a node loses a fifth of its packets",
 }
 
 
@@ -38,6 +38,7 @@ def run_scene(session: Session, scene: str) -> Figures:
     """The scene needs namespaces of its own, so it runs in another process."""
     cluster = session.cluster
     command = [sys.executable, BENCH / "sick", "--json", "--no-java", "--seconds", session.seconds(FAULT_S), scene]
+    command += ["--mode", "disks" if scene == "disk-slow" else "act"]
     if cluster.broker.is_kafka:
         command += ["--kafka", cluster.setup.kafka]
     environment = {**os.environ, "MILENA_BIN": cluster.broker.binary or tools.milena()}

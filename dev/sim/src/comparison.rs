@@ -10,7 +10,7 @@ use crate::world::World;
 /// A partition may be without writes for this much longer.
 const EXTRA_OUTAGE_MAX: Time = 5 * SECOND;
 /// No broker can notice a fault sooner. The runs' records are also matched with this tolerance.
-const NOTICED_WITHIN: Time = SECOND;
+pub const NOTICED_WITHIN: Time = SECOND;
 
 /// The fate of one stream's writes.
 #[derive(Default)]
@@ -37,8 +37,9 @@ fn fates(world: &World) -> BTreeMap<StreamName, Fate> {
     fates
 }
 
-/// Both runs must have converged, so that every record is either committed or truncated.
-pub fn does_no_harm(act: &World, off: &World) -> Check {
+/// Both runs must have converged, so that every record is either committed or truncated. Records may be lost within
+/// `onset` of a fault's start.
+pub fn does_no_harm(act: &World, off: &World, onset: Option<Time>) -> Check {
     let act_fates = fates(act);
     let off_fates = fates(off);
     if off_fates.is_empty() || !act_fates.keys().eq(off_fates.keys()) {
@@ -48,11 +49,12 @@ pub fn does_no_harm(act: &World, off: &World) -> Check {
     let is_at_onset = |write: &Write| {
         faults
             .iter()
-            .any(|it| write.acked_at.abs_diff(it.at) <= NOTICED_WITHIN)
+            .any(|it| Some(write.acked_at.abs_diff(it.at)) <= onset)
     };
     for ((stream, fate), baseline) in act_fates.iter().zip(off_fates.values()) {
         let (topic, partition, acks) = stream;
-        let name = format!("{topic}-{partition} with acks={acks}");
+        let mode = onset.map_or("disks", |_| "act");
+        let name = format!("in the mode {mode}, {topic}-{partition} with acks={acks}");
         if fate.longest_outage > baseline.longest_outage + EXTRA_OUTAGE_MAX {
             let [outage, baseline] = [fate, baseline].map(|it| it.longest_outage / MILLI);
             return violation(

@@ -170,7 +170,7 @@ impl World {
                 SickScene::SecondFailure if partition.isr.len() < 2 => {
                     return violation("writes-resume", details);
                 }
-                SickScene::One(_)
+                SickScene::One(_) | SickScene::ByDefault(_)
                     if partition.isr.contains(&sick) || !self.commits(id, &partition) =>
                 {
                     return violation("writes-resume", details);
@@ -228,7 +228,9 @@ fn resumes_within(scene: SickScene, patient: &Patient) -> Time {
         // An active controller needs no link to the others.
         SickScene::One(Symptom::NoQuorumLink) if patient.was_controller => patient.until,
         SickScene::One(Symptom::NoQuorumLink) => SESSION_TIMEOUT + bound,
-        SickScene::One(Symptom::FullDisk) => FILLS_WITHIN + bound,
+        SickScene::One(Symptom::FullDisk) | SickScene::ByDefault(Symptom::FullDisk) => {
+            FILLS_WITHIN + bound
+        }
         SickScene::SecondFailure => REJOINS_WITHIN,
         SickScene::AllRequired => 0,
         _ => bound,

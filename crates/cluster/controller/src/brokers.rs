@@ -316,7 +316,7 @@ impl Controller {
         }
 
         // Apache Kafka's controllers do not set `enforces_demotions`, and brokers then ignore stored demotions.
-        let response = BrokerHeartbeatResponse {
+        let mut response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
             is_fenced: next.is_fenced(),
             should_shut_down: next == BrokerState::ShutdownNow,
@@ -325,6 +325,7 @@ impl Controller {
             queried_logs: self.exchange_log_ends(request, now),
             ..BrokerHeartbeatResponse::default()
         };
+        self.exchange_handovers(request, &mut response);
         Ok(Decision::records(records).with_response(response))
     }
 

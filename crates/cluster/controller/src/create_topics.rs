@@ -292,7 +292,7 @@ impl Controller {
 
         // A *handicap* is a reason not to lead, such as a demotion. `None` sorts first, so the first replica without
         // one leads.
-        let handicaps = self.handicaps(&partition, || self.reports.min_isr());
+        let handicaps = self.handicaps(&partition, false, || self.reports.min_isr());
         partition.leader = *partition.isr.iter().min_by_key(|id| handicaps.get(*id))?;
         Some(partition)
     }

@@ -21,16 +21,19 @@
 //! [`Controller::enforce_demotions`] compares the partitions with it, so a new controller continues wherever the last
 //! one stopped. An operator can also list brokers in `demoted.brokers`, which only moves their leaderships.
 //!
-//! A stored demotion is *enforced* if it changes partitions. It is only reported with `broker.demotion.mode=report`, or
-//! if load is the suspected cause (`follows_load`). Its *witnesses* are the peers whose reports led to it. Its
-//! `directories` are the affected log directories, and an empty list means the whole broker.
+//! A stored demotion is *enforced* if it changes partitions. It is only reported if the [`DemotionMode`] does not act on
+//! its evidence, or if load is the suspected cause (`follows_load`). Its *witnesses* are the peers whose reports led to
+//! it. Its `directories` are the affected log directories, and an empty list means the whole broker. Except in the mode
+//! `act`, a leadership moves only once the broker has released it (`handovers.rs`).
+
+mod handovers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant, Plant, TopicIdPartition, planted, reached};
 use milena_config::{NodeConfig, keys};
-use milena_health::{Diagnosis, Finding};
+use milena_health::{DemotionMode, Diagnosis, Finding};
 use milena_metadata::{
     Cause, ConfigResource, DEMOTED_BROKERS, DEMOTION_STATE, Demotion, Demotions, Partition,
 };
@@ -40,6 +43,7 @@ use crate::configs::MIN_INSYNC_REPLICAS;
 use crate::decision::{Decision, RecordList};
 use crate::elections::ELECTIONS_PER_TICK_MAX;
 use crate::{Controller, QuorumFacts};
+use handovers::Handovers;
 
 /// How long a broker must be healthy after its first demotion. The time doubles with each relapse.
 const PROBATION_MIN: Duration = Duration::from_secs(10);
@@ -50,7 +54,7 @@ const RELAPSE_WITHIN: Duration = Duration::from_secs(3600);
 const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The reports are evaluated at most this often, however many heartbeats arrive.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(200);
-/// For how long a sick leader holds `acks=1` responses before it is replaced, so that its successor can catch up.
+/// In the mode `act`, a sick leader holds `acks=1` responses for this long, so that its successor can catch up.
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// If another broker is sick within this time after a demotion, the cause may be load that has followed the leaderships.
 const SUCCESSOR_ACCUSED_WITHIN: Duration = Duration::from_secs(60);
@@ -75,6 +79,9 @@ pub fn demotion_delay(config: &NodeConfig) -> Duration {
 pub(crate) struct DemotionState {
     /// The parsed configs.
     pub stored: Demotions,
+    /// The cluster's mode at the last diagnosis.
+    mode: DemotionMode,
+    handovers: Handovers,
     /// The sick broker, and since when it has been.
     suspect: Option<(BrokerId, Instant)>,
     recovery: Recovery,
@@ -157,6 +164,10 @@ impl Controller {
                 if stored.automatic.is_none() {
                     demotions.recovery = Recovery::default();
                     demotions.stopping.clear();
+                }
+                let demoted = |all: &Demotions| all.enforced().map(|it| it.broker);
+                if demoted(&stored) != demoted(&demotions.stored) {
+                    demotions.handovers = Handovers::default();
                 }
                 demotions.stored = stored;
             }
@@ -279,16 +290,19 @@ impl Controller {
 
     /// Compares the stored demotion with the reports. Returns `None` if it stays as it is.
     fn diagnose(&mut self, quorum: QuorumFacts, now: Instant) -> Option<Decision> {
-        let mode = self.layers.current().get(keys::BROKER_DEMOTION_MODE);
-        if mode == "off" {
+        let own = DemotionMode::named(self.layers.current().get(keys::BROKER_DEMOTION_MODE));
+        let mode = own.min(self.diagnosis(now).lowest_mode().unwrap_or(own));
+        self.demotions.mode = mode;
+        if mode == DemotionMode::Off {
             self.demotions.suspect = None;
             return self.store_demotion(None, now);
         }
 
-        // One active broker with the mode `report` is enough to keep the controller from acting.
-        let acts = mode == "act" && !self.diagnosis(now).only_reports();
         let finding = self.lasting_finding(now);
-        if let Some(finding) = finding.as_ref().filter(|_| acts) {
+        if let Some(finding) = finding
+            .as_ref()
+            .filter(|it| mode.acts_on(it.witnesses.len()))
+        {
             self.suspend_if_successor(finding, now);
             // The fault of this node's broker may also delay its controller, so another voter should take over.
             let is_own_broker = finding.broker == self.node_id && !self.may_be_load(finding, now);
@@ -302,7 +316,7 @@ impl Controller {
             }
         }
 
-        let next = self.next_demotion(finding, acts, now);
+        let next = self.next_demotion(finding, now);
         self.store_demotion(next, now)
     }
 
@@ -321,6 +335,7 @@ impl Controller {
         if let Some(broker) = demoted.filter(|_| demoted != stored.enforced().map(|it| it.broker)) {
             // The broker may have begun to hold its responses already. If it cannot hold them, waiting is useless.
             let held_for = self.diagnosis(now).acks_held_for(broker);
+            let held_for = held_for.filter(|_| self.demotions.mode == DemotionMode::Act);
             let wait = held_for.map_or(Duration::ZERO, |time| HANDOVER_TIME.saturating_sub(time));
             self.demotions.handover_until = now + wait;
             self.demotions.last_enforced = Some((broker, now));
@@ -332,16 +347,18 @@ impl Controller {
         Some(Decision::records(records))
     }
 
-    /// The demotion that should be stored now. If `acts` is false, it is only reported and changes no partition.
-    fn next_demotion(
-        &mut self,
-        finding: Option<Finding>,
-        acts: bool,
-        now: Instant,
-    ) -> Option<Demotion> {
+    /// The demotion that should be stored now.
+    fn next_demotion(&mut self, finding: Option<Finding>, now: Instant) -> Option<Demotion> {
+        let mode = self.demotions.mode;
+        let acts_on_finding = finding
+            .as_ref()
+            .is_some_and(|it| mode.acts_on(it.witnesses.len()));
         let current = self.demotions.stored.automatic.clone();
         let current = current.filter(|it| !self.is_over(it, finding.is_some(), now));
+        // A report about links must not keep a broker with a bad disk from being demoted, nor end such a demotion.
+        let current = current.filter(|it| mode.acts_on(it.witnesses.len()) || !acts_on_finding);
         let mut next = match (current, finding) {
+            (Some(current), _) if current.is_enforced && !acts_on_finding => current,
             (Some(current), Some(finding)) if current.broker == finding.broker => {
                 widened(current, finding)
             }
@@ -352,7 +369,9 @@ impl Controller {
         let state = &self.state;
         self.demotions.stopping.retain(|id, _| state.is_active(*id));
         next.stopping = self.demotions.stopping.keys().copied().collect();
-        next.is_enforced = acts && !next.follows_load;
+        // A new controller does not know the brokers' modes yet, so only a finding can turn a report into a demotion.
+        let is_justified = next.is_enforced || acts_on_finding;
+        next.is_enforced = is_justified && mode.acts_on(next.witnesses.len()) && !next.follows_load;
         Some(next)
     }
 
@@ -488,6 +507,9 @@ impl Controller {
     /// The sick broker, if enough other in-sync replicas could lead the partition.
     fn removable(&self, key: TopicIdPartition, partition: &Partition) -> Option<BrokerId> {
         let demotion = self.demotions.stored.enforced()?;
+        if self.awaits_handover(key, partition) {
+            return None;
+        }
         let mut isr = partition.isr.clone();
         isr.retain(|id| self.state.is_active(*id) && self.state.has_online_replica(partition, *id));
         // Until a broker's first heartbeat, a new controller does not know its `min.insync.replicas`.

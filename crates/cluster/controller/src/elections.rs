@@ -74,7 +74,8 @@ impl Controller {
         };
 
         let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
-        change.handicaps = self.handicaps(partition, || self.isr_floor(key));
+        let is_leader_spared = self.awaits_handover(key, partition);
+        change.handicaps = self.handicaps(partition, is_leader_spared, || self.isr_floor(key));
         edit(&mut change);
         change.build()
     }
@@ -82,10 +83,11 @@ impl Controller {
     /// The brokers that should lead this partition only if no other replica can.
     ///
     /// These are brokers that the operator has demoted, that their peers cannot reach yet, or that are *sick*, which
-    /// means running with a bad disk or network (`demotions.rs`).
+    /// means running with a bad disk or network (`demotions.rs`). If `is_leader_spared`, the leader's sickness is ignored.
     pub(crate) fn handicaps(
         &self,
         partition: &Partition,
+        is_leader_spared: bool,
         min_isr: impl Fn() -> usize,
     ) -> BTreeMap<BrokerId, Handicap> {
         let demotions = &self.demotions.stored;
@@ -96,7 +98,7 @@ impl Controller {
         let unreached = self.reports.unreached().map(|id| (id, Handicap::Unreached));
         let sick = demotions
             .enforced()
-            .filter(|it| should_not_lead(it, partition, min_isr()));
+            .filter(|it| !is_leader_spared && should_not_lead(it, partition, min_isr()));
         let sick = sick.map(|it| (it.broker, Handicap::Sick));
         // The last entry for a broker wins, so the strongest reason comes last.
         manual.chain(unreached).chain(sick).collect()

@@ -15,6 +15,7 @@ use milena_base::{BrokerId, Instant, Uuid};
 use milena_metadata::{Cause, Image};
 use milena_protocol::broker_heartbeat_request::PeerHealth;
 
+use crate::mode::DemotionMode;
 use crate::reports::{Health, Report, Reports};
 use crate::thresholds::{
     DELAYED, HEALTH_WINDOW, REPLICATION_STALLED, STALLED, WITNESSES_MIN, dir_fault, is_dir_good,
@@ -98,10 +99,13 @@ impl<'a> Diagnosis<'a> {
         has_good_links && (sends_no_reports || self.has_good_disks(broker))
     }
 
-    /// Whether an active broker has `broker.demotion.mode=report`.
-    pub fn only_reports(&self) -> bool {
-        let mut all = self.reports.all_health();
-        all.any(|(id, health)| health.only_reports && self.is_active(id))
+    /// The lowest mode of the active brokers that send reports.
+    pub fn lowest_mode(&self) -> Option<DemotionMode> {
+        let active = self
+            .reports
+            .all_health()
+            .filter(|(id, _)| self.is_active(*id));
+        active.map(|(_, health)| health.mode).min()
     }
 
     /// For how long a broker has been holding `acks=1` responses. `None` if it cannot, or is out of contact.

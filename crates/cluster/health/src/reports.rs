@@ -12,6 +12,7 @@ use milena_metadata::Image;
 use milena_protocol::BrokerHeartbeatRequest;
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
 
+use crate::mode::DemotionMode;
 use crate::thresholds::{is_slow, is_suspicious};
 
 /// The number of damaged replicas that a heartbeat lists. A full list may omit any other, so it stands for all.
@@ -47,7 +48,7 @@ pub(crate) struct Health {
     pub slow_at: BTreeMap<BrokerId, Instant>,
     pub dirs: Vec<LogDirHealth>,
     pub is_suspicious: bool,
-    pub only_reports: bool,
+    pub mode: DemotionMode,
     /// The time since its last pause. This and the next are `None` for a broker of 0.3.0.
     pub running_for: Option<Duration>,
     pub acks_held_for: Option<Duration>,
@@ -83,7 +84,7 @@ impl Health {
             peers: peers.iter().map(by_id).collect(),
             dirs: request.log_dir_health.clone(),
             is_suspicious: is_suspicious(peers, &request.log_dir_health),
-            only_reports: request.only_reports,
+            mode: DemotionMode::of_heartbeat(request),
             running_for: duration(request.running_ms),
             acks_held_for: duration(request.acks_held_ms),
             limits: Limits {

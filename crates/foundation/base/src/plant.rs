@@ -163,6 +163,8 @@ plants! {
     DemotionBelowMinIsr = "demotion-below-min-isr",
     /// A demoted broker stays out of an ISR that has fallen below `min.insync.replicas`.
     DemotedNeverRejoins = "demoted-never-rejoins",
+    /// A leader with a bad disk hands over a partition whose followers lack acknowledged records.
+    EarlyHandover = "early-handover",
     /// A follower does not sync the segment that it has truncated.
     UnsyncedTruncation = "unsynced-truncation",
     /// DeleteRecords succeeds although a replica that can be elected has not stored the deletion.

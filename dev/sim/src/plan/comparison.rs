@@ -1,4 +1,4 @@
-//! Plans that compare demotion with doing nothing. Both runs are identical until the mode is set, so they have the same
+//! Plans that compare demotion with doing nothing. All runs are identical until the mode is set, so they have the same
 //! controller and the same leaders.
 
 use milena_base::Prng;
@@ -60,7 +60,7 @@ impl Plan {
             _ => LONG_SICKNESS,
         };
         let mut faults = vec![
-            Fault::new(0, Target::Node(0), Kind::DemotionMode("act")),
+            Fault::new(0, Target::Node(0), Kind::DemotionMode("disks")),
             Fault::new(ELECTION_AT, Target::Node(0), Kind::Elect),
         ];
         let sequel = sequel(prng).filter(|_| round >= 2);
@@ -76,12 +76,12 @@ impl Plan {
         Plan::new(seed, shape, faults, BATCHES)
     }
 
-    /// The same plan with `broker.demotion.mode=off`.
-    pub fn without_demotion(&self) -> Plan {
+    /// The same plan with another `broker.demotion.mode`.
+    pub fn with_demotion_mode(&self, other: &'static str) -> Plan {
         let mut plan = self.clone();
         for fault in &mut plan.faults {
             if let Kind::DemotionMode(mode) = &mut fault.kind {
-                *mode = "off";
+                *mode = other;
             }
         }
         plan

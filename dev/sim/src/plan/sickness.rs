@@ -42,6 +42,15 @@ pub enum Symptom {
     FullDisk,
 }
 
+impl Symptom {
+    pub fn is_of_disk(self) -> bool {
+        matches!(
+            self,
+            Symptom::SlowDisk(_) | Symptom::HungDisk(_) | Symptom::FullDisk
+        )
+    }
+}
+
 pub(super) const SYMPTOMS: [Symptom; 15] = [
     Symptom::Unplugged(Cut::Both),
     Symptom::Unplugged(Cut::In),
@@ -65,6 +74,8 @@ pub(super) const SYMPTOMS: [Symptom; 15] = [
 pub enum SickScene {
     /// One broker is sick, and writes resume without it.
     One(Symptom),
+    /// The same in the default mode, for a bad disk.
+    ByDefault(Symptom),
     /// Another broker is killed or stopped during the demotion, so the sick one must rejoin.
     SecondFailure,
     /// The topic needs all three replicas, so the sick one must stay in the ISR.
@@ -79,9 +90,22 @@ pub enum SickScene {
 
 impl SickScene {
     fn all() -> Vec<SickScene> {
-        use SickScene::{AllRequired, Distant, One, SecondFailure, Two};
+        use SickScene::{AllRequired, ByDefault, Distant, One, SecondFailure, Two};
         let others = [SecondFailure, AllRequired, Two, Distant];
-        others.into_iter().chain(SYMPTOMS.map(One)).collect()
+        let disks = SYMPTOMS
+            .into_iter()
+            .filter(|it| it.is_of_disk())
+            .map(ByDefault);
+        others
+            .into_iter()
+            .chain(SYMPTOMS.map(One))
+            .chain(disks)
+            .collect()
+    }
+
+    /// Whether the nodes start with `broker.demotion.mode=act`.
+    pub fn acts_on_links(self) -> bool {
+        !matches!(self, SickScene::ByDefault(_) | SickScene::Compared)
     }
 }
 
@@ -122,6 +146,10 @@ fn mixed_plan(number: u64, prng: &mut Prng) -> Plan {
         plan.faults
             .push(Fault::new(at, target, Kind::Sick { symptom, time }));
     }
+    if prng.chance(1, 2) {
+        plan.faults
+            .push(Fault::new(0, Target::Node(0), Kind::DemotionMode("act")));
+    }
     plan
 }
 
@@ -144,7 +172,9 @@ fn scene_plan(scene: SickScene, prng: &mut Prng) -> Plan {
     let (at, time) = (ONSET + prng.below(SECOND), DURATION);
     let sick = |symptom| Fault::new(at, target, Kind::Sick { symptom, time });
     let faults = match scene {
-        SickScene::One(symptom) => after_election(sick(symptom)).into(),
+        SickScene::One(symptom) | SickScene::ByDefault(symptom) => {
+            after_election(sick(symptom)).into()
+        }
         SickScene::SecondFailure => vec![sick(Symptom::PacketLoss), second_failure(at, prng)],
         SickScene::AllRequired => {
             let (topic, key, value) = ("t0", "min.insync.replicas", "3");

@@ -42,6 +42,15 @@ fn a_broker_whose_metadata_disk_hangs_learns_from_its_peers_that_it_was_replaced
 
 #[test]
 #[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
+fn a_broker_whose_only_disk_hangs_hands_over_by_default() {
+    check(
+        SickScene::ByDefault(Symptom::HungDisk(true)),
+        &[" is demoted: its disk stalls"],
+    );
+}
+
+#[test]
+#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn the_only_replica_stays_writable_without_a_link_to_the_controller() {
     let plan = Plan::with_comparison(24);
     assert!(has_symptom(&plan, Symptom::NoQuorumLink));

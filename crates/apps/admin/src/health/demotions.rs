@@ -29,8 +29,8 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
                 CHECK,
                 format!("Broker {id} may be delaying writes, because {evidence}."),
                 format!(
-                    "Check its disks, network, CPU and load. Unless load is the cause, set broker.demotion.mode=act, or \
-                     move its leaderships with `{demote}`."
+                    "Check its disks, network, CPU and load. Unless load is the cause, move its leaderships with \
+                     `{demote}`. That can lose the last records that were written with acks=1."
                 ),
             );
         }

@@ -742,6 +742,7 @@ impl<'a> ProduceHandler<'a> {
             }
         } else if partitions.view.status.holds_acks(self.now.mono)
             && can_replicate(partitions, hosted)
+            || !partitions.try_acknowledge_early(hosted, appended.leader_epoch, appended.end)
         {
             // The controller may be about to move this broker's leaderships because of its health. For a limited time,
             // the broker therefore *holds* each response until the followers have the batch.

@@ -6,6 +6,7 @@
 //!
 //! Under Strimzi, every node also probes the voters that have just started. A controller-only node does nothing else.
 
+mod handovers;
 mod probes;
 mod replacement;
 
@@ -15,10 +16,10 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_config::keys;
 use milena_controller::demotion_delay;
 use milena_health::{
-    DiskHistory, Exposure, HEALTH_WINDOW, PEER_WAIT_MAX, PauseDetector, PeerWait, Peers, Probe,
-    ProbeKind, Voters, is_suspicious, millis,
+    DemotionMode, DiskHistory, Exposure, HEALTH_WINDOW, PEER_WAIT_MAX, PauseDetector, PeerWait,
+    Peers, Probe, ProbeKind, Voters, is_suspicious, millis,
 };
-use milena_metadata::Broker as Registered;
+use milena_metadata::{Broker as Registered, Demotion};
 use milena_protocol::broker_heartbeat_request::{LogDirHealth, PeerHealth};
 use milena_protocol::{
     ApiVersionsRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse, DescribeClusterRequest,
@@ -31,6 +32,7 @@ use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
 use crate::view::addresses::depends_on_dns;
 use crate::view::demotions::OwnHealth;
+use handovers::Handovers;
 
 /// The interval of checks and probes: without writes, with writes, and after a delay. Telling packet loss from chance
 /// takes many samples.
@@ -58,6 +60,9 @@ pub struct HealthMonitor {
     next_stall_scan: Instant,
     /// Whether the published metadata shows this broker as demoted.
     is_demoted: bool,
+    handovers: Handovers,
+    /// Whether a handover waits for the next heartbeat.
+    is_heartbeat_due: bool,
 }
 
 impl HealthMonitor {
@@ -67,6 +72,8 @@ impl HealthMonitor {
         HealthMonitor {
             disks: dirs.map(|_| DiskHistory::default()).collect(),
             peers: Peers::new(broker.view.node()),
+            handovers: Handovers::new(broker.clone()),
+            is_heartbeat_due: false,
             broker,
             voters: Voters::default(),
             pauses: PauseDetector::default(),
@@ -139,8 +146,10 @@ impl HealthMonitor {
             .is_some_and(|it| it.broker == view.node());
         if !std::mem::replace(&mut self.is_demoted, is_demoted) && is_demoted {
             self.restart_hold(now);
+            self.is_heartbeat_due = true;
             replacement::wake_all_requests(&self.broker, now, out);
         }
+        self.is_heartbeat_due |= self.handovers.review(now);
         if !self.peers.has_neighbors() {
             self.schedule_check(Instant::NEVER);
             self.disks.fill_with(DiskHistory::default);
@@ -156,6 +165,7 @@ impl HealthMonitor {
         self.peers.on_controller_contact(now.mono);
         let view = &self.broker.view;
         view.set_demotions_supported(response.enforces_demotions);
+        self.handovers.on_heartbeat_response(response, now.mono);
         view.status.update(|it| it.is_isolated = false);
         if !response.is_fenced && view.status.read(|it| it.awaits_peers()) {
             let waits = &self.broker.peers.waits;
@@ -194,7 +204,7 @@ impl HealthMonitor {
         let dirs = self.dir_reports(now);
         let is_suspicious = is_suspicious(&self.peer_reports(now), &dirs);
         let has_delays = self.peers.has_recent_delay(now);
-        let is_undecided = self.is_undecided();
+        let is_undecided = self.is_undecided(&dirs);
         self.broker.view.set_own_health(OwnHealth {
             disk_stalled_ms: dirs.iter().map(|dir| dir.stalled_ms).min().unwrap_or(0),
             is_alert: has_delays || is_suspicious && is_undecided,
@@ -213,7 +223,9 @@ impl HealthMonitor {
         };
         self.schedule_check(now + interval);
         self.review_status(now);
-        is_undecided && (is_suspicious || is_alerted) && now >= self.next_report
+        self.is_heartbeat_due |= self.handovers.review(now);
+        self.is_heartbeat_due
+            || is_undecided && (is_suspicious || is_alerted) && now >= self.next_report
     }
 
     /// Runs once in each heartbeat interval, even if the previous heartbeat has no response yet.
@@ -235,19 +247,25 @@ impl HealthMonitor {
         self.send(probes, now, out);
     }
 
-    /// Whether the controller could act on a new finding. The demotion of a fenced broker gives way to one.
-    fn is_undecided(&self) -> bool {
+    /// Whether the controller could act on a new finding. The demotion of a fenced broker gives way to one, and so does
+    /// a mere report to this broker's own disk.
+    fn is_undecided(&self, dirs: &[LogDirHealth]) -> bool {
         let view = &self.broker.view;
         let is_fenced = |id| view.image().cluster.broker(id).is_none_or(|it| it.fenced);
-        let demotions = view.demotions();
-        demotions.is_some_and(|all| all.automatic.as_ref().is_none_or(|it| is_fenced(it.broker)))
+        let has_bad_disk =
+            || view.demotion_mode() == DemotionMode::Disks && is_suspicious(&[], dirs);
+        let gives_way =
+            |it: &Demotion| is_fenced(it.broker) || !it.witnesses.is_empty() && has_bad_disk();
+        view.demotions()
+            .is_some_and(|all| all.automatic.as_ref().is_none_or(gives_way))
     }
 
+    /// Whether the controller may move this broker's leaderships without a handover.
     fn may_be_demoted(&self) -> bool {
         let view = &self.broker.view;
         self.peers.has_neighbors()
             && view.demotions().is_some()
-            && view.layers().current().get(keys::BROKER_DEMOTION_MODE) == "act"
+            && view.demotion_mode() == DemotionMode::Act
     }
 
     fn restart_hold(&self, now: Instant) {
@@ -286,6 +304,8 @@ impl HealthMonitor {
         out: &mut Outbox,
     ) {
         self.update_peers(now, out);
+        self.handovers.add_releases(request);
+        self.is_heartbeat_due = false;
         let view = &self.broker.view;
         request.is_metadata_disk_full = self
             .broker
@@ -312,7 +332,7 @@ impl HealthMonitor {
             .retain(|dir| dir.stalled_ms > 0 || dir.full_ms > 0);
         request.demotion_delay_ms = millis(demotion_delay(layers.current()));
         request.min_insync_replicas = layers.current().get(keys::MIN_INSYNC_REPLICAS);
-        request.only_reports = layers.current().get(keys::BROKER_DEMOTION_MODE) == "report";
+        view.demotion_mode().add_to_heartbeat(request);
         request.running_ms = millis(self.pauses.running_for(now));
         request.acks_held_ms = millis(view.status.read(|it| it.ack_hold.held_for(now)));
     }

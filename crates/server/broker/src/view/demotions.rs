@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_config::keys;
+use milena_health::DemotionMode;
 use milena_metadata::{Demotions, Image, Partition};
 use tracing::{info, warn};
 
@@ -45,6 +46,8 @@ pub(super) struct DemotionView {
     is_supported: AtomicBool,
     moved_leaders: ArcSwapOption<MovedLeaders>,
     own_health: ArcSwap<OwnHealth>,
+    /// The partitions that this broker is handing over, each with its partition epoch.
+    handovers: ArcSwap<BTreeMap<TopicIdPartition, i32>>,
 }
 
 impl View {
@@ -112,9 +115,30 @@ impl View {
             && partition.is_some_and(|it| demotion.excludes(it, &it.isr, min_isr.max(0) as usize))
     }
 
+    pub(crate) fn demotion_mode(&self) -> DemotionMode {
+        DemotionMode::named(self.layers.load().current().get(keys::BROKER_DEMOTION_MODE))
+    }
+
     /// Whether this broker probes its peers and responds to their probes.
     pub(crate) fn monitors_health(&self) -> bool {
-        self.layers.load().current().get(keys::BROKER_DEMOTION_MODE) != "off"
+        self.demotion_mode() != DemotionMode::Off
+    }
+
+    pub(crate) fn set_handovers(&self, handovers: BTreeMap<TopicIdPartition, i32>) {
+        self.demotions.handovers.store(Arc::new(handovers));
+    }
+
+    /// Whether this leader may acknowledge only replicated records (`metadata/health/handovers.rs`).
+    pub(crate) fn is_handing_over(&self, id: TopicIdPartition) -> bool {
+        self.demotions
+            .handovers
+            .load()
+            .get(&id)
+            .is_some_and(|epoch| {
+                let image = self.borrow_image();
+                let published = image.topics.partition(id.topic_id, id.partition);
+                published.is_some_and(|it| it.partition_epoch <= *epoch)
+            })
     }
 
     pub(crate) fn own_health(&self) -> Arc<OwnHealth> {

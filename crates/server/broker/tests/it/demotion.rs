@@ -69,7 +69,7 @@ fn produce_while_held(node: &mut TestNode) -> impl Fn(&mut TestNode) -> Option<E
 
 #[test]
 fn a_held_response_waits_for_the_followers_or_the_end_of_the_hold() {
-    let node = &mut start("", &[1, OTHER_BROKER]);
+    let node = &mut start("broker.demotion.mode=act", &[1, OTHER_BROKER]);
     let replicated = produce_while_held(node);
     assert_eq!(replicated(node), None);
     fetch(node, &follower_fetch(1));
@@ -89,7 +89,10 @@ fn a_held_response_waits_for_the_followers_or_the_end_of_the_hold() {
 
 #[test]
 fn an_isr_of_one_holds_no_response() {
-    let node = &mut start("replica.lag.time.max.ms=1000", &[1, OTHER_BROKER]);
+    let node = &mut start(
+        "replica.lag.time.max.ms=1000\nbroker.demotion.mode=act",
+        &[1, OTHER_BROKER],
+    );
     configure(node, "min.insync.replicas", "2");
     node.advance_ms(3000);
     assert_eq!(produce_while_held(node)(node), Some(ErrorCode::None));

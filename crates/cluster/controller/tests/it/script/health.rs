@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use milena_controller::Decision;
+use milena_health::DemotionMode;
 use milena_protocol::BrokerHeartbeatRequest;
-use milena_protocol::broker_heartbeat_request::{DamagedPartition, LogDirHealth, PeerHealth};
+use milena_protocol::broker_heartbeat_request::{
+    DamagedPartition, LogDirHealth, PeerHealth, ReleasedPartition,
+};
 
-use super::{Args, Script, ids};
+use super::{Args, Script, ids, topic_partition};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -20,6 +23,7 @@ impl Script {
             "silent" => drop(self.health.remove(&args.positional[0].parse().unwrap())),
             "no-reports" => self.no_reports(args),
             "successors" => self.harness.has_successors = true,
+            "releases" => self.releases(args),
             "states" => self.states(args),
             "run" => return self.run(args),
             other => panic!("no command {other}"),
@@ -100,8 +104,29 @@ impl Script {
             let report = self.health.get_mut(&id).unwrap();
             report.running_ms = args.number("running").map_or(i32::MAX, |it| it as i32);
             report.acks_held_ms = args.number("held").map_or(-1, |it| it as i32);
-            report.only_reports = args.keyed.get("mode") == Some(&"report");
+            DemotionMode::named(args.keyed.get("mode").unwrap_or(&"act")).add_to_heartbeat(report);
         }
+    }
+
+    /// `releases 2 t-0 epoch=3 offset=9`: its heartbeats release this partition. The defaults are the current values.
+    fn releases(&mut self, args: &Args) {
+        let (topic, partition_index) = topic_partition(args.positional[1]);
+        let topic_id = self.topic_id(topic);
+        let topics = &self.harness.controller.image().topics;
+        let current = topics
+            .partition(topic_id, partition_index)
+            .unwrap()
+            .partition_epoch;
+        let report = self
+            .health
+            .get_mut(&args.positional[0].parse().unwrap())
+            .unwrap();
+        report.handover_offset = args.number("offset").unwrap_or(self.harness.end.0 - 1);
+        report.released_partitions = vec![ReleasedPartition {
+            topic_id,
+            partition_index,
+            partition_epoch: args.number("epoch").map_or(current, |it| it as i32),
+        }];
     }
 
     /// `no-reports 2`: its heartbeats have none. `no-reports 3 about=2`: they omit these peers.

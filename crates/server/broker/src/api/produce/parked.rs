@@ -151,9 +151,10 @@ impl PendingAppend {
 
     /// Ends the hold. The append then succeeds only if this broker has led ever since.
     fn release(&mut self, partitions: &Partitions) {
-        let hosted = partitions.find(self.partition);
         if self.replication == Replication::WhileHeld
-            && hosted.is_ok_and(|it| partitions.check_leader_since(&it, self.epoch).is_ok())
+            && let Ok(hosted) = partitions.find(self.partition)
+            && partitions.check_leader_since(&hosted, self.epoch).is_ok()
+            && partitions.try_acknowledge_early(&hosted, self.epoch, self.required_offset)
         {
             self.replication = Replication::None;
         }
