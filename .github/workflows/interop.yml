@@ -78,7 +78,7 @@ jobs:
           sudo --preserve-env env "PATH=$PATH" .ci/run packages
       # Checkouts must not share a target directory, so this one is outside the workspace.
       - name: Build the previous release
-        if: matrix.part == 'upgrade' || matrix.part == 'damage-rollback'
+        if: matrix.part == 'upgrade'
         run: |
           git worktree add --detach "$RUNNER_TEMP/previous" "$PREVIOUS_RELEASE"
           cd "$RUNNER_TEMP/previous"

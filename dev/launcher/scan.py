@@ -1,6 +1,6 @@
 """Speeds up the brokers' scan for damaged files, and reads its results.
 
-A test that damages no file runs with `FAST_SCAN_AND_REPAIR`, and fails on any of the `findings`, because a false alarm
+A test that damages no file runs with `FAST_SCAN`, and fails on any of the `findings`, because a false alarm
 would discard a sound replica.
 """
 
@@ -9,8 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 FAST_SCAN: dict[str, object] = {"log.scan.interval.ms": 1000, "log.scan.max.bytes.per.second": 100_000_000}
-FAST_SCAN_AND_REPAIR: dict[str, object] = {**FAST_SCAN, "log.repair.enable": "true"}
-_FINDING = re.compile(r"damaged-files\.md|Rebuilt \S+ from its segment|Repairing \S+:")
+_FINDING = re.compile(r"damaged-files\.md|Rebuilt \S+ from its segment|Repaired segment ")
 
 
 def findings(logs: Iterable[Path]) -> list[str]:

@@ -56,12 +56,12 @@ groups:
             {{ if $labels.file }}{{ $labels.topic }}-{{ $labels.partition }}, {{ $labels.file }}: {{ $labels.kind }},
             offsets {{ $labels.first_offset }} to {{ $labels.last_offset }}.{{ else }}The doctor names the files.{{ end }}
       - alert: DamageRepaired
-        expr: increase(milena_log_repairs_total[1h]) > 0 or increase(milena_log_segment_repairs_total[1h]) > 0 or increase(milena_log_rebuilt_indexes_total[1h]) > 0
+        expr: increase(milena_log_segment_repairs_total[1h]) > 0 or increase(milena_log_rebuilt_indexes_total[1h]) > 0
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: A broker has replaced a damaged replica or index, so its disk may be failing.
+          summary: A broker has repaired a damaged segment or index, so its disk may be failing.
       - alert: PartitionsUnderReplicated
         expr: sum(kafka_server_replicamanager_underreplicatedpartitions) > 0
         for: 15m

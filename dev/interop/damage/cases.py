@@ -1,6 +1,5 @@
 """The cases in which files are damaged. Each has a cluster of its own, and most damage many topics at once."""
 
-import os
 import shutil
 import signal
 from functools import partial
@@ -10,7 +9,7 @@ from faults import FAULTS, Fault, Verdict, make_unreadable, select
 from launcher import KAFKA_RELEASE, apache_kafka, machines, milena, run
 from records import JavaConsumer, Values
 from results import TIMEOUT_S, expect, require
-from testbed import SMALL_SEGMENTS, Testbed, await_pass, folder_of, kept_folders
+from testbed import SMALL_SEGMENTS, Testbed, await_pass, folder_of
 from verdicts import Damage, DamagedFile
 
 RATE_KEY = "log.scan.max.bytes.per.second"
@@ -18,23 +17,18 @@ OFFSETS, TRANSACTIONS, REMOTE_METADATA = "__consumer_offsets", "__transaction_st
 FEW_FAULTS = select("control", "payload", "cut", "txnindex-bit")
 
 
-def damage_running_node(testbed: Testbed, faults: dict[str, Fault]) -> None:
-    testbed.begin(faults)
-    damage = Damage(testbed, faults)
-    damage.check_reports()
-    damage.repair_and_verify()
-
-
 def short(testbed: Testbed) -> None:
     testbed.begin(FEW_FAULTS)
     damage = Damage(testbed, FEW_FAULTS)
     damage.check_reports()
+    # The leader sends the consumer to a follower.
+    testbed.records.compare("librdkafka at known damage", testbed.records.read(FEW_FAULTS))
     damage.repair_in_place()
 
     testbed.set_default("log.segment.repair.enable=false")
     damage = Damage(testbed, select("payload"))
     damage.await_findings()
-    damage.repair_and_verify()
+    damage.replace_by_hand()
 
 
 def in_place(testbed: Testbed) -> None:
@@ -55,9 +49,12 @@ def use_kafka_as_node_2(testbed: Testbed) -> None:
 
 def running(testbed: Testbed) -> None:
     testbed.victim.log_dirs.append(testbed.folder / "second-directory")
-    damage_running_node(testbed, FAULTS)
+    testbed.begin(FAULTS)
+    damage = Damage(testbed, FAULTS)
+    damage.check_reports()
+    damage.repair_in_place()
     for log_dir in testbed.victim.log_dirs:
-        require(any(log_dir.glob("*-stray")), f"nothing was repaired in {log_dir}")
+        require(any(log_dir.glob("*/*.damaged-*")), f"nothing was repaired in {log_dir}")
 
 
 def stopped(testbed: Testbed) -> None:
@@ -70,7 +67,7 @@ def stopped(testbed: Testbed) -> None:
     testbed.set_default(f"{RATE_KEY}=0")
     testbed.restart_victim(signal.SIGKILL)
     damage.await_findings()
-    damage.repair_and_verify()
+    damage.replace_by_hand()
     JavaConsumer(testbed.records, FAULTS).verify()
 
 
@@ -84,8 +81,7 @@ def readers(testbed: Testbed) -> None:
         damage = Damage(testbed, faults)
     testbed.lead(faults, 1)
 
-    waiting = JavaConsumer(testbed.records, ["cut"])
-    expect("Java's consumer reads the records before the hole", lambda: waiting.values()["cut"])
+    JavaConsumer(testbed.records, ["cut"]).verify()
     testbed.alter_topic("cleaned", "cleanup.policy=compact")
     testbed.alter_topic("uploaded", "remote.storage.enable=true")
     testbed.assign(["copied"], [1, 2])
@@ -95,9 +91,7 @@ def readers(testbed: Testbed) -> None:
     testbed.assign(["copied"], [1, 2, 3])
     damage.await_findings()
 
-    damage.enable_repair()
-    damage.await_repairs()
-    waiting.verify()
+    damage.replace_by_hand()
     await_compaction(testbed, "cleaned")
     testbed.alter_topic("uploaded", "local.retention.bytes=1")
     await_local_deletion(testbed, "uploaded", segments=1)
@@ -148,7 +142,7 @@ def topic_kinds(testbed: Testbed) -> None:
     testbed.lead(internal, 1)
     damage = Damage(testbed, dict.fromkeys(["compacted", "tiered", *internal], FAULTS["first-payload"]))
     damage.check_reports()
-    damage.repair_and_verify()
+    damage.replace_by_hand()
 
     testbed.lead(internal, 1)
     with testbed.records.consumer("idle") as consumer:
@@ -170,40 +164,34 @@ def two_replicas(testbed: Testbed) -> None:
     topics = {"followers": 3, "leader": 1}
     testbed.begin(topics)
     for topic, leader in topics.items():
-        testbed.set_default("log.repair.enable=false")
+        testbed.set_default("log.segment.repair.enable=false")
         testbed.lead([topic], leader)
         first = Damage(testbed, {topic: FAULTS["payload"]})
         second = Damage(testbed, {topic: FAULTS["first-payload"]}, testbed.nodes[2])
         first.check_reports()
         second.check_reports()
 
-        first.enable_repair()
-        first.await_repairs()
-        second.await_repairs()
+        testbed.set_default("log.segment.repair.enable=true")
+        first.await_restored()
+        second.await_restored()
     testbed.verify_replicas(topics)
 
 
 def only_reported(testbed: Testbed) -> None:
-    """Neither an only replica nor one at an old `metadata.version` is touched. The manual's remedies work."""
-    testbed.settings["log.repair.enable"] = "true"
-    testbed.begin(["old-level"], "--release-version", "3.6")
+    """An only replica is not touched, and its consumers wait at the damage. The manual's remedies work."""
+    testbed.settings["log.segment.repair.enable"] = "true"
+    testbed.begin(["replicated"])
     testbed.create(dict.fromkeys(["only", "lost"], SMALL_SEGMENTS), [1])
     testbed.records.write(["only", "lost"], 21)
     backup = shutil.copytree(folder_of(testbed.victim, "only"), testbed.folder / "backup")
-    damage = Damage(testbed, dict.fromkeys(["old-level", "only", "lost"], FAULTS["payload"]))
+    damage = Damage(testbed, dict.fromkeys(["only", "lost"], FAULTS["payload"]))
     damage.check_reports()
     report = testbed.doctor()
-    require("only replica" in report and "3.7-IV2" in report, f"the doctor lacks a reason: {report}")
+    require("only replica" in report, f"the doctor lacks a reason: {report}")
 
-    failing = JavaConsumer(testbed.records, ["only"])
-    failing.await_exit()
-    require("is corrupt" in failing.output.read_text(), "Java's consumer has not noticed the wrong checksum")
+    waiting = JavaConsumer(testbed.records, ["only"])
+    expect("Java's consumer reads the records before the damage", lambda: waiting.values()["only"])
     damage.require_untouched()
-
-    testbed.tool("kafka-features", "upgrade", "--release-version", "3.7")
-    expect("the repair begins at the new level", lambda: kept_folders(testbed.victim, "old-level"))
-    testbed.verify_replicas(["old-level"])
-    require(not kept_folders(testbed.victim, "only"), "the only replica was set aside")
 
     segment = damage.files["only"].path
     with testbed.victim_stopped():
@@ -211,6 +199,7 @@ def only_reported(testbed: Testbed) -> None:
         accept_loss(damage.files["lost"], testbed.records.committed["lost"])
     await_pass(testbed.victim)
     expect("the remedies end the findings", lambda: not damage.findings())
+    waiting.verify()
     testbed.records.compare("librdkafka", testbed.records.read(["only", "lost"]))
 
 
@@ -225,12 +214,6 @@ def accept_loss(file: DamagedFile, committed: Values) -> None:
         del committed[offset]
 
 
-def mixed(testbed: Testbed) -> None:
-    """Apache Kafka is the only controller, and the leader from which the new copies are fetched."""
-    use_kafka_as_node_2(testbed)
-    damage_running_node(testbed, FEW_FAULTS)
-
-
 def unreadable(testbed: Testbed) -> None:
     disk = machines.Disk(testbed.folder / "disk", "btrfs", "400M")
     run(["mount", "-o", "remount,max_inline=0", disk.root])
@@ -243,45 +226,6 @@ def unreadable(testbed: Testbed) -> None:
     with testbed.victim_stopped():
         damage = Damage(testbed, faults)
     damage.check_reports()
-    damage.repair_and_verify()
+    damage.replace_by_hand()
     testbed.stop()
     disk.unmount()
-
-
-def crashes(testbed: Testbed, binary: str | None = None) -> None:
-    """Kills the victim as soon as it logs each step of a repair. It returns with `binary`, and then with this build."""
-    steps = {
-        "withdrawn": "Repairing withdrawn-0: the replica withdraws",
-        "set-aside": "Repairing set-aside-0: the damaged copy is kept",
-        "repaired": "Repaired repaired-0",
-    }
-    victim = testbed.victim
-    testbed.begin(steps)
-    # This records the segments as flushed. Otherwise, the recovery after a kill would already cut the damage away.
-    testbed.restart_victim()
-    testbed.lead(steps, 1)
-    testbed.set_default("log.repair.enable=true")
-    for topic, message in steps.items():
-        damage = Damage(testbed, {topic: FAULTS["payload"]})
-        await_log(testbed, message)
-        with testbed.victim_stopped(signal.SIGKILL):
-            victim.server = milena(binary)
-        testbed.records.write([topic], 2)
-        testbed.await_in_sync(steps)
-
-        if binary:
-            # Until it is set aside, the victim's copy is still damaged.
-            testbed.verify_replicas([topic], [1 if kept_folders(victim, topic) else 2])
-            with testbed.victim_stopped():
-                victim.server = milena()
-        damage.await_repairs()
-        testbed.lead(steps, 1)
-    testbed.verify_replicas(steps)
-
-
-def await_log(testbed: Testbed, message: str) -> None:
-    expect(f"the victim logs '{message}'", lambda: message in testbed.victim.log.read_text(), pause_s=0.005)
-
-
-def rollback(testbed: Testbed) -> None:
-    crashes(testbed, os.environ["MILENA_PREVIOUS_BIN"])

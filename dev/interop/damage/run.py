@@ -1,9 +1,8 @@
 """Damages the files of replicas, and judges what the brokers find and repair: run.py [CASE...]
 
-Without a case, it runs all but `rollback`. `dev` must be on `PYTHONPATH`. A failed case keeps its folder.
+Without a case, it runs all. `dev` must be on `PYTHONPATH`. A failed case keeps its folder.
 """
 
-import os
 import re
 import shutil
 import sys
@@ -33,11 +32,8 @@ CASES: dict[str, Callable[[Testbed], None]] = {
     "topic-kinds": cases.topic_kinds,
     "two-replicas": cases.two_replicas,
     "only-reported": cases.only_reported,
-    "mixed": cases.mixed,
     "in-place": cases.in_place,
     "unreadable": cases.unreadable,
-    "crashes": cases.crashes,
-    "rollback": cases.rollback,
     **{f"kafka-{release}": partial(scan_release, release) for release in RELEASES},
 }
 
@@ -77,8 +73,6 @@ def download_jars(names: list[str]) -> None:
 def main(names: list[str]) -> int:
     if set(names) - set(CASES):
         sys.exit(f"usage: run.py [{'|'.join(CASES)}]...")
-    if "rollback" in names and not os.environ.get("MILENA_PREVIOUS_BIN"):
-        sys.exit("the case rollback needs the binary of the previous release in MILENA_PREVIOUS_BIN")
     try:
         download_jars(names)
     except LaunchError as error:
@@ -96,4 +90,4 @@ def main(names: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:] or [name for name in CASES if name != "rollback"]))
+    sys.exit(main(sys.argv[1:] or list(CASES)))

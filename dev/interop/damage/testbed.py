@@ -19,6 +19,8 @@ SETTINGS: dict[str, object] = {
     **replication_settings(3),
     "log.scan.interval.ms": 300,
     "min.insync.replicas": 2,
+    # The cases first look at the findings.
+    "log.segment.repair.enable": "false",
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
     "share.coordinator.state.topic.num.partitions": 1,
@@ -133,10 +135,6 @@ class Testbed(Cluster):
 def folder_of(node: Node, topic: str) -> Path:
     (folder,) = (folder for log_dir in node.log_dirs for folder in log_dir.glob(f"{topic}-0"))
     return folder
-
-
-def kept_folders(node: Node, topic: str) -> list[Path]:
-    return [folder for log_dir in node.log_dirs for folder in log_dir.glob(f"{topic}-0.*-stray")]
 
 
 def await_pass(node: Node) -> None:

@@ -1,13 +1,15 @@
 """Applies one fault to each of a node's topics, and checks that the node reports and repairs exactly those."""
 
 import re
+import shutil
+import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 from faults import Fault, Verdict, middle_batch
 from launcher import Node, scan
 from results import expect, expect_none, require
-from testbed import Testbed, await_pass, folder_of, kept_folders
+from testbed import Testbed, await_pass, folder_of
 
 
 def content_of(path: Path) -> bytes | None:
@@ -84,11 +86,6 @@ class Damage:
         for topic in self.to_repair:
             file = self.files[topic]
             require(content_of(file.path) == file.content, f"{file.path} was changed")
-            require(not kept_folders(self.node, topic), f"{topic} was set aside")
-
-    def enable_repair(self) -> None:
-        self.require_untouched()
-        self.testbed.set_default("log.repair.enable=true")
 
     def repair_in_place(self) -> None:
         """Runs the command that the doctor prints. Each file must get its old bytes, while its replica stays in sync."""
@@ -98,49 +95,38 @@ class Damage:
         require(commands, "the doctor prints no command that enables the repair")
         self.testbed.tool("kafka-configs", *commands[0].split())
         self.testbed.records.write(self.to_repair, 3)
+        self.await_restored()
 
+        advice = f"Broker {self.node.id} has repaired {len(self.to_repair)} damaged segment"
+        expect("the doctor reports the repairs", lambda: advice in self.testbed.doctor())
+        for topic in self.to_repair:
+            file = self.files[topic]
+            kept = [path.read_bytes() for path in file.path.parent.glob("*.damaged-*")]
+            require(kept == [file.content or b""], f"the damaged file of {topic} is not kept")
+        require(self._isr_shrinks() == shrinks, "a replica has left an ISR")
+        self.testbed.verify_replicas(self.to_repair, (3, 2, 1))
+
+    def await_restored(self) -> None:
         def not_restored() -> list[str]:
             files = ((topic, self.files[topic]) for topic in self.to_repair)
             return [topic for topic, file in files if content_of(file.path) != file.original]
 
         expect_none("not restored", not_restored)
         expect("all findings have ended", lambda: not self.findings())
-        advice = f"Broker {self.node.id} has repaired {len(self.to_repair)} damaged segments in place"
-        expect("the doctor reports the repairs", lambda: advice in self.testbed.doctor())
-        for topic in self.to_repair:
-            file = self.files[topic]
-            kept = [path.read_bytes() for path in file.path.parent.glob("*.damaged-*")]
-            require(kept == [file.content or b""], f"the damaged file of {topic} is not kept")
-            require(not kept_folders(self.node, topic), f"{topic} was set aside")
-        require(self._isr_shrinks() == shrinks, "a replica has left an ISR")
-        self.testbed.verify_replicas(self.to_repair, (3, 2, 1))
 
     def _isr_shrinks(self) -> float:
         """The damaged node leads the topics."""
         return sum(self.node.metric("kafka_server_replicamanager_isrshrinks_total").values())
 
-    def await_repairs(self) -> None:
-        expect_none("not set aside", lambda: [topic for topic in self.to_repair if not kept_folders(self.node, topic)])
-        self.testbed.await_in_sync(self.files)
-
-        def unconfirmed() -> list[str]:
-            repaired = re.findall(rf"Broker {self.node.id} has repaired (\S+)-0,", self.testbed.doctor())
-            return sorted(set(self.to_repair) - set(repaired))
-
-        expect_none("not repaired according to the doctor", unconfirmed)
-        expect("all findings have ended", lambda: not self.findings())
-
-        for topic, file in self.files.items():
-            kept = [content_of(folder / file.path.name) for folder in kept_folders(self.node, topic)]
-            expected = [file.content] if topic in self.to_repair else []
-            require(kept == expected, f"the {len(kept)} kept folders of {topic} are not exactly its damaged copy")
-
-    def repair_and_verify(self) -> None:
-        """Writes during the repairs, and then reads every replica."""
+    def replace_by_hand(self) -> None:
+        """Follows the manual, with writes meanwhile, and then reads every replica."""
         topics = [topic for topic in self.files if topic in self.testbed.records.committed]
-        self.enable_repair()
-        self.testbed.records.write(topics, 3)
-        self.await_repairs()
+        self.require_untouched()
+        with self.testbed.victim_stopped():
+            for topic in self.to_repair:
+                shutil.move(self.files[topic].path.parent, tempfile.mkdtemp(dir=self.testbed.folder))
+            self.testbed.records.write(topics, 3)
+        self.testbed.await_in_sync(self.files)
         self.testbed.verify_replicas(topics, (3, 2, 1))
 
         require(not self.findings(), f"a new copy is damaged: {self.findings()}")

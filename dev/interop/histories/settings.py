@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from launcher import replication_settings, run
-from launcher.scan import FAST_SCAN_AND_REPAIR
+from launcher.scan import FAST_SCAN
 from options import OFFSETS_PARTITIONS, Options
 
 BROKER_PORT, CONTROLLER_PORT, TLS_PORT = 9092, 9093, 9094
@@ -11,7 +11,7 @@ TOPICS = ("plain", "txn", "copies", "queue", "compact")
 
 # Segments, snapshots and sessions are short, so that a minute has many. The timeouts of replication keep their defaults.
 COMMON: dict[str, object] = {
-    **FAST_SCAN_AND_REPAIR,
+    **FAST_SCAN,
     "auto.create.topics.enable": "false",
     "num.partitions": 3,
     "offsets.topic.num.partitions": OFFSETS_PARTITIONS,

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import launcher
 from launcher import Node, free_port
-from launcher.scan import FAST_SCAN_AND_REPAIR, findings
+from launcher.scan import FAST_SCAN, findings
 
 MILENA = launcher.milena().start[0]
 TIMEOUT_S = float(os.environ.get("WALK_TIMEOUT_S", "90"))
 """The seconds after which something that has to happen counts as a failure."""
 SETTINGS = [
-    *(f"{key}={value}" for key, value in FAST_SCAN_AND_REPAIR.items()),
+    *(f"{key}={value}" for key, value in FAST_SCAN.items()),
     "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",

@@ -13,7 +13,7 @@ use crate::corruption::CHECKSUM_AT;
 use crate::lifecycle::SECOND_DIR;
 use crate::node::{Corruption, Node};
 use crate::partition_checks::{Check, violation};
-use crate::plan::{Harm, SECOND, Time, Trigger, is_mixed};
+use crate::plan::{Harm, SECOND, Time, is_mixed};
 use crate::world::World;
 
 /// A pass begins every half second. The rest allows for a node that is paused.
@@ -31,7 +31,6 @@ pub struct DamagedFile {
     uncut: Option<Vec<u8>>,
     is_segment: bool,
     at: Time,
-    is_set_aside: bool,
     /// The incarnation of its node in which it was repaired in place.
     repaired_in: Option<u32>,
     /// Whether it has been replaced or removed, by any means.
@@ -59,16 +58,6 @@ impl DamagedFile {
             .iter()
             .any(|dir| self.path.starts_with(dir));
         !self.is_gone && is_attached && self.is_in(self.folder(), node)
-    }
-
-    fn kept_folders(&self, node: &Node) -> Vec<PathBuf> {
-        let dir = self.folder().parent().expect("it is in a log directory");
-        let entries = node.disk.list(dir).unwrap_or_default().into_iter();
-        let strays = entries.filter(|entry| entry.name.ends_with("-stray"));
-        let paths = strays.map(|entry| dir.join(entry.name));
-        paths
-            .filter(|path| path.with_extension("") == self.folder())
-            .collect()
     }
 
     /// Looks for the end of the damage. A repair must have restored the original. It keeps the damaged file, unless a
@@ -224,7 +213,6 @@ impl World {
             uncut: None,
             is_segment,
             at: self.now,
-            is_set_aside: false,
             repaired_in: None,
             is_gone: false,
             seen_at: 0,
@@ -266,43 +254,18 @@ impl World {
         segments
     }
 
-    /// \[72\]: a log is set aside only while its replica is neither in sync nor eligible. The other checks then verify
-    /// the new log from its start.
-    pub fn only_excluded_logs_are_replaced(&mut self, node: usize) -> Check {
-        if !self.plan.shape.repairs {
-            return Ok(());
+    /// The recovery after a crash may truncate a log at its damage. The other checks then verify it from its start.
+    pub fn forget_damaged_logs_after_a_crash(&mut self, node: usize) {
+        let is_serving = self.nodes[node]
+            .live
+            .as_ref()
+            .is_some_and(|live| live.unfenced);
+        if is_serving || self.plan.shape.combines_damage() {
+            return;
         }
-        let target = &self.nodes[node];
-        let files = self.damaged_files.iter_mut();
-        for file in files.filter(|file| file.node == node && !file.is_set_aside) {
-            // The recovery after a crash may truncate the log at the damage.
-            let Some(live) = target.live.as_ref().filter(|live| live.unfenced) else {
-                self.partition_checks.forget_replica(node, file.id);
-                file.is_set_aside = !file.kept_folders(target).is_empty();
-                continue;
-            };
-            if file.kept_folders(target).is_empty() {
-                continue;
-            }
-            file.is_set_aside = true;
+        for file in self.damaged_files.iter().filter(|file| file.node == node) {
             self.partition_checks.forget_replica(node, file.id);
-
-            let image = live.broker.view.image();
-            let assigned = image
-                .topics
-                .partition(file.id.topic_id, file.id.partition)
-                .expect("no topic is deleted");
-            let mut eligible = assigned.isr.iter().chain(&assigned.elr);
-            if assigned.isr.len() < crate::partition_checks::MIN_IN_SYNC
-                || eligible.any(|id| *id == target.id())
-            {
-                return violation(
-                    "only-excluded-logs-are-replaced",
-                    format!("{}: {assigned:?}", file.describe()),
-                );
-            }
         }
-        Ok(())
     }
 
     /// \[83\]: only a damaged segment is repaired in place, and it then has the bytes that it had before. This runs after
@@ -327,13 +290,6 @@ impl World {
             return violation("repairs-restore-the-bytes", details);
         }
         Ok(())
-    }
-
-    pub fn detect_repair(&mut self, node: usize) {
-        let live = self.nodes[node].live.as_ref();
-        if let Some((_, state)) = live.and_then(|live| live.broker.partitions.repairs.current()) {
-            self.trigger_on_node(Trigger::Repairs(state), node);
-        }
     }
 
     /// \[71\]: a damaged segment is reported, and a damaged index is rebuilt. A plan damages one file of a node at most,
@@ -397,7 +353,6 @@ impl World {
                 let is_expected = has_source
                     || injected.is_some_and(|file| {
                         file.id == replica.hosted.partition.id
-                            && !file.is_set_aside
                             && (file.is_segment || !replica.needs_repair)
                     });
                 // Every read in a failed directory returns an error, so a finding there is true.
@@ -428,19 +383,5 @@ impl World {
         files
             .filter(|file| file.is_segment && file.is_in_use(&self.nodes))
             .count() as u64
-    }
-
-    /// \[72\]: a repair keeps one folder, which still has the damaged file unless local retention has just removed it.
-    pub fn damaged_logs_are_kept(&mut self) -> Check {
-        for file in self.damaged_files.iter().filter(|file| file.is_set_aside) {
-            let node = &self.nodes[file.node];
-            let is_tiered = self.plan.shape.tiered.is_some();
-            if !matches!(&file.kept_folders(node)[..], [kept] if is_tiered || file.is_in(kept, node))
-            {
-                return violation("damaged-logs-are-kept", file.describe());
-            }
-            self.stats.repairs += 1;
-        }
-        Ok(())
     }
 }

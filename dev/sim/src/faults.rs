@@ -172,7 +172,7 @@ impl World {
                 // Corruption targets only data that another replica has.
                 let corrupts = matches!(kind, Kind::Corrupt { .. });
 
-                let dies = |n: &Node| n.may_crash() || n.loses_logs && !corrupts;
+                let dies = |n: &Node| n.may_lose_data() || n.loses_logs && !corrupts;
                 let risky = others().any(|n| n.unrecovered || dies(n));
                 (risky || target.unrecovered).then_some("another has not recovered")
             }
@@ -180,10 +180,10 @@ impl World {
         }
     }
 
-    /// Whether a node other than this one has lost data or is about to crash.
+    /// Whether a node other than this one has lost data or is about to.
     pub fn is_another_at_risk(&self, node: usize) -> bool {
         let mut others = self.nodes.iter().filter(|n| n.index != node);
-        others.any(|n| n.unrecovered || n.loses_logs || n.may_crash())
+        others.any(|n| n.unrecovered || n.loses_logs || n.may_lose_data())
     }
 
     fn apply_fault(&mut self, node: usize, kind: Kind) {

@@ -39,7 +39,8 @@ fn check_partition(leader: &Hosted, assigned: &Partition, nodes: &[Node]) -> Che
         |node: &&Node| assigned.isr.contains(&node.id()) || assigned.elr.contains(&node.id());
     for node in nodes.iter().filter(is_electable) {
         let live = node.live.as_ref().filter(|_| !node.unrecovered);
-        let replica = live.and_then(|live| live.broker.partitions.hosted(leader.partition.id));
+        let replica =
+            live.and_then(|live| live.broker.partitions.hosted_if_open(leader.partition.id));
         let Some(replica) = replica.filter(|it| !it.partition.role().offline) else {
             continue;
         };

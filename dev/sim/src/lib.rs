@@ -88,7 +88,7 @@ use clients::unclean_writer::UncleanWriter;
 use clients::{Actor, Client};
 pub use clients::{delivery_history, ledger};
 use logins::GUEST;
-use partition_checks::violation;
+use partition_checks::{Check, violation};
 use plan::{KEYED_TOPIC, MILLI, Plan, Shape, SickScene, TRANSIENT_TOPIC, Time};
 pub use transcript::Transcript;
 use world::{Event, Failure, Stats, World};
@@ -125,12 +125,11 @@ fn run_plan(plan: &Plan, transcript: Transcript) -> Outcome {
     }
     let mut world = run_world(plan, transcript);
     if plan.shape.sick_scene == Some(SickScene::Compared) && world.failure.is_none() {
-        world.note("---", "the same plan runs without demotion");
-        let baseline = run_world(&plan.without_demotion(), Transcript::default());
-        match baseline.failure {
-            None => world.check(comparison::does_no_harm(&world, &baseline)),
-            Some(failure) => world.check(Err(failure.violation)),
-        }
+        world.note(
+            "---",
+            "the same plan runs without demotion, and in the mode act",
+        );
+        world.check(compare_demotion_modes(&world));
     }
     // Without damage, the first run has shown that nothing was repaired.
     if plan.shape.combines_damage() && world.failure.is_none() && !world.damaged_files.is_empty() {
@@ -146,6 +145,23 @@ fn run_plan(plan: &Plan, transcript: Transcript) -> Outcome {
         lines: world.transcript.into_lines(),
         reached: take_reached(),
     }
+}
+
+/// `by_default` has run in the default mode.
+fn compare_demotion_modes(by_default: &World) -> Check {
+    let run_in = |mode| {
+        let mut world = run_world(
+            &by_default.plan.with_demotion_mode(mode),
+            Transcript::default(),
+        );
+        world
+            .failure
+            .take()
+            .map_or(Ok(world), |failure| Err(failure.violation))
+    };
+    let off = run_in("off")?;
+    comparison::does_no_harm(by_default, &off, None)?;
+    comparison::does_no_harm(&run_in("act")?, &off, Some(comparison::NOTICED_WITHIN))
 }
 
 /// Runs the plan of `world` again, without the repair in place, and continues its transcript.

@@ -19,7 +19,7 @@ use crate::logins;
 use crate::net::{ConnId, Initiator, Packet};
 use crate::node::{Corruption, ExitKind, Live, Node, RATE_ONE};
 use crate::partition_checks::violation;
-use crate::plan::{DiskScene, MICRO, MILLI, Plan, Roles, SECOND, Shape, Tiered, Time};
+use crate::plan::{DiskScene, MICRO, MILLI, Plan, Roles, SECOND, Shape, SickScene, Tiered, Time};
 use crate::quorum_checks::FETCH_TIMEOUT;
 use crate::serve::{BROKER_PORT, CONTROLLER_PORT};
 use crate::steps::catch_panic;
@@ -137,6 +137,9 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
     for (key, value) in shape.combined.iter().flat_map(|it| &it.settings) {
         set(key, (*value).into());
     }
+    if shape.sick_scene.is_some_and(SickScene::acts_on_links) {
+        set("broker.demotion.mode", "act".into());
+    }
     if shape.has_racks {
         set("broker.rack", format!("rack{}", id % 2));
     }
@@ -221,9 +224,6 @@ fn storage(id: usize, shape: &Shape) -> Vec<(&'static str, String)> {
     }
     if shape.scans {
         settings.push(("log.scan.interval.ms", "500".into()));
-    }
-    if shape.repairs {
-        settings.push(("log.repair.enable", "true".into()));
     }
     settings.push((
         "log.segment.repair.enable",
@@ -358,7 +358,14 @@ impl Node {
     }
 
     pub fn may_crash(&self) -> bool {
-        self.armed.is_some() || self.is_out_of_space || self.is_full()
+        self.armed.is_some() || self.may_lose_data()
+    }
+
+    /// Whether the node is about to fail in another way than by a kill, which leaves the page cache intact.
+    pub fn may_lose_data(&self) -> bool {
+        matches!(self.armed, Some((ExitKind::PowerLoss, _)))
+            || self.is_out_of_space
+            || self.is_full()
     }
 
     /// Removes the second directory from `log.dirs`. The node must be down.

@@ -679,7 +679,7 @@ fn check_isr_has_records(
         let Some(replica) = member
             .live
             .as_ref()
-            .and_then(|live| live.broker.partitions.hosted(id))
+            .and_then(|live| live.broker.partitions.hosted_if_open(id))
         else {
             continue;
         };

@@ -280,7 +280,6 @@ impl World {
             self.partition_checks.mixed.check_transaction(sent)?;
         }
         self.no_replica_revives_a_key()?;
-        self.damaged_logs_are_kept()?;
         let ops = self.clients.iter().flat_map(|c| c.actor.history());
         let ops: Vec<Op> = ops.cloned().collect();
         let rules = Rules {

@@ -23,7 +23,6 @@ mod tiered;
 use std::fmt;
 
 use milena_base::{Plant, Prng};
-use milena_broker::storage::RepairState;
 use milena_metadata::MetadataVersion;
 use milena_tiered::SegmentState;
 
@@ -136,8 +135,6 @@ pub struct Shape {
     pub disk_scene: Option<DiskScene>,
     /// Whether the closed segments are verified twice a second, instead of once a week.
     pub scans: bool,
-    /// `log.repair.enable`.
-    pub repairs: bool,
     /// `log.segment.repair.enable`.
     pub repairs_in_place: bool,
     /// Whether the brokers are in two racks.
@@ -255,8 +252,6 @@ pub enum Trigger {
     Deletes(u64),
     /// A replica deletes local copies of uploaded segments, or starts from the bucket.
     Offloads,
-    /// A node's repair is in this state.
-    Repairs(RepairState),
 }
 
 /// The kind of fault. Times are durations.
@@ -608,8 +603,7 @@ fn shape(prng: &mut Prng) -> Shape {
         tiered: None,
         disk_scene: None,
         scans: false,
-        repairs: false,
-        repairs_in_place: false,
+        repairs_in_place: true,
         has_racks: false,
         sick_scene: None,
         combined: None,

@@ -92,8 +92,7 @@ impl World {
     }
 
     fn check_invariants(&mut self, node: usize) {
-        let replaced = self.only_excluded_logs_are_replaced(node);
-        self.check(replaced);
+        self.forget_damaged_logs_after_a_crash(node);
         let repaired = self.repairs_restore_the_bytes(node);
         self.check(repaired);
 
@@ -193,7 +192,6 @@ impl World {
                 let result = new_replicas_get_logs(&mut self.nodes[node]);
                 self.check(result);
                 self.detect_triggers();
-                self.detect_repair(node);
             }
             FOLLOWERS | CATCH_UP => {
                 self.detect_follower_ahead(node);

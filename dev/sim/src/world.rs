@@ -153,8 +153,6 @@ pub struct Stats {
     pub shared: u64,
     /// Records that mirrors copied.
     pub copied: u64,
-    /// Damaged replicas that were replaced.
-    pub repairs: u64,
     /// Damaged segments that were repaired in place.
     pub repaired_segments: u64,
     pub damaged_segments: u64,
@@ -170,7 +168,7 @@ impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} copied, {} repairs, {} segments repaired, {} quorum leaders, {} partition leaders, {} images compared",
+            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} copied, {} segments repaired, {} quorum leaders, {} partition leaders, {} images compared",
             self.events,
             self.messages,
             self.faults,
@@ -180,7 +178,6 @@ impl fmt::Display for Stats {
             self.offset_commits,
             self.shared,
             self.copied,
-            self.repairs,
             self.repaired_segments,
             self.elections,
             self.leader_epochs,

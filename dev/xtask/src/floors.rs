@@ -20,7 +20,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "start",
             "api",
             "quorum metadata coordinators replication remote_uploads maintenance lag_sampler",
-            "repair",
             "broker",
             "shares lag damage telemetry",
             "remote_reads",

@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use milena_base::TopicPartition;
 use milena_protocol::DescribeLogDirsResponse;
-use milena_protocol::describe_log_dirs_response::{
-    DescribeLogDirsResult, ReplicaRepair, SegmentRepair,
-};
+use milena_protocol::describe_log_dirs_response::{DescribeLogDirsResult, SegmentRepair};
 
 #[derive(Clone, Debug, Default)]
 pub struct DamageReport {
@@ -20,9 +18,6 @@ pub struct DamageReport {
     /// The replicas whose intact batches have falling leader epochs, each with the offset of the fall.
     pub epoch_falls: BTreeMap<TopicPartition, i64>,
     pub scans: Vec<Scan>,
-    pub is_repair_enabled: bool,
-    /// A completed repair is listed until its kept folder is deleted, so a partition can have several.
-    pub repairs: Vec<Repair>,
     /// `None` if the broker cannot repair segments in place.
     pub is_segment_repair_enabled: Option<bool>,
     /// The repairs in place: one for each replica with damaged segments, and a completed one for each kept file.
@@ -57,17 +52,14 @@ pub struct Repair {
     pub state: RepairState,
     /// Why the repair makes no progress, as a clause.
     pub obstacle: Option<String>,
-    /// The path of the damaged folder or file, once it is set aside.
+    /// The path of the damaged file, once it is set aside.
     pub kept_path: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairState {
     Waiting,
-    /// The replica is leaving the ISR. Its files are unchanged.
-    Withdrawing,
     Fetching,
-    /// The new copy is in sync.
     Done,
     Abandoned,
     /// A state of a later release.
@@ -92,8 +84,6 @@ impl DamageReport {
             replicas,
             epoch_falls: epoch_falls(response),
             scans: response.results.iter().filter_map(Scan::of_dir).collect(),
-            is_repair_enabled: response.is_repair_enabled,
-            repairs: response.repairs.iter().map(Repair::of_replica).collect(),
             is_segment_repair_enabled: (segment_repair >= 0).then_some(segment_repair > 0),
             segment_repairs: response
                 .segment_repairs
@@ -153,7 +143,6 @@ impl RepairState {
     fn parse(name: &str) -> RepairState {
         match name {
             "waiting" => RepairState::Waiting,
-            "withdrawing" => RepairState::Withdrawing,
             "fetching" => RepairState::Fetching,
             "done" => RepairState::Done,
             "abandoned" => RepairState::Abandoned,
@@ -163,15 +152,6 @@ impl RepairState {
 }
 
 impl Repair {
-    fn of_replica(repair: &ReplicaRepair) -> Repair {
-        Repair {
-            partition: TopicPartition::new(repair.topic.as_str(), repair.partition_index),
-            state: RepairState::parse(&repair.state),
-            obstacle: repair.reason.as_deref().map(str::to_owned),
-            kept_path: repair.kept_folder.as_deref().map(str::to_owned),
-        }
-    }
-
     fn of_segment(repair: &SegmentRepair) -> Repair {
         Repair {
             partition: TopicPartition::new(repair.topic.as_str(), repair.partition_index),
@@ -185,7 +165,6 @@ impl Repair {
     pub fn progress(&self) -> String {
         let state = match &self.state {
             RepairState::Waiting => "waiting",
-            RepairState::Withdrawing => "taking the replica out of the ISR",
             RepairState::Fetching => "fetching a new copy",
             RepairState::Done => "complete",
             RepairState::Abandoned => "abandoned",

@@ -25,7 +25,6 @@ pub mod peers;
 mod quorum;
 mod remote_reads;
 mod remote_uploads;
-mod repair;
 mod replication;
 mod security;
 mod shares;
@@ -117,7 +116,6 @@ pub mod storage {
     pub use crate::partitions::dirs::{Dir, Dirs};
     pub use crate::partitions::hosted::Hosted;
     pub use crate::partitions::io_health::IoHealth;
-    pub use crate::partitions::repairs::RepairState;
     pub use crate::partitions::watchdog::{IoWatchdog, WATCHDOG_INTERVAL_MAX};
     pub use crate::partitions::workers::Workers;
     pub use crate::remote_reads::RemoteTier;

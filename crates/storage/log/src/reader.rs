@@ -65,6 +65,11 @@ impl Slice {
         }
     }
 
+    pub(crate) fn segment(&self) -> Option<Arc<Segment>> {
+        let segments = self.view.as_ref()?;
+        Some(Arc::clone(&segments[floor(segments, self.segment_base)]))
+    }
+
     /// Size of the slice in bytes.
     pub fn len(&self) -> u32 {
         self.file.as_ref().map_or(0, |file| file.length)
@@ -253,7 +258,7 @@ impl LogReader {
     pub fn hides_batches(&self, offset: Offset) -> Result<bool, ReadError> {
         let segments = self.shared.segments.load_full();
         for segment in &segments[floor(&segments, offset)..] {
-            if self.checked(segment.hides(offset))? {
+            if self.checked(segment.hides(offset, offset))? {
                 return Ok(true);
             }
         }

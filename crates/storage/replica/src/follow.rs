@@ -164,6 +164,26 @@ impl Partition {
         })
     }
 
+    /// Follows a [`Partition::truncate_to_divergence`] that damage has prevented, and removes that whole segment too. The
+    /// records stay in files, because they may be committed. The replica must not be electable.
+    pub fn truncate_before_damage(
+        &self,
+        position: FetchPosition,
+        divergence: Divergence,
+        now: Now,
+    ) -> Result<Truncation, AppendFailure> {
+        let mut inner = self.lock();
+        let log = self.unchanged_log(&mut inner, position)?;
+        let (target, complete) = truncation_point(log, divergence);
+        let base = log.reader().segment_base_of(log.truncation_target(target));
+        reached("a follower drops a damaged segment in which its log diverges");
+        self.truncate_locked(&mut inner, position, base, RemovedRecords::Keep, now)?;
+        Ok(Truncation {
+            log_end: self.reader().log_end(),
+            complete,
+        })
+    }
+
     /// Truncates to the high watermark, because later records may differ from the leader's.
     pub fn truncate_to_high_watermark(
         &self,
@@ -291,7 +311,7 @@ impl Partition {
 }
 
 /// Refuses a truncation that damage would fail halfway, which takes the whole log directory offline. Cutting before the
-/// damage instead would remove committed records from a replica that may still be elected.
+/// damage instead removes committed records, so the caller decides on that.
 fn check_cut(log: &Log, offset: Offset) -> Result<(), AppendFailure> {
     if log.is_cut_hidden(offset) {
         let reason = format!(

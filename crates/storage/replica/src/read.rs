@@ -113,7 +113,7 @@ impl From<ReadError> for ReadFailure {
         match error {
             ReadError::OutOfRange => ReadFailure::Code(ErrorCode::OffsetOutOfRange),
             ReadError::Corrupt(_) => ReadFailure::Code(ErrorCode::CorruptMessage),
-            // This copy lacks records that another replica may have. Unlike after CORRUPT_MESSAGE, clients retry after
+            // This copy lacks intact records that another replica may have. Unlike after CORRUPT_MESSAGE, clients retry after
             // this error, and continue once that replica leads.
             ReadError::Damaged(_) => ReadFailure::Code(ErrorCode::KafkaStorageError),
             ReadError::Fault(fault) if fault.is_log_discarded => {
@@ -319,7 +319,7 @@ fn read_local(
         return Ok(());
     }
 
-    let slice = reader.read(
+    let slice = reader.read_sound(
         request.offset,
         request.bytes_max,
         bound,

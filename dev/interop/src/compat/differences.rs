@@ -57,8 +57,8 @@ operators see during a failure.
 
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
-| A broker is slow, unreachable or full, but keeps its session | waits until followers have lagged for `replica.lag.time.max.ms` | [demotes](docs/operations/sick-broker.md) it after about 3 s, unless `broker.demotion.mode` is `report` or `off` |
-| A leader was paused, is suspected by its peers, or receives no responses from them | acknowledges `acks=1` writes at once | waits for its in-sync followers, for up to 3 s, unless `broker.demotion.mode` is `report` or `off` |
+| A broker's disk is slow or full. With `broker.demotion.mode=act`, also if it is unreachable but keeps its session | waits until followers have lagged for `replica.lag.time.max.ms` | [demotes](docs/operations/sick-broker.md) it after about 3 s, unless `broker.demotion.mode` is `report` or `off` |
+| With `broker.demotion.mode=act`, a leader was paused, is suspected by its peers, or receives no responses from them | acknowledges `acks=1` writes at once | waits for its in-sync followers, for up to 3 s |
 | A full disk | takes the log directory offline | rejects records until there is space; reads, deletions and metadata changes continue |
 | One of several log directories hangs for 30 s | waits for it | takes it offline until the next restart, if all its partitions have enough other replicas, and those of its leaderships are known to be healthy |
 | All log directories, or the disk of the metadata log, hang for 30 s | waits for them | has itself fenced until they respond, if other replicas are known to be healthy |
@@ -74,7 +74,7 @@ operators see during a failure.
 | An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
 | The source of a move between directories is offline at a start, and the metadata names the copy | replaces the log by the copy, which can lack records | [keeps the replica offline](docs/operations/replace.md#a-disk-fails-during-a-move) until that directory is back or removed |
 | The disk of a leader's metadata log hangs for 2 s | acknowledges `acks=1` writes at once | waits for its in-sync followers |
-| A closed segment is damaged | serves it, and finds the damage only in compaction or recovery | [finds it](docs/operations/damaged-files.md) in a background scan of up to 10 MB/s for each log directory; with `log.segment.repair.enable=true`, repairs it in place from another replica; with `log.repair.enable=true`, fetches the replica again |
+| A closed segment is damaged | serves it, and finds the damage only in compaction or recovery | [finds it](docs/operations/damaged-files.md) in a background scan of up to 10 MB/s for each log directory; then serves only its sound batches, sends consumers to another replica for the others, and repairs it from there |
 | An index does not match its closed segment | uses it | rebuilds it when the scan reaches it |
 | A disk returns an I/O error while fetched records are sent (KAFKA-16304) | only closes the connection | also takes the log directory offline at the partition's next fetch |
 | Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
@@ -102,6 +102,7 @@ operators see during a failure.
 | The high watermark while a follower joins the ISR | waits until the follower lags | waits for a few of its fetches |
 | Partition 0 has fewer replicas than `min.insync.replicas`, and another partition has more (KAFKA-21266) | drops that partition's eligible leader replicas too early | keeps them |
 | A reassignment in progress is replaced by the former replicas | never completes it | completes it, also if Apache Kafka has stored it |
+| Completing or cancelling a reassignment would take a partition below `min.insync.replicas` | does so | waits, or refuses the cancellation |
 | A reassignment in progress is replaced by all current replicas | still removes those of the first | removes none |
 | Without eligible leader replicas, a partition with no leader is reassigned to its last in-sync replica, or its reassignment is cancelled | removes the other replicas at once | waits for the election, and needs unclean elections for a cancellation that drops replicas |
 | AlterPartitionReassignments names no topic | reports that the replication factor was allowed to change | reports what the request allowed |

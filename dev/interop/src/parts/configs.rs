@@ -98,7 +98,6 @@ const MILENA_ONLY: &[&str] = &[
     "log.cleaner.wait.for.replicas",
     "log.dir.max.bytes",
     "log.dir.reserve.bytes",
-    "log.repair.enable",
     "log.scan.interval.ms",
     "log.scan.max.bytes.per.second",
     "log.segment.repair.enable",

@@ -3,28 +3,18 @@
 use std::process::Command;
 
 use super::server::milena;
-use super::upgrade::PREVIOUS_BIN;
 use super::{examples, java, prerequisites, retriable};
 
 /// The cases of the long form, as `run.py` takes them.
 const SELECTION_VARIABLE: &str = "MILENA_DAMAGE";
 
-// Sees: log.repair.enable, log.scan.interval.ms
+// Sees: log.scan.interval.ms
 pub fn run() -> Result<(), String> {
     run_cases("short")
 }
 
 pub fn run_long() -> Result<(), String> {
     run_cases(&std::env::var(SELECTION_VARIABLE).unwrap_or_default())
-}
-
-pub fn run_rollback() -> Result<(), String> {
-    if std::env::var_os(PREVIOUS_BIN).is_none() {
-        return Err(prerequisites::not_run(format!(
-            "{PREVIOUS_BIN} does not name the binary of the previous release"
-        )));
-    }
-    run_cases("rollback")
 }
 
 fn run_cases(cases: &str) -> Result<(), String> {

@@ -730,11 +730,6 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         dirs::run_older,
     ),
     (
-        "damage-rollback",
-        "a broker is killed at each step of a repair, and returns with MILENA_PREVIOUS_BIN",
-        damage::run_rollback,
-    ),
-    (
         "upgrade",
         "an upgrade from MILENA_PREVIOUS_BIN and back, with load, kills, TLS, separate controllers and a bucket",
         upgrade::run,

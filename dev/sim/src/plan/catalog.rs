@@ -41,10 +41,6 @@ const SCENES: &[(&str, Source)] = &[
         "damage",
         Plans(|seed| alone(seed, |shape, prng| damage::draw(seed, shape, prng))),
     ),
-    (
-        "damage-in-place",
-        Plans(|seed| alone(seed, |shape, prng| damage::in_place(seed, shape, prng))),
-    ),
     ("scanned", Plans(damage::scanned)),
     ("older-levels", Plans(older_levels)),
     ("oldest-level", Faults(levels::oldest_level)),
@@ -135,6 +131,7 @@ const SCENES: &[(&str, Source)] = &[
     ("new-disk", Disk(DiskScene::NewDisk)),
     ("late-snapshot", Disk(DiskScene::LateSnapshot)),
     ("all-required", Sick(SickScene::AllRequired)),
+    ("compared", Plans(Plan::with_comparison)),
     ("second-failure", Sick(SickScene::SecondFailure)),
     ("reformat", Backup(Mistake::Reformat)),
     ("running-copy", Backup(Mistake::RunningCopy)),

@@ -95,8 +95,6 @@ pub(super) fn with_damage(seed: u64) -> Plan {
     let mut plan = without_damage(seed);
     let shape = &mut plan.shape;
     shape.scans = true;
-    // The repair in place is compared with doing nothing.
-    shape.repairs = false;
     // The ordinary topics are not damaged, and their clients would double the cost of both runs.
     shape.producers = 0;
     shape.transactors = 0;
@@ -177,8 +175,6 @@ fn cluster(prng: &mut Prng) -> Shape {
         second_dirs: one_of([0, 1, 1], prng) * (count - first_broker),
         tiered: prng.chance(1, 4).then(|| tiered::settings(prng)),
         has_racks: prng.chance(1, 2),
-        repairs: prng.chance(1, 2),
-        repairs_in_place: true,
         ..shape(prng)
     };
     // The ordinary topics and their clients double the cost of a seed.

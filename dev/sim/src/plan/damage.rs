@@ -1,9 +1,7 @@
 //! Plans with a fast scan and with repairs. In the scene `damage`, a closed segment or an index is damaged, and the
-//! repair is interrupted. The scene `damage-in-place` does the same with repairs in place. The scene `scanned` has the
-//! ordinary plans, in which the scan must raise no false alarm.
+//! repair is interrupted. The scene `scanned` has the ordinary plans, in which the scan must raise no false alarm.
 
 use milena_base::Prng;
-use milena_broker::storage::RepairState;
 
 use super::{
     Calls, Cut, Fault, KEYED_TOPIC, Kind, MILLI, Peers, Plan, SECOND, Shape, Target, Time, Trigger,
@@ -30,15 +28,13 @@ pub(super) fn scanned(seed: u64) -> Plan {
     let corrupts =
         |fault: &Fault| matches!(fault.kind, Kind::Corrupt { .. } | Kind::LyingDisk { .. });
     plan.shape.scans = true;
-    plan.shape.repairs = !plan.faults.iter().any(corrupts);
-    plan.shape.repairs_in_place = plan.shape.repairs;
+    plan.shape.repairs_in_place = !plan.faults.iter().any(corrupts);
     plan
 }
 
 /// The seeds have the six cases in turn.
 pub(super) fn draw(seed: u64, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.scans = true;
-    shape.repairs = true;
     shape.small_segments = true;
     shape.second_dirs = prng.below(4) as usize;
 
@@ -66,22 +62,14 @@ pub(super) fn draw(seed: u64, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> 
         }
     };
     let target = [Target::LeaderOf(topic), Target::FollowerOf(topic)][prng.below(2) as usize];
-    let harm = [Harm::FlippedBit, Harm::Zeros][prng.below(2) as usize];
+    // Zeros in a compacted log cannot be repaired. The combined plans have those.
+    let has_zeros = prng.chance(1, 2) && topic == "t0";
+    let harm = if has_zeros {
+        Harm::Zeros
+    } else {
+        Harm::FlippedBit
+    };
     vec![damage(target, topic, harm, prng), interruption(prng)]
-}
-
-/// The interruptions follow the scanner's first write, which stores the finding. Zeros in a compacted log cannot be
-/// repaired in place, so such a replica is still replaced.
-pub(super) fn in_place(seed: u64, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
-    shape.repairs_in_place = true;
-    let mut faults = draw(seed, shape, prng);
-    for trigger in faults.iter_mut().flat_map(|fault| &mut fault.trigger) {
-        *trigger = (
-            Trigger::Writes(crate::node::SCANNER),
-            prng.below(60 * MILLI),
-        );
-    }
-    faults
 }
 
 fn damage(target: Target, topic: &'static str, harm: Harm, prng: &mut Prng) -> Fault {
@@ -97,18 +85,11 @@ fn damage(target: Target, topic: &'static str, harm: Harm, prng: &mut Prng) -> F
     )
 }
 
-/// Their metadata mailboxes resume together, so that both withdraw before either sees the other do so.
 fn two_followers(prng: &mut Prng) -> Vec<Fault> {
-    let mut faults = Vec::new();
-    for follower in [Target::Follower(0), Target::Follower(7)] {
-        let delay = Kind::Stall {
-            mailbox: crate::node::METADATA,
-            time: 1_500 * MILLI,
-        };
-        faults.push(damage(follower, "t0", Harm::FlippedBit, prng));
-        faults.push(Fault::new(ONSET, follower, delay));
-    }
-    faults
+    let followers = [Target::Follower(0), Target::Follower(7)];
+    followers
+        .map(|follower| damage(follower, "t0", Harm::FlippedBit, prng))
+        .into()
 }
 
 fn indexes(prng: &mut Prng) -> Vec<Fault> {
@@ -178,14 +159,12 @@ fn interruption(prng: &mut Prng) -> Fault {
             },
         ),
     };
-    // The folder is set aside a second after the withdrawal.
-    let (state, delay) = match prng.below(3) {
-        0 => (RepairState::Withdrawing, prng.below(20 * MILLI)),
-        1 => (RepairState::Withdrawing, SECOND),
-        _ => (RepairState::Fetching, prng.below(300 * MILLI)),
-    };
+    // The scanner's first write stores the finding.
     Fault {
-        trigger: Some((Trigger::Repairs(state), delay)),
+        trigger: Some((
+            Trigger::Writes(crate::node::SCANNER),
+            prng.below(60 * MILLI),
+        )),
         ..Fault::new(ONSET, target, kind)
     }
 }

@@ -18,33 +18,20 @@ fn run_scene(name: &str, seed: u64) -> Stats {
 
 #[test]
 #[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
-fn damage_is_found_and_repaired_without_losing_a_record() {
-    assert_eq!(run_scene("damage", 1).repairs, 0, "indexes are rebuilt");
-    for (first, topic) in (2..).zip(["transactional", "compacted", "internal", "tiered"]) {
-        // Retention or a recovery can remove a damaged segment first. Every sixth seed has the same case.
-        let is_repaired = (first..24)
-            .step_by(6)
-            .any(|seed| run_scene("damage", seed).repairs > 0);
-        assert!(is_repaired, "no {topic} topic was repaired");
-    }
-    assert_eq!(
-        run_scene("damage", 6).repairs,
-        2,
-        "two replicas of one partition"
-    );
-}
-
-#[test]
-#[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
 fn segments_are_repaired_in_place_with_their_old_bytes() {
+    assert_eq!(
+        run_scene("damage", 1).repaired_segments,
+        0,
+        "indexes are rebuilt"
+    );
     for (first, topic) in (2..).zip(["transactional", "compacted", "internal", "tiered"]) {
         let is_repaired = (first..36)
             .step_by(6)
-            .any(|seed| run_scene("damage-in-place", seed).repaired_segments > 0);
+            .any(|seed| run_scene("damage", seed).repaired_segments > 0);
         assert!(is_repaired, "no {topic} topic was repaired");
     }
-    let both = run_scene("damage-in-place", 6);
-    assert_eq!((both.repaired_segments, both.repairs), (2, 0));
+    let both = run_scene("damage", 6);
+    assert_eq!(both.repaired_segments, 2);
 }
 
 #[test]

@@ -8,17 +8,14 @@ use milena_base::TopicPartition;
 
 use super::{CommandLine, Report, abbreviated, pluralize, set_key_command};
 use crate::Snapshot;
-use crate::damage::{DamagedFile, Repair, RepairState, Scan};
+use crate::damage::{DamagedFile, RepairState, Scan};
 use crate::snapshot::Broker;
 
 const CHECK: &str = "damage";
 const MANUAL_PAGE: &str = "docs/operations/damaged-files.md";
-const REPAIR_KEY: &str = "log.repair.enable";
 const IN_PLACE_KEY: &str = "log.segment.repair.enable";
 const UNCONFIRMED: &str = "The broker repairs it after it has confirmed the finding.";
 const RATE_KEY: &str = "log.scan.max.bytes.per.second";
-/// The level of `metadata.version` 3.7-IV2.
-const REPAIRS_SINCE: i16 = 17;
 /// A failing disk can damage thousands of replicas. Beyond this many of one broker, they share a finding.
 const DETAILED_REPLICAS_MAX: usize = 20;
 const PASS_AGE_MAX: Duration = Duration::from_secs(14 * 24 * 60 * 60);
@@ -32,8 +29,6 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         };
         check.damaged_replicas(report);
         check.falling_epochs(report);
-        check.new_copies(report);
-        check.completed_repairs(report);
         check.repaired_segments(report);
         for scan in &broker.damage.scans {
             check.slow_scan(scan, report);
@@ -90,11 +85,11 @@ impl BrokerCheck<'_> {
         let Some(repair) = in_place else {
             return match damage.is_segment_repair_enabled {
                 Some(true) if !is_confirmed => UNCONFIRMED.into(),
-                Some(false) if !damage.is_repair_enabled => {
+                Some(false) => {
                     let enable = set_key_command(self.command, self.broker, IN_PLACE_KEY, "true");
                     format!("To repair it in place from the other replicas, run `{enable}`.")
                 }
-                _ => self.replacement_remedy(partition),
+                _ => "If no repair in place begins, replace the replica by hand.".into(),
             };
         };
 
@@ -103,36 +98,10 @@ impl BrokerCheck<'_> {
             format!(
                 "{progress} Replace the disk, or delete its *.damaged-* files to resume the repairs."
             )
-        } else if let Some(replacement) = self.replacement_of(partition) {
-            format!(
-                "{progress} The replacement of the replica is {}.",
-                replacement.progress()
-            )
-        } else if repair.obstacle.is_some() && !damage.is_repair_enabled {
-            format!("{progress} If that lasts, the whole replica has to be replaced.")
+        } else if repair.obstacle.is_some() {
+            format!("{progress} If that lasts, replace the replica by hand.")
         } else {
             progress
-        }
-    }
-
-    /// A repair that has kept a folder belongs to an earlier copy.
-    fn replacement_of(&self, partition: &TopicPartition) -> Option<&Repair> {
-        let mut repairs = self.broker.damage.repairs.iter();
-        repairs.find(|repair| repair.partition == *partition && repair.kept_path.is_none())
-    }
-
-    fn replacement_remedy(&self, partition: &TopicPartition) -> String {
-        if self.snapshot.feature("metadata.version") < REPAIRS_SINCE {
-            return "A repair needs metadata.version 3.7-IV2. Raise it, or replace the replica by hand.".into();
-        }
-        if !self.broker.damage.is_repair_enabled {
-            let enable = set_key_command(self.command, self.broker, REPAIR_KEY, "true");
-            return format!("To repair it from the other replicas, run `{enable}`.");
-        }
-
-        match self.replacement_of(partition) {
-            Some(repair) => format!("The repair is {}.", repair.progress()),
-            None => UNCONFIRMED.into(),
         }
     }
 
@@ -149,7 +118,7 @@ impl BrokerCheck<'_> {
 
         let demote = (self.command)("demote", &format!("--broker {id}"));
         Some(format!(
-            " Consumers and followers read this replica until its leadership moves, as with `{demote}`."
+            " Followers and some consumers wait at the damage until the leadership moves, as with `{demote}`."
         ))
     }
 
@@ -169,61 +138,6 @@ impl BrokerCheck<'_> {
             format!("On broker {id}, leader epochs fall as if segments were copied from another topic: {places}."),
             format!("That is no damage, but a new replica may be unable to fetch these records. See {MANUAL_PAGE}."),
         );
-    }
-
-    fn repairs_in(&self, state: RepairState) -> Vec<&Repair> {
-        let repairs = self.broker.damage.repairs.iter();
-        repairs.filter(|repair| repair.state == state).collect()
-    }
-
-    fn new_copies(&self, report: &mut Report) {
-        for repair in self.repairs_in(RepairState::Fetching) {
-            let message = format!(
-                "The repair of {} on broker {} is {}.",
-                repair.partition,
-                self.broker.id,
-                repair.progress()
-            );
-            let folder = repair.kept_path.as_deref().unwrap_or("the damaged copy");
-            let assignment = self.snapshot.partition(&repair.partition);
-            if assignment.is_some_and(|assignment| assignment.leader.is_none()) {
-                let remedy = format!(
-                    "This copy is unfinished, so it cannot lead. Start another replica. If none returns, stop this \
-                     broker cleanly, and put a copy of {folder} in the place of the partition's folder. After a \
-                     crash, recovery would cut that copy at its damage. See {MANUAL_PAGE}."
-                );
-                report.problem(CHECK, message, remedy);
-            } else if repair.obstacle.is_some() {
-                let remedy = format!(
-                    "Keep {folder}. If the leader is damaged too, move its leadership. See {MANUAL_PAGE}."
-                );
-                report.problem(CHECK, message, remedy);
-            } else {
-                let remedy = format!(
-                    "Keep {folder}, and stop no other replica until the new copy is in sync."
-                );
-                report.advice(CHECK, message, remedy);
-            }
-        }
-    }
-
-    fn completed_repairs(&self, report: &mut Report) {
-        for repair in self.repairs_in(RepairState::Done) {
-            let partition = &repair.partition;
-            let folder = repair.kept_path.as_deref().unwrap_or("the damaged copy");
-            let is_damaged = |broker: &Broker| broker.damage.replicas.contains_key(partition);
-            let remedy = if self.snapshot.live_brokers().any(is_damaged) {
-                format!("Keep {folder}, because a replica of this partition is still damaged.")
-            } else {
-                format!(
-                    "Check the disk. Delete {folder} once you have read the affected offsets. That needs no restart."
-                )
-            };
-            let id = self.broker.id;
-            let message =
-                format!("Broker {id} has repaired {partition}, and the new copy is in sync.");
-            report.advice(CHECK, message, remedy);
-        }
     }
 
     fn repaired_segments(&self, report: &mut Report) {
@@ -298,7 +212,7 @@ mod tests {
     use milena_base::BrokerId;
 
     use super::*;
-    use crate::damage::DamageReport;
+    use crate::damage::{DamageReport, Repair};
     use crate::fixtures;
 
     /// Broker 1 leads `t-0`.
@@ -306,7 +220,6 @@ mod tests {
         let mut snapshot = fixtures::cluster(3);
         let topic = fixtures::topic(vec![fixtures::partition(replicas, replicas)], "2");
         snapshot.topics.insert("t".into(), topic);
-        snapshot.features.insert("metadata.version".into(), 17);
         snapshot
     }
 
@@ -325,17 +238,6 @@ mod tests {
         report_of(snapshot, broker)
             .replicas
             .insert(partition, vec![file]);
-    }
-
-    fn set_repair(snapshot: &mut Snapshot, state: RepairState, obstacle: Option<&str>) {
-        let report = report_of(snapshot, 2);
-        report.is_repair_enabled = true;
-        report.repairs = vec![Repair {
-            partition: TopicPartition::new("t", 0),
-            kept_path: (state != RepairState::Waiting).then(|| "/data/old".into()),
-            state,
-            obstacle: obstacle.map(str::to_owned),
-        }];
     }
 
     fn output(snapshot: &Snapshot) -> String {
@@ -370,17 +272,10 @@ mod tests {
             &snapshot,
             "Problem: The replica of t-0 on broker 2 is damaged: /data/0.log: it is cut (offsets 5 to 9).",
         );
-        assert_reports(
-            &snapshot,
-            "--entity-default --add-config log.repair.enable=true`",
-        );
+        assert_reports(&snapshot, "replace the replica by hand");
         report_of(&mut snapshot, 2).is_segment_repair_enabled = Some(false);
         assert_reports(&snapshot, "--add-config log.segment.repair.enable=true`");
 
-        set_repair(&mut snapshot, RepairState::Waiting, Some("it needs room"));
-        assert_reports(&snapshot, "The repair is waiting: it needs room.");
-        snapshot.features.insert("metadata.version".into(), 16);
-        assert_reports(&snapshot, "needs metadata.version 3.7-IV2");
         snapshot.topics = cluster(&[2]).topics;
         assert_reports(&snapshot, "This is the only replica");
     }
@@ -413,41 +308,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_copy_without_a_leader_names_the_kept_folder() {
-        let mut snapshot = cluster(&[1, 2]);
-        set_repair(&mut snapshot, RepairState::Fetching, None);
-        let topic = snapshot.topics.get_mut("t").unwrap();
-        topic.partitions.get_mut(&0).unwrap().leader = None;
-        assert_reports(
-            &snapshot,
-            "stop this broker cleanly, and put a copy of /data/old in the place",
-        );
-    }
-
-    #[test]
     fn a_demotion_is_advised_only_if_a_sound_replica_can_lead() {
         let mut snapshot = cluster(&[1, 2]);
         damage(&mut snapshot, 1, 0);
         assert_reports(&snapshot, "`demote --broker 1`");
         damage(&mut snapshot, 2, 0);
         assert!(!output(&snapshot).contains("demote"));
-    }
-
-    #[test]
-    fn the_old_folder_is_kept_until_no_replica_is_damaged() {
-        let mut snapshot = cluster(&[1, 2, 3]);
-        set_repair(&mut snapshot, RepairState::Fetching, None);
-        assert_reports(
-            &snapshot,
-            "Advice: The repair of t-0 on broker 2 is fetching a new copy. Keep /data/old",
-        );
-        set_repair(&mut snapshot, RepairState::Fetching, Some("it is stalled"));
-        assert_reports(&snapshot, "Problem: The repair of t-0");
-
-        set_repair(&mut snapshot, RepairState::Done, None);
-        assert_reports(&snapshot, "Delete /data/old");
-        damage(&mut snapshot, 3, 0);
-        assert_reports(&snapshot, "the new copy is in sync. Keep /data/old");
     }
 
     #[test]

@@ -18,10 +18,6 @@ pub fn damage_sections(damage: &DamageReport) -> Html {
             h2 id="segment-repairs" { "Repairs in place" }
             (repairs_table(&damage.segment_repairs))
         }
-        @if !damage.repairs.is_empty() {
-            h2 id="repairs" { "Repairs" }
-            (repairs_table(&damage.repairs))
-        }
     }
 }
 
@@ -51,7 +47,7 @@ fn repairs_table(repairs: &[Repair]) -> Html {
         vec![
             partition_link(&repair.partition),
             html! { (repair.progress()) },
-            html! { @if let Some(folder) = &repair.kept_path { code { (folder) } } @else { "–" } },
+            html! { @if let Some(file) = &repair.kept_path { code { (file) } } @else { "–" } },
         ]
     };
     let columns = ["Partition", "State", "Damaged copy"].map(text_column);

@@ -66,10 +66,7 @@ const SHORT_EXPIRY_KEYS: &[(&str, &str)] = &[
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "2"),
 ];
 /// The soak damages no file, so whatever this scan finds is a false alarm.
-const FAST_SCAN_KEYS: &[(&str, &str)] = &[
-    ("log.scan.interval.ms", "1000"),
-    ("log.repair.enable", "true"),
-];
+const FAST_SCAN_KEYS: &[(&str, &str)] = &[("log.scan.interval.ms", "1000")];
 /// The time for all state to expire and for deleted files to be removed.
 const EXPIRY: Duration = Duration::from_secs(150);
 const REMOVAL: Duration = Duration::from_secs(30);

@@ -13,7 +13,7 @@ const KEYS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "2"),
 ];
 /// Parts of the log messages about damage, a rebuilt index and a repair.
-const FINDING_TEXTS: [&str; 3] = ["damaged-files.md", " from its segment", "Repairing "];
+const FINDING_TEXTS: [&str; 3] = ["damaged-files.md", " from its segment", "Repaired segment"];
 
 pub enum Nodes {
     One { node_dir: NodeDir, node: Node },

@@ -18,7 +18,6 @@ use crate::dir_index::DirIndex;
 use crate::partitions::condition::Activity;
 use crate::partitions::dirs::absolute;
 use crate::partitions::hosted::Hosted;
-use crate::repair::{describe_repairs, kept_folders};
 
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
@@ -55,8 +54,6 @@ pub(super) fn handle(
     let config = layers.current();
     caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
-        is_repair_enabled: config.get(keys::LOG_REPAIR_ENABLE),
-        repairs: describe_repairs(&broker.partitions),
         segment_repair_enabled: config.get(keys::LOG_SEGMENT_REPAIR_ENABLE).into(),
         segment_repairs: broker.damage.describe_segment_repairs(),
         stuck_threads: stuck_threads(broker, caller.now),
@@ -169,12 +166,10 @@ fn stuck_threads(broker: &Broker, now: Now) -> Option<Str> {
     (!stuck.is_empty()).then(|| descriptions.join("; ").into())
 }
 
-/// An operator can remove these at any time, so the directory is listed. The folders that repairs have kept are
-/// reported with those repairs instead.
+/// An operator can remove these at any time, so the directory is listed.
 fn count_stray_directories(broker: &Broker, dir: DirIndex) -> i32 {
-    let kept = kept_folders::existing_in(&broker.partitions, dir);
     let strays = broker.partitions.dirs.get(dir).log_dir.count_strays();
-    strays.unwrap_or(0).saturating_sub(kept.len()) as i32
+    strays.unwrap_or(0) as i32
 }
 
 /// A response with only the health of tiered storage.
@@ -270,7 +265,6 @@ fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition
         pending_upload_size: tier_stats.map_or(-1, |tier_stats| tier_stats.copy_lag.bytes as i64),
         held_tombstones: hosted.held_tombstones().count() as i64,
         is_uncleanable: hosted.is_compacted() && !hosted.may(Activity::Compact),
-        may_lack_records: !hosted.may(Activity::BeRepairSource),
         epoch_fall_offset: epoch_fall.map_or(-1, |offset| offset.0),
         ..DescribeLogDirsPartition::default()
     }

@@ -8,7 +8,7 @@
 //! - `parked.rs` completes a parked fetch, and `progress.rs` decides whether another attempt is worthwhile.
 //! - `follower.rs` records how far a follower has replicated.
 //! - `limited.rs` decides which reads may wait for a disk.
-//! - `nearby.rs` directs consumers to a replica in their rack.
+//! - `nearby.rs` directs consumers to a replica in their rack, or past damage.
 //! - `results.rs` builds each partition's part of the response.
 //!
 //! Versions: v4: isolation level and aborted transactions. v5: log start offset. v7: sessions (KIP-227). v9: leader
@@ -625,7 +625,15 @@ impl PartitionReader<'_> {
         out: &mut Outbox,
     ) -> Result<PartitionReadOutcome, ReadFailure> {
         let request = self.partition_read(from);
-        let result = self.read_local(found, request)?;
+        let result = match self.read_local(found, request) {
+            Err(ReadFailure::Code(ErrorCode::KafkaStorageError)) => {
+                let view = &self.waiting.partitions.view;
+                let replica = self.fetch.substitute(view, &found.hosted, request.offset)?;
+                let offsets = found.hosted.partition.offsets();
+                return Ok(PartitionReadOutcome::PreferredReplica(replica, offsets));
+            }
+            result => result?,
+        };
         if result.remote_bound.is_some() {
             return self.read_remote(found, request, result, out);
         }

@@ -4,8 +4,8 @@
 //! only when a consumer needs the records, and the other replicas may be gone by then. The [`Scanner`] of each log
 //! directory therefore verifies all closed segments in turn, and first those in which a reader has failed.
 //!
-//! Each log keeps its own findings, so none outlives its files. [`Findings`] collects them for the metrics, the doctor
-//! and the repairs. `docs/internals/damage-scan.md` describes the whole path.
+//! Each log keeps its own findings, so none outlives its files. [`Findings`] collects them for the metrics and the
+//! doctor. `docs/internals/damage-scan.md` describes the whole path.
 
 mod pace;
 mod pass;
@@ -102,14 +102,6 @@ impl Findings {
     pub fn needs_repair(&self, id: TopicIdPartition) -> bool {
         let hosted = self.partitions.hosted_if_open(id);
         hosted.is_some_and(|hosted| hosted.partition.reader().needs_repair())
-    }
-
-    /// Whether this damaged replica must not be replaced, because its segments may still be repaired in place.
-    pub(crate) fn awaits_segment_repair(&self, hosted: &Hosted) -> bool {
-        let report = self.stats[hosted.dir()].segment_report();
-        segment_repairs::is_enabled(&self.partitions)
-            && hosted.partition.reader().missing_start().is_none()
-            && !report.unrepairable.contains(&hosted.partition.id)
     }
 
     pub(crate) fn describe_segment_repairs(&self) -> Vec<SegmentRepair> {

@@ -10,8 +10,6 @@ use milena_log::{DamageKind, MANUAL_PAGE};
 use tracing::{debug, error, info};
 
 use crate::events::coordinators::LogEvent;
-use crate::events::mailbox::Action;
-use crate::events::metadata::MetadataEvent;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::condition::Defect;
@@ -43,13 +41,6 @@ impl Reports {
                 repeat_failed_load(hosted, out);
             }
         } else if reader.needs_repair() {
-            // One event covers all replicas of a poll.
-            if !matches!(
-                out.actions.last(),
-                Some(Action::Metadata(MetadataEvent::DamageConfirmed))
-            ) {
-                out.post(MetadataEvent::DamageConfirmed);
-            }
             let logged = self.logged.entry(hosted.partition.id).or_default();
             for damage in findings {
                 if logged.insert((damage.file.clone(), damage.kind)) {

@@ -134,8 +134,7 @@ impl Scanner {
 
     fn poll_logs(&mut self, now: Now, out: &mut Outbox) {
         // After a move to this directory, only the condition remembers the findings of the previous log.
-        let needs_update =
-            |hosted: &Hosted| was_suspected(hosted) || hosted.condition.has(Defect::Finding);
+        let needs_update = |hosted: &Hosted| was_suspected(hosted) || hosted.condition.has_damage();
         let suspected = self
             .partitions
             .open_partitions_where(|hosted| hosted.dir() == self.dir && needs_update(hosted));

@@ -6,7 +6,7 @@ use milena_base::{Instant, Now, TopicIdPartition};
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, OffloadedReply, TxnEvent};
 use super::lag_sampler::LagSamplerEvent;
 use super::maintenance::ScannerEvent;
-use super::metadata::{HealthEvent, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent};
+use super::metadata::{HealthEvent, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::{DeviceRead, Outbox};
@@ -119,9 +119,6 @@ impl Requester {
     });
     pub const HEALTH: Requester = Requester::new("Health", |response| {
         LifecycleEvent::Health(HealthEvent::Response(response)).into()
-    });
-    pub const REPAIR: Requester = Requester::new("Repair", |response| {
-        Action::Metadata(MetadataEvent::SourceResponse(response))
     });
     pub const SEGMENT_REPAIR: Requester = Requester::new("SegmentRepair", |response| {
         Action::Scanner(ScannerEvent::Response(response))

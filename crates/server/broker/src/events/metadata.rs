@@ -50,10 +50,6 @@ pub enum MetadataEvent {
     ReplicaMoved(TopicIdPartition),
     /// An empty log has been compared with remote storage, so this broker may lead it in this epoch.
     EmptyLogResumed(TopicIdPartition, Epoch),
-    /// The scanner has confirmed that a replica needs a repair.
-    DamageConfirmed,
-    /// The result of a request to a broker from which a repair could copy.
-    SourceResponse(PeerResponse),
     /// A snapshot is due: the publisher hands over its image.
     SnapshotDue,
     Stop,

@@ -90,8 +90,6 @@ pub enum PeerChannel {
     ShareEndOffsets,
     /// End offset lookups for consumer lag monitoring.
     LagSampler,
-    /// The checks of the replicas from which a repair could copy.
-    Repair,
     /// The fetches with which damaged segments are repaired in place.
     SegmentRepair,
     /// Fetches of `__remote_log_metadata`, which wait for records.
@@ -120,7 +118,7 @@ impl PeerChannel {
             | PeerChannel::DeadLetters
             | PeerChannel::ShareEndOffsets => format!("broker-{node}-share-state"),
             PeerChannel::LagSampler => format!("broker-{node}-survey"),
-            PeerChannel::Repair | PeerChannel::SegmentRepair => format!("broker-{node}-repair"),
+            PeerChannel::SegmentRepair => format!("broker-{node}-repair"),
             PeerChannel::RemoteMetadataFetch => {
                 format!("__remote_log_metadata_client_{node}_consumer")
             }

@@ -27,7 +27,6 @@ mod logs;
 mod name_conflicts;
 mod opening;
 mod preload;
-mod repairs;
 mod retry;
 mod roles;
 mod tiering;
@@ -58,7 +57,6 @@ use crate::events::replication::{FollowerAssignment, FollowersEvent, InSyncEvent
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
 use crate::partitions::dir_calls::LateResult;
-use crate::repair::Repairs;
 use crate::view::topics;
 
 /// The mailbox that applies committed metadata to this broker.
@@ -82,7 +80,6 @@ pub struct Publisher {
     /// The directories in which the start has found copies of each replica, until its log is open.
     unfinished_moves: BTreeMap<TopicIdPartition, Vec<DirIndex>>,
     retries: retry::PendingRetries,
-    repairs: Repairs,
     empty_logs: BTreeMap<TopicIdPartition, empty_logs::EmptyLog>,
     /// Directories that were set aside since the last log line about them.
     stray_dirs: Vec<PathBuf>,
@@ -96,7 +93,6 @@ pub struct Publisher {
 impl Publisher {
     pub fn new(broker: Broker, incarnation: Option<Uuid>, prng: Prng) -> Publisher {
         Publisher {
-            repairs: Repairs::new(broker.clone()),
             broker,
             loader: Loader::default(),
             prng,
@@ -169,7 +165,6 @@ impl Publisher {
         self.report_unlocated_replicas(delta, out);
         self.report_unassigned_replicas(delta, out);
         self.recheck_offline_followers(delta, out);
-        self.repairs.on_metadata_changed(now.mono);
         self.notify_lifecycle(delta, out);
         if !self.published_once {
             self.published_once = true;
@@ -275,11 +270,9 @@ impl Publisher {
             let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id());
             let leader = leader.map(|p| (p.leader, Epoch(p.leader_epoch)));
             let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id()));
-            let is_paused =
-                local.is_some_and(|assigned| self.repairs.pauses_fetching(id, assigned));
             assignments.push(FollowerAssignment {
                 id,
-                leader: leader.filter(|_| !is_paused),
+                leader,
                 in_sync,
                 dir: dir.unwrap_or(DirIndex::FIRST),
             });
@@ -423,10 +416,6 @@ impl Mailbox for Publisher {
             MetadataEvent::EmptyLogResumed(id, epoch) => {
                 return self.on_empty_log_resumed(id, epoch, now, out);
             }
-            MetadataEvent::DamageConfirmed => return self.repairs.on_damage_confirmed(now.mono),
-            MetadataEvent::SourceResponse(response) => {
-                return self.repairs.on_source_response(response, now.mono);
-            }
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));
@@ -451,13 +440,12 @@ impl Mailbox for Publisher {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.run_repairs(now, out);
         self.retry_due(now, out);
         self.log_stray_dirs();
     }
 
     fn deadline(&self) -> Instant {
-        self.retries.retry_at().min(self.repairs.deadline())
+        self.retries.retry_at()
     }
 
     fn is_finished(&self) -> bool {

@@ -149,11 +149,6 @@ impl Partitions {
             check_fully_written(&dir.log_dir, &rows)?;
             check_copies_recovered(&dir.log_dir, &rows)
         });
-        if self.is_incomplete_copy_eligible() {
-            return warn!(
-                "the shutdown is not marked as clean, so that a replica that is being repaired is not elected"
-            );
-        }
         self.write_clean_marker(dir, written);
     }
 

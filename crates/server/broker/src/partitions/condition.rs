@@ -5,18 +5,16 @@
 //! decides. An activity needs the consent of all rows that apply, and an empty cell consents. The role is checked
 //! separately.
 //!
-//! | Defect | Lead | Be preferred | Serve consumers | Serve followers | Compact | Upload | Back up | Be repair source |
-//! |---|---|---|---|---|---|---|---|---|
-//! | `UnknownEnd` | no | | no | no | | no | no | no |
-//! | `UncomparedEnd` | | | | | | | no | |
-//! | `Withdrawn` | | | as the leader | | | | | no |
-//! | `LostRecords` | | | as the leader | | | | | no |
-//! | `DamagedRecords` | | no | | | no | | | no |
-//! | `StoredDamage` | | no | | | | | | no |
-//! | `MissingStart` | | no | | | | | | no |
-//! | `DamagedIndex` | | | | | no | | | no |
-//! | `Finding` | | | | | | | | no |
-//! | `FailedCleaning` | | | | | no | | | |
+//! | Defect | Lead | Be preferred | Serve consumers | Serve followers | Compact | Upload | Back up |
+//! |---|---|---|---|---|---|---|---|
+//! | `UnknownEnd` | no | | no | no | | no | no |
+//! | `UncomparedEnd` | | | | | | | no |
+//! | `LostRecords` | | | as the leader | | | | |
+//! | `DamagedRecords` | | no | | | no | | |
+//! | `StoredDamage` | | no | | | | | |
+//! | `MissingStart` | | no | | | | | |
+//! | `DamagedIndex` | | | | | no | | |
+//! | `FailedCleaning` | | | | | no | | |
 //!
 //! - An incomplete follower would return OFFSET_OUT_OF_RANGE for committed offsets, and consumers would discard their
 //!   positions. If the controller elects it nevertheless, its log defines the partition.
@@ -35,8 +33,6 @@ pub(crate) enum Defect {
     UnknownEnd,
     /// It has continued at its own end before the backups could show whether it has lost later offsets.
     UncomparedEnd,
-    /// It has left the ISR for a repair, and has not been in sync since.
-    Withdrawn,
     /// It lacks records that it once had, and has not been in sync since.
     LostRecords,
     /// A check has confirmed that batches are invalid or missing.
@@ -47,8 +43,6 @@ pub(crate) enum Defect {
     MissingStart,
     /// A check has confirmed damage in an index, and cannot rebuild it.
     DamagedIndex,
-    /// It has a finding of any kind, even an unconfirmed one.
-    Finding,
     /// A cleaning has failed on the content of its log.
     FailedCleaning,
 }
@@ -66,7 +60,6 @@ pub(crate) enum Activity {
     Upload,
     /// Write its offsets, and its records if it is compacted, to a backup.
     BackUp,
-    BeRepairSource,
 }
 
 impl Activity {
@@ -77,26 +70,16 @@ impl Activity {
             Activity::BackUp => &[D::UnknownEnd, D::UncomparedEnd],
             Activity::BePreferred => &[D::DamagedRecords, D::StoredDamage, D::MissingStart],
             Activity::ServeConsumers if is_leader => &[D::UnknownEnd],
-            Activity::ServeConsumers => &[D::UnknownEnd, D::Withdrawn, D::LostRecords],
+            Activity::ServeConsumers => &[D::UnknownEnd, D::LostRecords],
             Activity::Compact => &[D::DamagedRecords, D::DamagedIndex, D::FailedCleaning],
-            Activity::BeRepairSource => &[
-                D::UnknownEnd,
-                D::Withdrawn,
-                D::LostRecords,
-                D::DamagedRecords,
-                D::StoredDamage,
-                D::MissingStart,
-                D::DamagedIndex,
-                D::Finding,
-            ],
         }
     }
 }
 
 impl Defect {
-    fn of_confirmed(kind: DamageKind) -> Defect {
+    fn of_confirmed(kind: DamageKind) -> Option<Defect> {
         use DamageKind as K;
-        match kind {
+        Some(match kind {
             K::MissingStart => Defect::MissingStart,
             K::MissingRecords
             | K::MissingFile
@@ -106,8 +89,8 @@ impl Defect {
             | K::Checksum
             | K::OffsetOrder => Defect::DamagedRecords,
             K::OffsetIndex | K::TimeIndex | K::TxnIndex => Defect::DamagedIndex,
-            K::LeaderEpoch => Defect::Finding,
-        }
+            K::LeaderEpoch => return None,
+        })
     }
 
     fn bit(self) -> u16 {
@@ -134,6 +117,19 @@ impl ReplicaCondition {
         self.0.load(Ordering::Acquire) & defect.bit() != 0
     }
 
+    /// Whether a defect follows from the findings of a log.
+    pub fn has_damage(&self) -> bool {
+        use Defect as D;
+        [
+            D::DamagedRecords,
+            D::StoredDamage,
+            D::MissingStart,
+            D::DamagedIndex,
+        ]
+        .into_iter()
+        .any(|it| self.has(it))
+    }
+
     pub fn set(&self, defect: Defect, is_present: bool) {
         if is_present {
             self.0.fetch_or(defect.bit(), Ordering::AcqRel);
@@ -144,8 +140,11 @@ impl ReplicaCondition {
 
     /// Derives the defects that follow from the findings of the replica's log.
     pub fn update_findings(&self, log: &LogReader) {
-        let confirmed =
-            Vec::from_iter(log.confirmed_damage().into_iter().map(Defect::of_confirmed));
+        let confirmed = Vec::from_iter(
+            log.confirmed_damage()
+                .into_iter()
+                .filter_map(Defect::of_confirmed),
+        );
         for defect in [
             Defect::DamagedRecords,
             Defect::MissingStart,
@@ -157,9 +156,8 @@ impl ReplicaCondition {
         let found = Vec::from_iter(
             log.findings()
                 .iter()
-                .map(|it| Defect::of_confirmed(it.kind)),
+                .filter_map(|it| Defect::of_confirmed(it.kind)),
         );
-        self.set(Defect::Finding, !confirmed.is_empty() || !found.is_empty());
         if !found.contains(&Defect::DamagedRecords) {
             self.set(Defect::StoredDamage, false);
         }
@@ -181,19 +179,17 @@ impl ReplicaCondition {
 mod tests {
     use super::*;
 
-    const DEFECTS: [Defect; 10] = [
+    const DEFECTS: [Defect; 8] = [
         Defect::UnknownEnd,
         Defect::UncomparedEnd,
-        Defect::Withdrawn,
         Defect::LostRecords,
         Defect::DamagedRecords,
         Defect::StoredDamage,
         Defect::MissingStart,
         Defect::DamagedIndex,
-        Defect::Finding,
         Defect::FailedCleaning,
     ];
-    const ACTIVITIES: [Activity; 8] = [
+    const ACTIVITIES: [Activity; 7] = [
         Activity::Lead,
         Activity::BePreferred,
         Activity::ServeConsumers,
@@ -201,7 +197,6 @@ mod tests {
         Activity::Compact,
         Activity::Upload,
         Activity::BackUp,
-        Activity::BeRepairSource,
     ];
 
     /// The cells of a defect's first row in a text.

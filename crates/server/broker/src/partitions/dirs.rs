@@ -487,7 +487,7 @@ impl Partitions {
     }
 
     /// Reports the directories of replicas to the controller (KIP-858). It commits one request before it reads the next,
-    /// so they are sent together. A withdrawn replica is left out.
+    /// so they are sent together. An unfinished copy is left out.
     pub(crate) fn report_directories(
         &self,
         replicas: &[(TopicIdPartition, DirIndex)],
@@ -512,7 +512,7 @@ impl Partitions {
         {
             return;
         }
-        replicas.retain(|(id, _)| !self.is_withdrawn(*id));
+        replicas.retain(|(id, _)| !self.is_unfinished_copy(*id));
         for replicas in replicas.chunks(REQUEST_ASSIGNMENTS_MAX) {
             let dir_ids = BTreeSet::from_iter(replicas.iter().map(|(_, dir)| *dir));
             let directories = dir_ids.into_iter().map(|dir_id| {

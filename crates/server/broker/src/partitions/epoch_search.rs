@@ -16,6 +16,7 @@ pub(crate) const EMPTY_LOG: LogEnd = LogEnd {
     epoch: -1,
     offset: 0,
     start_offset: 0,
+    high_watermark: 0,
     has_lost_records: false,
     uncommitted_ends: Vec::new(),
 };
@@ -29,6 +30,8 @@ pub(crate) const EMPTY_LOG: LogEnd = LogEnd {
 pub(crate) struct EpochSearch {
     start_offset: i64,
     end_offset: i64,
+    /// The highest one in any response.
+    high_watermark: i64,
     /// This epoch and all earlier ones end before the log does, or are known to an emptied log. Initially −1.
     lower_epoch: i32,
     /// The earliest probed epoch for which that is not true.
@@ -85,6 +88,7 @@ impl EpochSearch {
         let search = EpochSearch {
             start_offset,
             end_offset,
+            high_watermark: start_offset,
             lower_epoch: -1,
             upper_epoch: leader_epoch.saturating_add(1).max(1),
             found_epoch: None,
@@ -112,6 +116,9 @@ impl EpochSearch {
             return self.add_earlier_epoch(log, response);
         }
 
+        if let Some(probe) = response {
+            self.high_watermark = self.high_watermark.max(probe.high_watermark);
+        }
         let is_emptied = self.start_offset >= self.end_offset;
         match response {
             Some(probe) if probe.end.offset < self.end_offset || is_emptied => {
@@ -131,6 +138,7 @@ impl EpochSearch {
             epoch: self.found_epoch.unwrap_or(self.lower_epoch),
             offset: self.end_offset,
             start_offset: self.start_offset,
+            high_watermark: self.high_watermark,
             has_lost_records: false,
             uncommitted_ends: Vec::new(),
         };

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use milena_base::Offset;
+use milena_base::{BrokerId, Offset};
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
@@ -14,6 +14,7 @@ use super::held_tombstones::HeldTombstones;
 use super::load_failure::LoadFailure;
 use crate::counters::topics::PartitionTraffic;
 use crate::dir_index::DirIndex;
+use crate::events::reply::ConnectionId;
 use crate::view::topic_rules::TopicRules;
 
 /// A hosted partition and the settings derived from its topic's configuration.
@@ -36,6 +37,10 @@ pub struct Hosted {
     lag: AtomicI64,
     /// The broker whose replica was demoted and has not been in sync since. −1 if there is none.
     pub(super) demoted_replica: AtomicI32,
+    /// The last consumer that this leader has sent to another replica.
+    pub(crate) last_redirect: Mutex<Option<Redirect>>,
+    /// No record at or above this offset was acknowledged before its replication.
+    pub(super) acknowledged_end: AtomicI64,
     /// Whether the partition is no longer hosted here.
     is_removed: AtomicBool,
     /// Whether a follower's fetch has posted a check of the ISR that has not begun yet.
@@ -53,6 +58,7 @@ impl Hosted {
     ) -> Hosted {
         let condition = ReplicaCondition::of_opened_log(&partition.reader());
         Hosted {
+            acknowledged_end: AtomicI64::new(partition.reader().log_end().0),
             partition,
             topic_rules: ArcSwap::from_pointee(rules),
             dir: AtomicUsize::new(dir.0),
@@ -65,6 +71,7 @@ impl Hosted {
             retention_changes: AtomicU64::new(0),
             lag: AtomicI64::new(-1),
             demoted_replica: AtomicI32::new(-1),
+            last_redirect: Mutex::default(),
             is_removed: AtomicBool::new(false),
             is_isr_check_posted: AtomicBool::new(false),
             traffic,
@@ -79,11 +86,6 @@ impl Hosted {
     /// This follower's lag, in records.
     pub(crate) fn lag(&self) -> i64 {
         self.lag.load(Ordering::Relaxed).max(0)
-    }
-
-    /// Whether this follower has reached the high watermark in its leader's last response.
-    pub(crate) fn has_caught_up(&self) -> bool {
-        self.lag.load(Ordering::Relaxed) == 0
     }
 
     pub(crate) fn set_lag(&self, lag: i64) {
@@ -178,6 +180,15 @@ impl Hosted {
     pub fn is_compacted(&self) -> bool {
         self.topic_rules.load().check.compacted
     }
+}
+
+/// A consumer that was sent to another replica. If it returns with the same offset, that one could not serve it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Redirect {
+    pub connection: ConnectionId,
+    pub offset: Offset,
+    /// The replica, if the reason was damage in this one.
+    pub substitute: Option<BrokerId>,
 }
 
 /// A copy of a replica in another log directory, which will replace it.

@@ -66,9 +66,8 @@ impl Partitions {
         }
     }
 
-    /// Ends the defects that last until a replica is in sync.
+    /// Ends the defect that lasts until a replica is in sync.
     pub(crate) fn on_replica_in_sync(&self, hosted: &Hosted) {
-        hosted.condition.set(Defect::Withdrawn, false);
         if hosted.has_lost_records() {
             hosted.condition.set(Defect::LostRecords, false);
             self.remove_mark(hosted, Mark::RecordsLost);

@@ -1,5 +1,6 @@
 //! The log directories, the hosted partitions, and logs that are not open yet.
 
+mod acknowledgements;
 pub(crate) mod checkpoints;
 mod closing;
 pub(crate) mod condition;
@@ -19,16 +20,15 @@ mod log_starts;
 pub(crate) mod marks;
 pub(crate) mod permit;
 mod reclaim;
-pub(crate) mod repairs;
 pub(crate) mod reserve;
 mod throttle;
 pub(crate) mod truncations;
+pub(crate) mod unfinished_copies;
 pub(crate) mod unopened;
 pub(crate) mod watchdog;
-pub(crate) mod withdrawal;
 pub(crate) mod workers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockWriteGuard};
 
@@ -43,7 +43,6 @@ use crate::view::View;
 use dir_calls::DirCalls;
 use dirs::Dirs;
 use hosted::Hosted;
-use repairs::SharedRepairs;
 use throttle::Throttles;
 use unopened::UnopenedLogs;
 use workers::Workers;
@@ -74,9 +73,8 @@ pub struct Partitions {
     metadata_stalls_at: AtomicU64,
     workers: OnceLock<Arc<dyn Workers>>,
     dir_calls: DirCalls,
-    pub repairs: SharedRepairs,
-    /// See `withdrawal`.
-    withdrawn: Mutex<Option<TopicIdPartition>>,
+    /// See `unfinished_copies`.
+    unfinished_copies: Mutex<BTreeSet<TopicIdPartition>>,
     stopping: AtomicBool,
 }
 
@@ -101,8 +99,7 @@ impl Partitions {
             metadata_stalls_at: AtomicU64::new(milena_base::Instant::NEVER.0),
             workers: OnceLock::new(),
             dir_calls: DirCalls::default(),
-            repairs: SharedRepairs::default(),
-            withdrawn: Mutex::default(),
+            unfinished_copies: Mutex::default(),
             stopping: AtomicBool::new(false),
             view,
         };
@@ -116,7 +113,7 @@ impl Partitions {
     }
 
     /// The partition, if this broker holds it and its log is open.
-    pub(crate) fn hosted_if_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+    pub fn hosted_if_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         let stripe = self.striped_lookup.get(stripe_key(id)).read();
         stripe.expect("no panic while held").get(&id).cloned()
     }

@@ -302,7 +302,6 @@ fn check_partition(broker: &Broker, hosted: &Hosted, now: Now, out: &mut Outbox)
     let assigned = image
         .topics
         .partition(partition.id.topic_id, partition.id.partition);
-    // This includes a replica that has withdrawn for a repair, which may have discarded its log since its last fetch.
     let is_offline = |follower| assigned.is_some_and(|it| is_in_offline_dir(&image, it, follower));
     let is_eligible = |follower: BrokerId, epoch: i64| {
         if is_offline(follower) {

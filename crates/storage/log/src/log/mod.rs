@@ -23,6 +23,7 @@ mod replace;
 mod roll;
 mod scanning;
 mod snapshots;
+mod sound_reads;
 mod stored_start;
 mod suffix;
 mod swap;

@@ -80,15 +80,18 @@ impl Log {
         }
     }
 
-    /// Whether damaged batch headers hide the position at which a truncation to `offset` would cut its segment. That
-    /// segment is then suspect.
+    /// Whether damaged batch headers hide the position at which a truncation to `offset` would cut its segment, or
+    /// the batches before it, from which the producer state is rebuilt. That segment is then suspect.
     pub fn is_cut_hidden(&self, offset: Offset) -> bool {
         let offset = self.truncation_target(offset);
         let segments = self.shared.segments.load();
         let segment = &segments[floor(&segments, offset)];
+        // The usual truncation is in a sound active segment, which is not worth reading from its start.
+        let is_usual = segment.next_offset() == self.log_end() && !segment.has_damaged_batches();
+        let from = if is_usual { offset } else { segment.base() };
         // The truncation itself reports a failed disk.
         (segment.base() + 1..self.log_end()).contains(&offset)
-            && segment.hides(offset).unwrap_or(false)
+            && segment.hides(from, offset).unwrap_or(false)
     }
 
     fn cut(&mut self, offset: Offset, records: RemovedRecords, now: Now) -> Result<(), Fault> {

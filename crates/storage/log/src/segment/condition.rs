@@ -14,6 +14,7 @@ use milena_base::Offset;
 
 use super::Segment;
 use crate::damage::{Damage, DamageKind, MANUAL_PAGE};
+use crate::names::FileKind;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Status {
@@ -52,6 +53,14 @@ impl Segment {
         let condition = self.condition();
         let hole = condition.findings.get(&DamageKind::MissingRecords)?;
         (hole.end <= next_base).then_some(hole.start)
+    }
+
+    /// Whether a finding concerns the log file, even an unconfirmed one.
+    pub(crate) fn has_damaged_batches(&self) -> bool {
+        self.condition()
+            .findings
+            .keys()
+            .any(|kind| kind.file() == FileKind::Log)
     }
 
     /// Requests a check.

@@ -512,11 +512,11 @@ impl Segment {
         self.scan_near(offset, self.size())
     }
 
-    /// Whether damaged headers keep a search for `offset` from reaching its batch or the end of the file. A wrong length
-    /// looks like the end of the file to [`Segment::find`], and a wrong offset like a gap.
-    pub(crate) fn hides(&self, offset: Offset) -> io::Result<bool> {
+    /// Whether damaged headers keep a search that begins near `from` from reaching the batch of `offset` or the end of the
+    /// file. A wrong length looks like the end of the file to [`Segment::find`], and a wrong offset like a gap.
+    pub(crate) fn hides(&self, from: Offset, offset: Offset) -> io::Result<bool> {
         let size = self.size();
-        let mut scan = self.scan_near(offset, size)?;
+        let mut scan = self.scan_near(from, size)?;
         let mut next = self.base;
         let is_hidden = loop {
             match scan.step()? {

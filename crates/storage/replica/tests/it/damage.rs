@@ -8,8 +8,8 @@ use milena_log::names::FileKind;
 use milena_log::{AppendOrigin, LogOptions, RemoteState, Tiering};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    AppendFailure, Assignment, CopyError, FollowerFetch, Isolation, IsrResult, Partition,
-    PartitionRead, ReadFailure, ReadFrom,
+    AppendFailure, Assignment, CopyError, Divergence, FollowerFetch, Isolation, IsrResult,
+    Partition, PartitionRead, ReadFailure, ReadFrom,
 };
 
 use crate::machine::{partition, partition_on, records};
@@ -215,8 +215,12 @@ fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
         );
         assert_eq!(follower.reader().log_end(), Offset(12));
 
-        follower.truncate_to(position, Offset::ZERO, now()).unwrap();
-        assert_eq!(follower.reader().log_end(), Offset::ZERO);
+        let divergence = Divergence {
+            epoch: Epoch(0),
+            end_offset: Offset(8),
+        };
+        let truncation = follower.truncate_before_damage(position, divergence, now());
+        assert_eq!(truncation.unwrap().log_end, Offset::ZERO);
     }
 }
 

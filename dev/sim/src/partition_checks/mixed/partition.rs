@@ -13,7 +13,7 @@ use super::TopicRules;
 use super::deletions::Deletion;
 use super::history::{History, Written};
 use crate::node::Node;
-use crate::partition_checks::{Check, violation, walk_intact};
+use crate::partition_checks::{Check, MIN_IN_SYNC, violation, walk_intact};
 use crate::plan::Time;
 
 /// The leadership of one epoch.
@@ -99,6 +99,18 @@ impl MixedPartition {
         offset < self.unprotected_to && self.lost_on_disks.iter().any(|it| it.contains(&offset))
     }
 
+    /// Whether damaged files and failed disks together are as many as the minimum ISR of this offset. A recovery truncates a
+    /// log at its damage, so that costs a copy as a failed disk does.
+    fn may_have_damaged_all_copies(&self, offset: i64) -> bool {
+        let copies = if offset < self.unprotected_to {
+            1
+        } else {
+            MIN_IN_SYNC
+        };
+        let has_failed = self.lost_on_disks.iter().any(|it| it.contains(&offset));
+        self.damaged_files + usize::from(has_failed) >= copies
+    }
+
     /// The highest offset that was committed before a permitted loss. An unclean election counts even if the histories
     /// show no loss, because a log that continues after the bucket's offsets can end where the old one did.
     pub fn committed_before_loss(&self, rules: &TopicRules) -> i64 {
@@ -111,7 +123,7 @@ impl MixedPartition {
     }
 
     /// [75]: a replica that has all committed records never drops them to copy its leader's log again. Its log has just
-    /// become shorter than `previous_end`. A repair also empties a log.
+    /// become shorter than `previous_end`. A truncation in a damaged segment can also empty it.
     pub fn check_emptied(&self, hosted: &Hosted, node: &Node, previous_end: Offset) -> Check {
         let offsets = hosted.partition.offsets();
         let is_emptied = offsets.log_end == offsets.log_start && hosted.has_lost_records();
@@ -272,8 +284,7 @@ impl MixedPartition {
         let was_only_copy = self.may_have_lost_only_copy(lost.last);
         let is_permitted = was_unclean && rules.allows_unclean || was_only_copy;
         self.has_permitted_loss |= is_permitted;
-        // A recovery truncates a log at damage (`docs/operations/damaged-files.md`).
-        if is_permitted || self.damaged_files > 0 {
+        if is_permitted || self.may_have_damaged_all_copies(lost.last) {
             return Ok(());
         }
         let name = &hosted.partition.name;

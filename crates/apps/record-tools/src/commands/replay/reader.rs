@@ -87,6 +87,8 @@ impl Reader {
         let client = connect::client(&command.properties)?;
         let mut config = ConsumerConfig::new(&command.properties)?;
         config.record_bytes_max = RECORD_BYTES_MAX;
+        // The copy gets a new checksum, which would hide any damage.
+        config.check_crcs = true;
         Ok(Reader {
             stalled: Duration::ZERO,
             stall_timeout: client.config().api_timeout,

@@ -69,7 +69,7 @@ impl PendingDeletion {
     }
 }
 
-/// The other replicas, without those on a fenced broker, in a failed directory, or withdrawn for a repair.
+/// The other replicas, without those on a fenced broker or in a failed directory.
 fn online_followers(view: &View, id: TopicIdPartition) -> Vec<BrokerId> {
     let image = view.borrow_image();
     let Some(assigned) = image.topics.partition(id.topic_id, id.partition) else {

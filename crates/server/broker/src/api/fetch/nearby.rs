@@ -3,15 +3,18 @@
 //! The leader redirects such a consumer to a follower. A follower serves only records below its high watermark, which
 //! it learns from fetch responses, so its consumers would not see the last records until more arrive. The leader
 //! therefore completes the fetch of a follower with consumers for a new high watermark alone (KIP-1166).
+//!
+//! The same redirect takes a consumer past damage. A leader does not know the findings of its followers, so it
+//! remembers the last redirect. A consumer that returns with the same offset was not served there.
 
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use milena_base::{BrokerId, ErrorCode, Offset};
 use milena_protocol::Str;
-use milena_replica::ReadResult;
+use milena_replica::{ReadFrom, ReadResult};
 
 use super::{Fetch, FetchClient, HostedPartition, PartitionReader, ReadAttempt};
-use crate::partitions::hosted::Hosted;
+use crate::partitions::hosted::{Hosted, Redirect};
 use crate::view::View;
 use crate::waiting::sessions::{PartitionChange, RequestedPartition, Watcher};
 use crate::waiting::wakeups::Wakeups;
@@ -106,14 +109,60 @@ impl Fetch {
             partition.record_follower_read(self.caller.now.mono);
             return Ok(None);
         }
-        Ok(preferred_replica(
-            view,
-            partition.id,
-            hosted,
-            rack,
-            *listener,
+        let has_returned =
+            self.last_redirect(hosted, offset).is_some() && offset < partition.high_watermark();
+        if has_returned {
+            return Ok(None);
+        }
+        Ok(preferred_replica(view, hosted, rack, *listener, offset))
+    }
+
+    /// The last redirect, if it was for this consumer and offset.
+    fn last_redirect(&self, hosted: &Hosted, offset: Offset) -> Option<Redirect> {
+        let last = *hosted.last_redirect.lock().expect("no panic while held");
+        last.filter(|it| it.connection == self.caller.to.connection && it.offset == offset)
+    }
+
+    fn record_redirect(&self, hosted: &Hosted, offset: Offset, substitute: Option<BrokerId>) {
+        *hosted.last_redirect.lock().expect("no panic while held") = Some(Redirect {
+            connection: self.caller.to.connection,
             offset,
-        ))
+            substitute,
+        });
+    }
+
+    /// The replica that a consumer should try after this one has failed to read `offset`. Each in-sync follower gets a
+    /// turn, and then the consumer gets the error, so that it backs off and reports that.
+    pub(super) fn substitute(
+        &self,
+        view: &View,
+        hosted: &Hosted,
+        offset: Offset,
+    ) -> Result<BrokerId, ErrorCode> {
+        let role = hosted.partition.role();
+        let FetchClient::Consumer {
+            read_from: ReadFrom::Nearest(_),
+            listener,
+            ..
+        } = self.client
+        else {
+            return Err(ErrorCode::KafkaStorageError);
+        };
+        if role.offline || !hosted.partition.reader().was_suspected() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if !role.is_leader {
+            // Only this error makes librdkafka return to the leader.
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+
+        let tried = self
+            .last_redirect(hosted, offset)
+            .and_then(|it| it.substitute);
+        let followers = serving_followers(view, hosted, listener, offset).into_iter();
+        let next = followers.map(|(id, _)| id).find(|id| Some(*id) > tried);
+        self.record_redirect(hosted, offset, next);
+        next.ok_or(ErrorCode::KafkaStorageError)
     }
 }
 
@@ -133,6 +182,7 @@ impl PartitionReader<'_> {
         let partition = &found.hosted.partition;
         let now = self.fetch.caller.now.mono;
         partition.leader_for(self.parameters.current_leader_epoch)?;
+        self.fetch.record_redirect(&found.hosted, offset, None);
         if partition.record_redirect(now) {
             // The follower cannot add its high watermark to a fetch that is already parked, so that fetch is woken to
             // choose its `Watcher` again. The log end has not moved, but this kind of change wakes only followers.
@@ -143,33 +193,51 @@ impl PartitionReader<'_> {
     }
 }
 
-/// Selects the preferred read replica: one that is in sync, alive, in the reader's rack, has the offset, and is not
-/// *demoted*, which means that the controller avoids it as unhealthy. If several qualify, the most caught-up one wins
-/// (Kafka's `RackAwareReplicaSelector`).
+/// Selects the preferred read replica in the reader's rack. If several qualify, the most caught-up one wins (Kafka's
+/// `RackAwareReplicaSelector`).
 fn preferred_replica(
     view: &View,
-    id: TopicIdPartition,
     hosted: &Hosted,
     rack: &Str,
     listener: usize,
     offset: Offset,
 ) -> Option<BrokerId> {
     let image = view.borrow_image();
-    let if_in_rack = |id: BrokerId| {
-        let broker = image.cluster.broker(id)?;
-        let reachable = broker.listeners.contains_key(view.listener_name(listener));
-        let is_in_rack = broker.rack.as_ref() == Some(rack);
-        (!broker.fenced && reachable && is_in_rack).then_some(id)
+    let is_in_rack = |id| {
+        image
+            .cluster
+            .broker(id)
+            .is_some_and(|it| it.rack.as_ref() == Some(rack))
     };
-    if if_in_rack(view.node()).is_some() {
+    if is_in_rack(view.node()) {
         return None;
     }
-
-    let partition = image.topics.partition(id.topic_id, id.partition)?;
-    let readable = hosted.partition.readable_at(offset).into_iter();
-    let candidates =
-        readable.filter(|(id, _)| if_in_rack(*id).is_some() && !view.is_demoted(*id, partition));
-    candidates
+    let followers = serving_followers(view, hosted, listener, offset).into_iter();
+    followers
+        .filter(|(id, _)| is_in_rack(*id))
         .max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
         .map(|(id, _)| id)
+}
+
+/// The followers that are in sync, are alive, have the listener and the offset, and are not *demoted*, which means that
+/// the controller avoids them as unhealthy. They are in the order of their ids, each with its log end offset.
+fn serving_followers(
+    view: &View,
+    hosted: &Hosted,
+    listener: usize,
+    offset: Offset,
+) -> Vec<(BrokerId, Offset)> {
+    let image = view.borrow_image();
+    let id = hosted.partition.id;
+    let Some(partition) = image.topics.partition(id.topic_id, id.partition) else {
+        return Vec::new();
+    };
+    let is_reachable = |id| {
+        let broker = image.cluster.broker(id);
+        broker
+            .is_some_and(|it| !it.fenced && it.listeners.contains_key(view.listener_name(listener)))
+    };
+    let mut followers = hosted.partition.readable_at(offset);
+    followers.retain(|(id, _)| is_reachable(*id) && !view.is_demoted(*id, partition));
+    followers
 }

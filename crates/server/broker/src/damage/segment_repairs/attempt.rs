@@ -234,6 +234,7 @@ fn check_error(data: &PartitionData, offset: Offset) -> Result<(), SourceProblem
             | ErrorCode::OffsetOutOfRange
             | ErrorCode::CorruptMessage
             | ErrorCode::KafkaStorageError
+            | ErrorCode::NotLeaderOrFollower
             | ErrorCode::UnknownServerError,
         ) => Ok(()),
         Some(ErrorCode::TopicAuthorizationFailed) => Err(SourceProblem::Unauthorized),

@@ -1,8 +1,8 @@
 //! Repairs damaged segments in place, with batches from the other in-sync replicas.
 //!
-//! The replica keeps its role and stays in the ISR, and a failed attempt changes nothing. So unlike the replacement of a
-//! whole replica (`repair/`), this needs no consent of the cluster. The crate `log` proves that a new segment has the old
-//! bytes. This module decides which segment is next, and from which replica.
+//! The replica keeps its role and stays in the ISR, and a failed attempt changes nothing. So this needs no consent of the
+//! cluster. The crate `log` proves that a new segment has the old bytes. This module decides which segment is next, and
+//! from which replica.
 //!
 //! An *attempt* repairs one segment from one replica, its *source*. A *round* makes an attempt with each in-sync replica.
 //! After a failed round the segment backs off, unless another replica joins the ISR.
@@ -29,7 +29,6 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::withdrawal::others_in_sync;
 pub(super) use attempt::dir_of_call;
 use attempt::{Attempt, Failure, Progress};
 use obstacles::{Obstacle, check_disk};
@@ -56,7 +55,7 @@ pub(super) struct SegmentRepairs {
     attempts: u32,
 }
 
-pub(super) fn is_enabled(partitions: &Partitions) -> bool {
+fn is_enabled(partitions: &Partitions) -> bool {
     let layers = partitions.view.layers();
     layers.current().get(keys::LOG_SEGMENT_REPAIR_ENABLE)
 }
@@ -127,7 +126,10 @@ impl SegmentRepairs {
 
     /// Returns the number of bytes that it has handled, or `None` if it has to wait.
     pub fn step(&mut self, now: Now, out: &mut Outbox) -> Option<u64> {
-        if self.current.is_none() && std::mem::take(&mut self.is_survey_due) {
+        if self.current.is_none()
+            && std::mem::take(&mut self.is_survey_due)
+            && is_enabled(&self.partitions)
+        {
             self.survey(now, out);
         }
 
@@ -203,7 +205,9 @@ impl SegmentRepairs {
         let image = self.partitions.view.image();
         let assigned = image.topics.partition(id.topic_id, id.partition);
         let assigned = assigned.ok_or(Obstacle::LogChanged)?;
-        match others_in_sync(assigned, self.partitions.view.node()) {
+        let mut others = assigned.replicas.clone();
+        others.retain(|it| *it != self.partitions.view.node() && assigned.isr.contains(it));
+        match others {
             _ if assigned.replicas.len() == 1 => Err(Obstacle::OnlyReplica),
             sources if sources.is_empty() => Err(Obstacle::NoSource),
             sources => Ok(sources),

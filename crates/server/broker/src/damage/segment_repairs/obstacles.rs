@@ -61,18 +61,6 @@ impl Obstacle {
             RepairError::Fault(fault) => Obstacle::Io(fault.to_string()),
         }
     }
-
-    /// Whether an early retry cannot help, so that replacing the whole replica is worth its risks.
-    pub fn is_lasting(&self) -> bool {
-        use SourceProblem::{InvalidCopy, Unauthorized, Unproven};
-        matches!(
-            self,
-            Obstacle::ActiveSegment
-                | Obstacle::OtherDamage
-                | Obstacle::UnknownTransactions
-                | Obstacle::Source(_, Unauthorized | Unproven(_) | InvalidCopy)
-        )
-    }
 }
 
 impl fmt::Display for Obstacle {

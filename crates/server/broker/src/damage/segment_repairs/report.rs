@@ -1,6 +1,6 @@
 //! What other threads know of the repairs in one log directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use milena_base::TopicIdPartition;
 use milena_metadata::Image;
@@ -10,14 +10,40 @@ use milena_protocol::describe_log_dirs_response::SegmentRepair;
 use super::KeptFile;
 use super::rounds::Rounds;
 use crate::damage::walk::Place;
-use crate::partitions::repairs::{RepairState, RepairStatus};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RepairState {
+    Waiting,
+    Fetching,
+    /// The damaged file is still kept.
+    Done,
+    /// The disk keeps failing.
+    Abandoned,
+}
+
+impl RepairState {
+    /// The name in DescribeLogDirs responses.
+    fn name(self) -> &'static str {
+        match self {
+            RepairState::Waiting => "waiting",
+            RepairState::Fetching => "fetching",
+            RepairState::Done => "done",
+            RepairState::Abandoned => "abandoned",
+        }
+    }
+}
+
+#[derive(Debug)]
+struct RepairStatus {
+    state: RepairState,
+    /// Why the repair makes no progress.
+    reason: Option<String>,
+}
 
 #[derive(Debug, Default)]
 pub(in crate::damage) struct SegmentReport {
     /// One status for each replica with damaged segments.
     unfinished: BTreeMap<TopicIdPartition, RepairStatus>,
-    /// The replicas with a segment that cannot be repaired in place.
-    pub unrepairable: BTreeSet<TopicIdPartition>,
     kept_files: Vec<KeptFile>,
 }
 
@@ -32,9 +58,6 @@ impl SegmentReport {
             ..SegmentReport::default()
         };
         for (place, rounds) in damaged {
-            if rounds.permits_replacement() {
-                report.unrepairable.insert(place.id);
-            }
             let reason = rounds.obstacle();
             let state = match reason {
                 _ if rounds.is_abandoned() => RepairState::Abandoned,

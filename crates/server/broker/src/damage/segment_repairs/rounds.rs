@@ -13,8 +13,6 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 /// The backoff is a second longer for each this many bytes that the round has written in vain. A large segment is thus
 /// copied only every few hours.
 const WASTED_BYTES_PER_SECOND: u64 = 5_000_000;
-/// Failures that can be temporary permit the replacement of the replica once they have lasted this long.
-const TEMPORARY_FAILURES_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct Rounds {
@@ -24,14 +22,12 @@ pub(super) struct Rounds {
     /// The failures of the current round.
     failures: Vec<Failure>,
     failed_rounds: u32,
-    first_failure_at: Option<Instant>,
     retry_at: Instant,
     /// Why the last round has failed.
     causes: Vec<Obstacle>,
     /// Why no attempt is possible now.
     blocker: Option<Obstacle>,
     logged: Option<String>,
-    permits_replacement: bool,
 }
 
 impl Rounds {
@@ -47,7 +43,6 @@ impl Rounds {
         for source in &self.sources {
             if self.known_sources.insert(*source) {
                 self.retry_at = now;
-                self.permits_replacement = false;
             }
         }
 
@@ -79,14 +74,6 @@ impl Rounds {
         self.failed_rounds = self.failed_rounds.saturating_add(1);
 
         self.causes = Vec::from_iter(failures.into_iter().map(|it| it.obstacle));
-        let since = *self.first_failure_at.get_or_insert(now);
-        self.permits_replacement = self.causes.iter().all(Obstacle::is_lasting)
-            || now.since(since) >= TEMPORARY_FAILURES_MAX;
-    }
-
-    /// Whether the whole replica may be replaced instead.
-    pub fn permits_replacement(&self) -> bool {
-        self.permits_replacement && !self.is_abandoned()
     }
 
     pub fn is_abandoned(&self) -> bool {

@@ -457,7 +457,7 @@ fn dir_to_report(partitions: &Partitions, id: TopicIdPartition) -> Option<DirInd
     (!is_moving || partitions.dirs.get(dir).is_offline()).then_some(dir)
 }
 
-/// Whether a partition has no leader although this replica could lead, as after all its replicas have withdrawn at once.
+/// Whether a partition has no leader although this replica could lead, as after the metadata has shown it as lost.
 /// A controller elects a leader when it handles an assignment, but judges by the previous directory. The assignment
 /// therefore has to be sent once more after it has taken effect.
 fn awaits_election(partitions: &Partitions, id: TopicIdPartition) -> bool {

@@ -10,7 +10,7 @@
 //! - The directory has records, but is set aside because `partition.metadata` names another topic id.
 //! - The log ends below the high watermark of a clean shutdown.
 //! - The copy of an unfinished move has replaced the log.
-//! - The log is empty, and the replica has withdrawn for a repair. This also marks the new log of a running broker.
+//! - The log is empty, and the metadata shows its directory as lost.
 //!
 //! Such a replica is marked (`partitions/marks.rs`). If the controller still considers it complete, the broker
 //! also registers again before it is unfenced, this time without a clean shutdown. Apache Kafka's controller
@@ -35,6 +35,7 @@ use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::dirs::{Dir, Dirs};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::marks::Mark;
+use crate::partitions::unfinished_copies::is_in_lost_dir;
 
 /// The maximum number of partitions that a warning names.
 const LOGGED_PARTITIONS_MAX: usize = 10;
@@ -46,7 +47,7 @@ pub(super) enum Loss {
     OtherTopicId,
     ShorterLog,
     UnfinishedMove,
-    Repair,
+    LostDirectory,
     /// An earlier process has marked the replica.
     Marked,
 }
@@ -62,7 +63,7 @@ impl Loss {
             Loss::UnfinishedMove => {
                 "their logs are missing, and the copies of unfinished moves may lack the last records"
             }
-            Loss::Repair => "a repair has set their logs aside, or their directory is lost",
+            Loss::LostDirectory => "their log directory is lost",
             Loss::Marked => "they have not been in sync since an earlier loss",
         }
     }
@@ -179,8 +180,11 @@ impl Publisher {
     ) {
         let id = hosted.partition.id;
         let is_empty = hosted.partition.reader().log_end() == Offset::ZERO;
-        if is_empty && self.is_withdrawn(id, assigned) && !self.losses.unmarked.contains(&id) {
-            self.note_loss(id, &hosted.partition.name, assigned, Loss::Repair);
+        if is_empty
+            && is_in_lost_dir(assigned, self.node_id())
+            && !self.losses.unmarked.contains(&id)
+        {
+            self.note_loss(id, &hosted.partition.name, assigned, Loss::LostDirectory);
         }
 
         let is_new_loss = self.losses.unmarked.remove(&id);
@@ -191,6 +195,8 @@ impl Publisher {
             self.store_loss(hosted.clone(), out);
         } else if was_marked {
             self.note_loss(id, &hosted.partition.name, assigned, Loss::Marked);
+        } else {
+            self.broker.partitions.on_copy_complete(id, out);
         }
     }
 

@@ -33,10 +33,11 @@ impl Publisher {
         self.find_lost_directories(&full_delta);
         self.find_unlocated_replicas(&full_delta);
         self.find_unfinished_moves(full_delta.image());
-        self.find_unfinished_copy(&full_delta, now);
+        self.broker
+            .partitions
+            .find_unfinished_copies(full_delta.image());
         self.publish(&full_delta, now, out);
         self.retire_stray_dirs(now, out);
-        self.repairs.resume(now.mono);
         let offset = self.loader.image().provenance.offset.0;
         info!(offset, "metadata caught up");
     }

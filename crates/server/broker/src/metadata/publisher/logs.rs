@@ -14,13 +14,12 @@ use crate::dir_index::DirIndex;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
-use crate::repair::kept_folders;
 
 /// The maximum number of stray directories named in the warning.
 const LOGGED_STRAY_DIRS_MAX: usize = 3;
 
 impl Publisher {
-    /// The metadata may name the directory of a move that was cancelled since, or show a withdrawal that has ended.
+    /// The metadata may name the directory of a move that was cancelled since, or show the log as lost.
     pub(super) fn reconcile_directory(
         &self,
         id: TopicIdPartition,
@@ -73,10 +72,7 @@ impl Publisher {
                         dir: dir_index,
                         path: entry.path,
                     }),
-                    DirectoryKind::Stray => {
-                        let image = self.loader.image();
-                        kept_folders::recognize(&broker.partitions, image, dir_index, entry);
-                    }
+                    DirectoryKind::Stray => {}
                 }
             }
         }

@@ -73,9 +73,8 @@ impl Publisher {
             .result
             .map_err(|fault| self.on_open_fault(id, dir, fault, now, out));
         let Ok(log) = log else {
-            // Each repetition has one directory less. `choose_dir` offers none if the failed one may have records, but
-            // it does not know of those that a repair has set aside.
-            if partitions.dirs.get(dir).is_offline() && !self.is_withdrawn(id, assigned) {
+            // Each repetition has one directory less. `choose_dir` offers none if the failed one may have records.
+            if partitions.dirs.get(dir).is_offline() {
                 return self.open_partition(image, id, name, assigned, now, out);
             }
             return None;

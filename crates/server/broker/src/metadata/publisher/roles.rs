@@ -22,6 +22,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::{DirCall, DirCaller};
 use crate::partitions::dirs::is_in_offline_dir;
 use crate::partitions::hosted::Hosted;
+use crate::partitions::unfinished_copies::is_in_lost_dir;
 use crate::partitions::unopened::UnopenedLog;
 
 impl Publisher {
@@ -85,7 +86,6 @@ impl Publisher {
             }
             return;
         }
-        self.note_withdrawal(&hosted, assigned);
         let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
         if self.published_once && partitions.is_unresponsive(DirCaller::Metadata, hosted.dir()) {
             return self.retries.defer_election(id, is_new_epoch, now);
@@ -97,7 +97,7 @@ impl Publisher {
         let should_truncate = planted(Plant::Kip101) && (is_new_epoch || self.was_leader(id));
         let is_in_sync = assigned.has_leader()
             && assigned.isr.contains(&self.node_id())
-            && !self.is_withdrawn(id, assigned);
+            && !is_in_lost_dir(assigned, self.node_id());
         let apply = move |broker: &Broker, out: &mut Outbox| {
             let _io_guard = broker.partitions.begin_io(&hosted);
             if is_in_sync {

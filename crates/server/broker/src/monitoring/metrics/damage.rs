@@ -34,6 +34,11 @@ static REBUILT_INDEXES: Family = Family::without_bean(
     "milena_log_rebuilt_indexes_total",
     "Damaged indexes that the background scan has rebuilt from their segments.",
 );
+static REPAIRED_SEGMENTS: Family = Family::without_bean(
+    Kind::Counter,
+    "milena_log_segment_repairs_total",
+    "Damaged segments that were repaired in place.",
+);
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let replicas = broker.damage.damaged_replicas();
@@ -42,6 +47,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         collect_files(&replicas, sink);
     }
 
+    sink.single(&REPAIRED_SEGMENTS, broker.damage.repaired_segments() as f64);
     collect_by_dir(broker, &SCANNED_BYTES, |stats| &stats.bytes, sink);
     collect_by_dir(broker, &PASSES, |stats| &stats.passes, sink);
     collect_by_dir(

@@ -22,7 +22,6 @@ mod process;
 mod quorum;
 mod quotas;
 mod remote_reads;
-mod repairs;
 mod replica_manager;
 mod replicas;
 mod requests;
@@ -61,7 +60,6 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     replica_manager::collect(broker, &replicas, sink);
     partitions::collect(&replicas, sink);
     followers::collect(broker, sink);
-    repairs::collect(broker, sink);
     quorum::collect(broker, now, sink);
     mailboxes::collect(broker, now.mono, sink);
     controller::collect(broker, now, sink);

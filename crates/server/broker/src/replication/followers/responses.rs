@@ -171,15 +171,46 @@ fn truncate(
     } else {
         let reason = "truncated to the offset where the leader's log diverges";
         let partition = &hosted.partition;
-        (
-            partition.truncate_to_divergence(position, divergence, start, now),
-            reason,
-        )
+        match partition.truncate_to_divergence(position, divergence, start, now) {
+            Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
+                if !is_electable(broker, hosted) =>
+            {
+                mark_lost_records(broker, hosted, position);
+                let reason = "truncated to the start of a damaged segment, in which the leader's log diverges";
+                (
+                    partition.truncate_before_damage(position, divergence, now),
+                    reason,
+                )
+            }
+            result => (result, reason),
+        }
     }
 }
 
-/// Empties the log of a follower that is below its leader's purge offset. The mark comes first. Until the replica is in
-/// sync, it then serves no consumer, and an election prefers the others.
+/// Whether an election may rely on this replica to have all committed records.
+fn is_electable(broker: &Broker, hosted: &Hosted) -> bool {
+    let id = hosted.partition.id;
+    let image = broker.view.image();
+    image
+        .topics
+        .partition(id.topic_id, id.partition)
+        .is_none_or(|it| {
+            [&it.isr, &it.elr, &it.last_known_elr]
+                .iter()
+                .any(|list| list.contains(&broker.view.node()))
+        })
+}
+
+/// Precedes the removal of committed records. Until the replica is in sync, it then serves no consumer, and an election
+/// prefers the others.
+fn mark_lost_records(broker: &Broker, hosted: &Hosted, position: FetchPosition) {
+    if hosted.partition.role().leader_epoch == position.leader_epoch {
+        hosted.condition.set(Defect::LostRecords, true);
+        broker.partitions.write_mark(hosted, Mark::RecordsLost);
+    }
+}
+
+/// Empties the log of a follower that is below its leader's purge offset.
 fn copy_again(
     broker: &Broker,
     hosted: &Hosted,
@@ -187,10 +218,7 @@ fn copy_again(
     leader_log_start: Offset,
     now: Now,
 ) -> Result<Truncation, AppendFailure> {
-    if hosted.partition.role().leader_epoch == position.leader_epoch {
-        hosted.condition.set(Defect::LostRecords, true);
-        broker.partitions.write_mark(hosted, Mark::RecordsLost);
-    }
+    mark_lost_records(broker, hosted, position);
     hosted
         .partition
         .copy_again(position, leader_log_start, now)?;
@@ -303,6 +331,9 @@ impl FetchedPartition<'_> {
             }
             let lag = high_watermark.0 - result.log_end.0;
             self.hosted.set_lag(lag);
+            if lag <= 0 && self.hosted.has_lost_records() {
+                partitions.on_copy_complete(self.id, out);
+            }
             lag
         });
         to_action_outcome(&self.broker.partitions, self.hosted, lag, out)

@@ -241,6 +241,10 @@ impl OriginalRecords {
 
     /// Adds the records of a batch until there are enough for `bytes_max`. Returns false if the batch is corrupt.
     fn add_batch(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
+        // The dead letter gets a new checksum, which would hide the damage.
+        if batch.check_crc().is_err() {
+            return false;
+        }
         let mut scan = batch.scan(Limits::default());
         while let Some(read) = scan.next_within(bytes_max + HEADERS_BYTES_MAX) {
             let Ok((summary, record)) = read else {

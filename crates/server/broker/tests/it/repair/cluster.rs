@@ -11,22 +11,19 @@ use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::Partition;
 use milena_node_dirs::format::{FormatRequest, format};
-use milena_protocol::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, ReplicaRepair,
-};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{
     AlterPartitionRequest, ApiKey, AssignReplicasToDirsRequest, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, FetchRequest, FetchResponse, PartitionChangeRecord, ProduceRequest,
-    Records, Request, alter_partition_request, assign_replicas_to_dirs_request as assign,
+    DescribeLogDirsResponse, FetchRequest, FetchResponse, ProduceRequest, Records, Request,
+    alter_partition_request, assign_replicas_to_dirs_request as assign,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{
     BROKER_LISTENER, CONTROLLER_LISTENER, LONG_SESSION_CONFIG, create_topic_on, decode_call,
-    fetch_response_bytes, register_broker, response_bytes, set_config,
+    fetch_response_bytes, register_broker, set_config,
 };
 use crate::replica::CLUSTER;
 use crate::test_node::{TestNode, node_config};
@@ -53,26 +50,8 @@ pub fn batch(offset: i64) -> Bytes {
     batch.to_bytes()
 }
 
-/// The response of a broker that has all topics of these tests and, like Apache Kafka, sets no tagged field.
-pub fn sound_log_dirs() -> DescribeLogDirsResponse {
-    let topics = [TOPIC, "a", "b", &"x".repeat(249)].map(|name| DescribeLogDirsTopic {
-        name: name.to_owned().into(),
-        partitions: vec![DescribeLogDirsPartition::default()],
-    });
-    DescribeLogDirsResponse {
-        results: vec![DescribeLogDirsResult {
-            topics: topics.into(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
-}
-
 /// A leader that has all records, and does not respond to a fetch of `END` or a later offset.
 pub fn serve_below<const END: i64>(call: &PeerCall) -> Result<RawResponse, CallError> {
-    if call.request.api() == ApiKey::DescribeLogDirs {
-        return Ok(response_bytes::<DescribeLogDirsRequest>(&sound_log_dirs()));
-    }
     if call.request.api() != ApiKey::Fetch {
         return Err(CallError::Unknown);
     }
@@ -150,7 +129,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The node has found damage in its replica, and repairs are still disabled.
+    /// The node has found damage in its replica, and no other broker responds to a repair.
     pub fn damaged(dirs: &str, replicas: &[i32]) -> Cluster {
         let mut cluster = Cluster::start(dirs, None);
         cluster.create(TOPIC, replicas);
@@ -192,19 +171,6 @@ impl Cluster {
             disk,
             keys,
             topic,
-        }
-    }
-
-    /// Starts another process on a copy of the disk.
-    pub fn fork(&self, seed: u64) -> Cluster {
-        let disk = self.disk.fork(seed);
-        disk.kill();
-        let node = start_node(&disk, &self.keys);
-        Cluster {
-            node,
-            disk,
-            keys: self.keys.clone(),
-            topic: self.topic,
         }
     }
 
@@ -292,10 +258,20 @@ impl Cluster {
         );
     }
 
-    /// Completes a repair whose log is set aside.
+    /// A follower whose folder was removed while its broker was down.
+    pub fn emptied(dirs: &str) -> Cluster {
+        let mut cluster = Cluster::start(dirs, None);
+        cluster.create(TOPIC, &[2, 1, 3]);
+        cluster.set_isr(&[2, 3]);
+        cluster.node.parts.broker.partitions.close(cluster.node.now);
+        cluster.disk.remove_dir_all(&cluster.folder()).unwrap();
+        cluster.restart(SimDisk::kill)
+    }
+
+    /// Lets an incomplete replica catch up and join the ISR.
     pub fn finish(&mut self) {
         self.copy_records();
-        assert!(!self.is_withdrawn());
+        assert!(!self.is_in_lost_dir());
         self.set_isr(&[1, 2, 3]);
         assert!(!self.is_marked());
     }
@@ -323,21 +299,12 @@ impl Cluster {
             }
             self.node.advance_ms(100);
         }
-        panic!("timed out: {:?}, {:?}", self.repairs(), self.partition());
-    }
-
-    pub fn set_enabled(&mut self, is_enabled: bool) {
-        self.set_default("log.repair.enable", is_enabled);
+        panic!("timed out: {:?}", self.partition());
     }
 
     pub fn set_default(&mut self, key: &'static str, value: bool) {
         let connection = self.node.connect();
         set_config(&mut self.node, connection, 4, "", key, value.to_string());
-    }
-
-    pub fn advance_to(&mut self, state: &str) {
-        self.set_enabled(true);
-        self.wait_until(|cluster| cluster.repairs().iter().any(|repair| repair.state == state));
     }
 
     pub fn configure(&mut self, key: &'static str, value: &str) {
@@ -382,7 +349,7 @@ impl Cluster {
             .directories[0]
     }
 
-    fn topic_id(&self) -> Uuid {
+    pub fn topic_id(&self) -> Uuid {
         self.node
             .parts
             .broker
@@ -404,7 +371,7 @@ impl Cluster {
         isr
     }
 
-    pub fn is_withdrawn(&self) -> bool {
+    pub fn is_in_lost_dir(&self) -> bool {
         self.partition().directory(NODE) == Some(Uuid::DIRECTORY_LOST)
     }
 
@@ -447,38 +414,8 @@ impl Cluster {
         self.node.advance_ms(100);
     }
 
-    /// Stores an ISR as Apache Kafka's controller does, which also adds withdrawn replicas, and lets the node react.
-    pub fn force_isr(&mut self, isr: &[i32]) {
-        let record = PartitionChangeRecord {
-            topic_id: self.topic_id(),
-            partition_id: 0,
-            isr: Some(isr.to_vec()),
-            ..Default::default()
-        };
-        let mut out = Default::default();
-        let quorum = &mut self.node.parts.quorum;
-        quorum.append_foreign((record.into(), 0), self.node.now, &mut out);
-        self.node.run_outbox(out);
-        self.node.advance_ms(100);
-    }
-
     pub fn describe(&mut self) -> DescribeLogDirsResponse {
         self.request(BROKER_LISTENER, 4, &DescribeLogDirsRequest { topics: None })
-    }
-
-    pub fn repairs(&mut self) -> Vec<ReplicaRepair> {
-        let mut repairs = self.describe().repairs;
-        repairs.retain(|repair| repair.topic == self.topic);
-        repairs
-    }
-
-    /// The state of each repair, with its reason.
-    pub fn states(&mut self) -> Vec<String> {
-        let describe = |repair: &ReplicaRepair| match &repair.reason {
-            Some(reason) => format!("{}: {reason}", repair.state),
-            None => repair.state.to_string(),
-        };
-        self.repairs().iter().map(describe).collect()
     }
 
     fn folders(&self, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> {
@@ -498,10 +435,6 @@ impl Cluster {
         let mut folders = self.folders(|name| name.strip_suffix("-0") == Some(self.topic));
         assert_eq!(folders.len(), 1, "{folders:?}");
         folders.remove(0)
-    }
-
-    pub fn strays(&self) -> Vec<PathBuf> {
-        self.folders(|name| name.ends_with("-stray"))
     }
 
     pub fn is_marked(&self) -> bool {

@@ -1,4 +1,4 @@
-//! What a replica does while it is damaged, withdrawn or incomplete.
+//! What a replica does while it is damaged or incomplete.
 
 use std::io::ErrorKind;
 
@@ -11,7 +11,7 @@ use milena_protocol::{AlterReplicaLogDirsRequest, ElectLeadersRequest, Str};
 use milena_testkit::layout::{self, low_byte};
 
 use super::cluster::{Cluster, ONE_DIR, RECORDS, TOPIC, TWO_DIRS};
-use super::{AS_FOLLOWER, AS_LEADER, is_assignment_of_node};
+use super::{AS_FOLLOWER, AS_LEADER};
 use crate::keys::{BROKER_LISTENER, set_config};
 
 /// Any other error would make the consumer discard its position, or fail.
@@ -24,14 +24,9 @@ fn serves_consumers(cluster: &mut Cluster) -> bool {
 }
 
 #[test]
-fn consumers_are_sent_to_the_leader_from_the_withdrawal_until_the_copy_is_in_sync() {
-    let mut cluster = Cluster::damaged(ONE_DIR, AS_LEADER);
-    assert!(serves_consumers(&mut cluster));
-    for state in ["withdrawing", "fetching"] {
-        cluster.advance_to(state);
-        cluster.node.advance_ms(100);
-        assert!(!serves_consumers(&mut cluster), "{state}");
-    }
+fn consumers_are_sent_to_the_leader_until_an_emptied_replica_is_in_sync() {
+    let mut cluster = Cluster::emptied(ONE_DIR);
+    assert!(!serves_consumers(&mut cluster));
     cluster.copy_records();
     assert!(!serves_consumers(&mut cluster));
 
@@ -49,8 +44,6 @@ fn consumers_are_sent_to_the_leader_from_the_withdrawal_until_the_copy_is_in_syn
 #[test]
 fn other_followers_serve_consumers() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    cluster.node.holds = is_assignment_of_node;
-    cluster.advance_to("withdrawing");
     for isr in [&[2, 3][..], &[1, 2, 3]] {
         cluster.set_isr(isr);
         assert!(serves_consumers(&mut cluster), "{isr:?}");
@@ -59,8 +52,7 @@ fn other_followers_serve_consumers() {
 
 #[test]
 fn a_mark_that_cannot_be_examined_counts_as_present() {
-    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    cluster.advance_to("fetching");
+    let mut cluster = Cluster::emptied(ONE_DIR);
     cluster.copy_records();
     let mut cluster = cluster.restart(|disk| {
         disk.kill();
@@ -71,11 +63,9 @@ fn a_mark_that_cannot_be_examined_counts_as_present() {
 
 #[test]
 fn the_mark_applies_to_a_log_that_opens_only_at_a_retry() {
-    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    cluster.advance_to("fetching");
+    let mut cluster = Cluster::emptied(ONE_DIR);
     cluster.copy_records();
     assert!(cluster.is_marked());
-    assert!(!cluster.is_withdrawn(), "only the mark shows the loss");
 
     let mut cluster = cluster.restart(|disk| {
         disk.kill();
@@ -96,8 +86,7 @@ fn the_mark_applies_to_a_log_that_opens_only_at_a_retry() {
 
 #[test]
 fn the_mark_follows_a_replica_to_another_log_directory() {
-    let mut cluster = Cluster::damaged(TWO_DIRS, AS_FOLLOWER);
-    cluster.advance_to("fetching");
+    let mut cluster = Cluster::emptied(TWO_DIRS);
     cluster.copy_records();
     let target = if cluster.folder().starts_with("/one") {
         "/two"

@@ -1,4 +1,4 @@
-//! Repairs in place: the choice of a source, the obstacles, and when the whole replica is replaced instead.
+//! Repairs in place: the choice of a source, and the obstacles.
 
 use std::path::Path;
 
@@ -51,10 +51,9 @@ fn fail(data: &mut PartitionData, error: ErrorCode) {
     data.records = None;
 }
 
-fn enable(cluster: &mut Cluster, responder: fn(&PeerCall) -> Response) {
+fn respond_with(cluster: &mut Cluster, responder: fn(&PeerCall) -> Response) {
     cluster.node.peer_responder = responder;
-    cluster.set_default("log.segment.repair.enable", true);
-    cluster.node.advance_ms(3_000);
+    cluster.node.advance_ms(5_000);
 }
 
 fn states(cluster: &mut Cluster) -> Vec<String> {
@@ -78,13 +77,13 @@ fn is_repaired(cluster: &mut Cluster) -> bool {
 fn a_segment_is_repaired_while_its_replica_stays_in_sync() {
     for (dirs, replicas) in [(ONE_DIR, AS_LEADER), (TWO_DIRS, AS_FOLLOWER)] {
         let mut cluster = Cluster::damaged(dirs, replicas);
+        cluster.set_default("log.segment.repair.enable", false);
         cluster.node.peer_responder = sound;
         cluster.node.advance_ms(3_000);
         assert!(!is_repaired(&mut cluster) && states(&mut cluster).is_empty());
         let partition = cluster.partition();
 
         cluster.set_default("log.segment.repair.enable", true);
-        cluster.set_enabled(true);
         cluster.node.advance_ms(5_000);
         assert!(is_repaired(&mut cluster));
         assert_eq!(cluster.partition(), partition);
@@ -113,7 +112,7 @@ fn each_in_sync_replica_is_tried_and_no_other() {
     };
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
     cluster.set_isr(&[2, 1]);
-    enable(&mut cluster, only_from_3);
+    respond_with(&mut cluster, only_from_3);
     cluster.node.advance_ms(60_000);
     assert_eq!(
         states(&mut cluster),
@@ -127,9 +126,9 @@ fn each_in_sync_replica_is_tried_and_no_other() {
 }
 
 #[test]
-fn a_lasting_obstacle_is_reported_and_permits_the_replacement() {
+fn an_obstacle_is_reported_for_each_source() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    enable(&mut cluster, |call| {
+    respond_with(&mut cluster, |call| {
         respond(call, |_, data| {
             fail(data, ErrorCode::TopicAuthorizationFailed)
         })
@@ -140,26 +139,12 @@ fn a_lasting_obstacle_is_reported_and_permits_the_replacement() {
         [format!("waiting: broker 2 {denied}, and broker 3 {denied}")]
     );
     assert_eq!(cluster.isr(), [1, 2, 3]);
-    cluster.advance_to("fetching");
-}
-
-#[test]
-fn a_failed_read_permits_the_replacement_only_after_ten_minutes() {
-    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    enable(&mut cluster, |call| {
-        respond(call, |_, data| fail(data, ErrorCode::KafkaStorageError))
-    });
-    cluster.set_enabled(true);
-    cluster.node.advance_ms(300_000);
-    assert!(cluster.states().is_empty() && cluster.strays().is_empty());
-    cluster.node.advance_ms(380_000);
-    assert_eq!(cluster.strays().len(), 1);
 }
 
 #[test]
 fn a_repair_waits_for_room_and_for_committed_records() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    enable(&mut cluster, |call| {
+    respond_with(&mut cluster, |call| {
         respond(call, |_, data| data.high_watermark = 0)
     });
     assert!(states(&mut cluster)[0].ends_with("has not committed these offsets yet"));
@@ -178,8 +163,7 @@ fn a_repair_waits_for_room_and_for_committed_records() {
 #[test]
 fn a_disk_that_damages_repaired_segments_is_given_up() {
     let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
-    enable(&mut cluster, sound);
-    cluster.set_enabled(true);
+    respond_with(&mut cluster, sound);
     let segment = cluster.folder().join("00000000000000000000.log");
     for is_expected in [true, false] {
         cluster.disk.flip_bit(&segment, 500, 0).unwrap();

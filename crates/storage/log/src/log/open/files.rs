@@ -147,7 +147,9 @@ fn clean_up(env: &Env, entries: &[DirEntry]) -> io::Result<()> {
     remove(env, &cleaned)?;
     if let Some(covered) = covered_by(env, &complete)? {
         let is_replaced = |entry: &&DirEntry| {
-            let parsed = FileKind::parse(&entry.name);
+            // The new segment begins with the same producer state, and its next repair needs that.
+            let first_snapshot = (FileKind::ProducerSnapshot, covered.start);
+            let parsed = FileKind::parse(&entry.name).filter(|it| *it != first_snapshot);
             !entry.is_dir && parsed.is_some_and(|(_, offset)| covered.contains(&offset))
         };
         let replaced: Vec<&DirEntry> = entries.iter().filter(is_replaced).collect();

@@ -441,6 +441,51 @@ fn survives_crash(source: &Stopped, call: u64, exit: fn(&SimDisk)) -> bool {
     crash.is_some()
 }
 
+#[test]
+fn a_crash_in_the_swap_keeps_the_producer_snapshot() {
+    let stopped = Stopped::new();
+    let segment = stopped.path(FileKind::Log, 10);
+    let disk = &stopped.0.disk;
+    disk.rename(&segment, &segment.with_extension("log.swap"))
+        .unwrap();
+    stopped.open();
+    assert!(
+        disk.stat(&stopped.path(FileKind::ProducerSnapshot, 10))
+            .unwrap()
+            .is_some()
+    );
+}
+
+#[test]
+fn a_damaged_segment_returns_only_its_sound_batches() {
+    let stopped = Stopped::new();
+    flip(&stopped, 2, 70);
+    let mut log = open_damaged(&stopped, 10);
+    let reader = log.reader();
+    let batches_from = |offset| match reader.read_sound(Offset(offset), u32::MAX, Offset::MAX, true)
+    {
+        Err(ReadError::Damaged(_)) => None,
+        read => Some(read.unwrap().len() as usize / batch_bytes()),
+    };
+    assert_eq!(
+        [0, 10, 14, 16].map(batches_from),
+        [Some(5), Some(2), None, Some(2)]
+    );
+    repair(&mut log, &Stopped::new()).unwrap();
+    assert_eq!(batches_from(14), Some(3));
+}
+
+#[test]
+fn a_segment_with_a_wrong_offset_returns_no_batch() {
+    let stopped = Stopped::new();
+    stopped.edit(FileKind::Log, 10, |file| file[2 * batch_bytes() + 7] ^= 4);
+    let reader = open_damaged(&stopped, 10).reader();
+    for offset in [10, 14] {
+        let read = reader.read_sound(Offset(offset), u32::MAX, Offset::MAX, true);
+        assert!(matches!(read, Err(ReadError::Damaged(_))), "{read:?}");
+    }
+}
+
 /// Applies a change after each number of steps of a repair, and checks the outcome.
 fn interleave(change: impl Fn(&mut Log), check: impl Fn(&Stopped, &Log, Result<(), RepairError>)) {
     let source = Stopped::new().open().reader();
