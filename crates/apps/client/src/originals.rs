@@ -40,8 +40,12 @@ pub enum Outcome {
     /// This includes a record outside any transaction.
     Committed,
     Aborted,
-    /// The record is deleted, cannot be read, or follows the start of an open transaction.
-    Unknown,
+    /// The record follows the start of an open transaction.
+    Undecided,
+    /// The partition has no leader that responds, or a permission is missing.
+    Unreadable,
+    /// The record or its partition is deleted, or has never existed.
+    Missing,
 }
 
 /// The partition and the offset of an original.
@@ -52,6 +56,8 @@ pub struct Originals {
     topic: Str,
     /// `None` for a partition that cannot be read.
     partitions: BTreeMap<i32, Option<PartitionOutcomes>>,
+    /// The outcome in any other partition.
+    of_others: Outcome,
     /// The results of the latest [`Originals::prefetch`].
     prefetched: BTreeMap<Position, Outcome>,
     retry_time: Duration,
@@ -62,13 +68,22 @@ impl Originals {
         let metadata = client
             .metadata("describeTopics", Some(std::slice::from_ref(&topic)))
             .await;
-        let topics = metadata.into_iter().flat_map(|response| response.topics);
-        let partitions = topics.flat_map(|it| it.partitions);
+        let found = metadata.ok().and_then(|mut response| response.topics.pop());
+        let known = [ErrorCode::None, ErrorCode::UnknownTopicOrPartition].map(ErrorCode::code);
+        let is_described = found
+            .as_ref()
+            .is_some_and(|it| known.contains(&it.error_code));
+        let partitions = found.into_iter().flat_map(|it| it.partitions);
         let partitions =
             partitions.map(|it| (it.partition_index, Some(PartitionOutcomes::default())));
         Originals {
             topic,
             partitions: partitions.collect(),
+            of_others: if is_described {
+                Outcome::Missing
+            } else {
+                Outcome::Unreadable
+            },
             prefetched: BTreeMap::new(),
             retry_time: RETRY_TIME,
         }
@@ -78,8 +93,10 @@ impl Originals {
         if let Some(outcome) = self.prefetched.get(&(index, offset)) {
             return *outcome;
         }
-        let Some(Some(outcomes)) = self.partitions.get_mut(&index) else {
-            return Outcome::Unknown;
+        let outcomes = match self.partitions.get_mut(&index) {
+            Some(Some(outcomes)) => outcomes,
+            Some(None) => return Outcome::Unreadable,
+            None => return self.of_others,
         };
         if let Some(outcome) = outcomes.get(offset) {
             return outcome;
@@ -101,7 +118,7 @@ impl Originals {
                 .await
                 .is_ok()
             {
-                return outcomes.get(offset).unwrap_or(Outcome::Unknown);
+                return outcomes.get(offset).unwrap_or(Outcome::Missing);
             }
 
             // A leader that does not respond uses up the whole time, so its successor is still unknown.
@@ -115,7 +132,7 @@ impl Originals {
         // A lost broker can have many partitions, and waiting for each would take hours.
         self.retry_time = (self.retry_time / 2).max(Duration::from_secs(1));
         self.partitions.insert(index, None);
-        Outcome::Unknown
+        Outcome::Unreadable
     }
 
     /// Prepares the calls of [`Originals::outcome`] for these positions. It stops at an error, which those calls retry.
@@ -150,7 +167,7 @@ impl Originals {
         }
     }
 
-    /// Lists the offsets of all partitions that occur for the first time, with two requests for each leader.
+    /// Lists the offsets of all partitions that occur for the first time, with three requests for each leader.
     async fn list_decided_offsets(&mut self, client: &mut Client, positions: &BTreeSet<Position>) {
         let is_new = |index: &i32| matches!(self.partitions.get(index), Some(Some(it)) if it.decided.is_none());
         let new = positions.iter().map(|(index, _)| *index).filter(is_new);
@@ -164,11 +181,18 @@ impl Originals {
         .await;
 
         let latest = starts.keys().map(|it| (it.clone(), LATEST)).collect();
+        let mut decided = BTreeMap::new();
         list_each(client, &latest, true, |partition, found| {
+            let both = starts.get(&partition).zip(found.ok());
+            decided.extend(both.map(|(start, (end, _))| (partition.1, *start..end)));
+        })
+        .await;
+        list_each(client, &latest, false, |(_, index), found| {
             if let Ok((end, _)) = found
-                && let Some(Some(outcomes)) = self.partitions.get_mut(&partition.1)
+                && let Some(Some(outcomes)) = self.partitions.get_mut(&index)
             {
-                outcomes.decided = starts.get(&partition).map(|start| *start..end);
+                outcomes.decided = decided.remove(&index);
+                outcomes.high_watermark = end;
             }
         })
         .await;
@@ -214,6 +238,7 @@ impl Originals {
 struct PartitionOutcomes {
     /// From the log start offset to the last stable offset.
     decided: Option<Range<i64>>,
+    high_watermark: i64,
     /// The end offset and the outcome of consecutive records, by their first offset.
     ranges: BTreeMap<i64, (i64, Outcome)>,
     /// The offsets that a fetch of `next_fetch_bytes` would cover after the last one.
@@ -223,8 +248,12 @@ struct PartitionOutcomes {
 
 impl PartitionOutcomes {
     fn get(&self, offset: i64) -> Option<Outcome> {
-        if !self.decided.as_ref()?.contains(&offset) {
-            return Some(Outcome::Unknown);
+        let decided = self.decided.as_ref()?;
+        if (decided.end..self.high_watermark).contains(&offset) {
+            return Some(Outcome::Undecided);
+        }
+        if !decided.contains(&offset) {
+            return Some(Outcome::Missing);
         }
         let (_, (end, outcome)) = self.ranges.range(..=offset).next_back()?;
         (offset < *end).then_some(*outcome)
@@ -237,7 +266,10 @@ impl PartitionOutcomes {
         offset: i64,
     ) -> Result<(), Error> {
         if self.decided.is_none() {
-            self.decided = Some(decided_offsets(client, partition).await?);
+            let start = offset_at(client, partition, EARLIEST, true).await?;
+            let stable = offset_at(client, partition, LATEST, true).await?;
+            self.high_watermark = offset_at(client, partition, LATEST, false).await?;
+            self.decided = Some(start..stable);
             if self.get(offset).is_some() {
                 return Ok(());
             }
@@ -288,12 +320,12 @@ impl PartitionOutcomes {
         for batch in batches(bytes).map_while(Result::ok) {
             let header = batch.header();
             let outcome = match aborted.skips(&batch) {
-                _ if header.is_control() => Outcome::Unknown,
+                _ if header.is_control() => Outcome::Missing,
                 true => Outcome::Aborted,
                 false => Outcome::Committed,
             };
             // Compaction leaves gaps, also where it has removed aborted records.
-            self.insert(end..header.base_offset().0, Outcome::Unknown);
+            self.insert(end..header.base_offset().0, Outcome::Missing);
             end = header.next_offset().0;
             self.insert(header.base_offset().0..end, outcome);
         }
@@ -313,16 +345,15 @@ impl PartitionOutcomes {
     }
 }
 
-async fn decided_offsets(
+async fn offset_at(
     client: &mut Client,
     partition: &TopicPartition,
-) -> Result<Range<i64>, Error> {
-    let mut offset_at = async |time| -> Result<i64, Error> {
-        let found =
-            list_offsets(client, &BTreeMap::from([(partition.clone(), time)]), true).await?;
-        Ok(found.get(partition).map_or(0, |(offset, _)| *offset))
-    };
-    Ok(offset_at(EARLIEST).await?..offset_at(LATEST).await?)
+    time: i64,
+    is_stable: bool,
+) -> Result<i64, Error> {
+    let requested = BTreeMap::from([(partition.clone(), time)]);
+    let found = list_offsets(client, &requested, is_stable).await?;
+    Ok(found.get(partition).map_or(0, |(offset, _)| *offset))
 }
 
 async fn send_fetch(

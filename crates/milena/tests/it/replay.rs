@@ -13,7 +13,8 @@ use crate::tools::tool;
 use crate::transactional::{self, TV2, committed, eventually};
 use crate::wire::Wire;
 
-pub const EXECUTE: &str = "--origin orders --execute";
+/// Most dead letters of these tests have no original.
+pub const EXECUTE: &str = "--send-without-original --origin orders --execute";
 
 pub fn start() -> (Node, Wire) {
     start_in(NodeDir::new())
@@ -129,7 +130,7 @@ fn each_origin_is_sent_once_to_its_original_partitions() {
 
     check(
         &node,
-        "--origin orders --to payments --execute",
+        "--send-without-original --origin orders --to payments --execute",
         0,
         "Sent 3 dead letters to payments",
     );
@@ -140,7 +141,7 @@ fn each_origin_is_sent_once_to_its_original_partitions() {
     check(&node, EXECUTE, 0, "Sent 1 dead letter ");
     check(
         &node,
-        "--origin payments --execute",
+        "--send-without-original --origin payments --execute",
         0,
         "Sent 1 dead letter ",
     );
@@ -234,13 +235,13 @@ fn a_rejected_copy_is_neither_skipped_nor_overtaken() {
     );
     check(
         &node,
-        "--origin small --execute",
+        "--overwrite-keys --send-without-original --origin small --execute",
         1,
         "A dead letter was not sent",
     );
     check(
         &node,
-        "--origin small --execute --rate 10",
+        "--overwrite-keys --send-without-original --origin small --execute --rate 10",
         1,
         "offset 1 of partition 0 was not sent",
     );

@@ -57,7 +57,7 @@ fn with_console() -> (NodeDir, impl Fn(&str) -> String) {
 }
 
 #[test]
-fn an_aborted_original_is_not_sent_unless_that_is_unknown() {
+fn an_aborted_original_is_never_sent_and_an_unchecked_one_only_by_a_flag() {
     let (node_dir, page) = with_console();
     let (node, mut wire) = start_in(node_dir);
     let mut shop = Producer::start(&node, "shop", TV2, 900_000);
@@ -83,9 +83,9 @@ fn an_aborted_original_is_not_sent_unless_that_is_unknown() {
 
     check(
         &node,
-        "",
-        0,
-        "for 1 dead letter, the original could not be checked",
+        "--origin orders --execute --skip-unusable",
+        1,
+        "For 1 dead letter, the original is deleted",
     );
     check(
         &node,
@@ -97,13 +97,53 @@ fn an_aborted_original_is_not_sent_unless_that_is_unknown() {
     assert_eq!(committed(&mut wire, "orders")[2..], ["4", "0", "99"]);
 
     allow_only(&node, "orders", &["Write"]);
+    let unreadable = format!("{EXECUTE} --to payments");
     check(
         &node,
-        &format!("{EXECUTE} --to payments"),
+        &unreadable,
+        1,
+        "For 4 dead letters, the original cannot be read",
+    );
+    check(
+        &node,
+        &format!("{unreadable} --send-unchecked"),
         0,
-        "for 5 dead letters, the original could not",
+        "Sent 5 ",
     );
     assert_eq!(wire.log_end("payments"), 5);
+}
+
+#[test]
+fn an_original_behind_an_open_transaction_waits_for_its_end() {
+    let (node, mut wire) = start();
+    let [mut other, mut shop] =
+        ["other", "shop"].map(|id| Producer::start(&node, id, TV2, 900_000));
+    other.send_ok("orders", "open");
+    shop.send_ok("orders", "aborted");
+    assert_eq!(shop.end(false), 0);
+    produce(&node, [letter("orders", 0, 1)]);
+    check(&node, EXECUTE, 1, "follows an open transaction in orders");
+
+    assert_eq!(other.end(true), 0);
+    eventually("the markers", || {
+        (last_stable(&mut wire, "orders") == 4).then_some(())
+    });
+    check(&node, EXECUTE, 1, "whose original was aborted");
+}
+
+#[test]
+fn dead_letters_whose_position_may_have_expired_need_a_flag() {
+    let (node, mut wire) = start_in(NodeDir::new().with("offsets.retention.minutes", "60"));
+    let aged = |minutes: i64| Record {
+        timestamp: Some(now_ms() - minutes * 60_000),
+        ..letter("orders", 0, minutes)
+    };
+    produce(&node, [aged(90), aged(30)]);
+    check(&node, EXECUTE, 1, "may already have sent 1 dead letter.");
+    assert_eq!(wire.log_end("orders"), 0);
+    check(&node, &format!("{EXECUTE} --send-old"), 0, "Sent 2 ");
+    produce(&node, [aged(90)]);
+    check(&node, EXECUTE, 0, "Sent 1 ");
 }
 
 #[test]
@@ -125,7 +165,10 @@ fn a_compacted_target_and_its_skipped_deletions_are_named() {
         1,
         "deletion of these keys: 'key'. --send-tombstones",
     );
-    let with_tombstones = "--origin users --execute --send-tombstones";
+    let with_tombstones = "--origin users --execute --send-tombstones --send-without-original";
+    check(&node, with_tombstones, 1, "add --overwrite-keys");
+    assert_eq!(wire.log_end("users"), 0);
+    let with_tombstones = &format!("{with_tombstones} --overwrite-keys");
     check(&node, with_tombstones, 0, "Sent 2 ");
 
     let mut from_spring = tombstone;
@@ -151,7 +194,8 @@ fn a_rejection_is_foreseen_or_its_repetitions_are_counted() {
         ..sized(1, 1)
     };
     produce(&node, [sized(1, 900), sized(0, 700), keyless]);
-    let execute = "--origin small --execute";
+    let execute =
+        "--origin small --execute --overwrite-keys --send-without-original --send-unchecked";
     check(
         &node,
         execute,
@@ -200,7 +244,7 @@ fn a_flag_names_the_origin_of_dead_letters_without_headers() {
     );
     check(
         &node,
-        "--default-origin payments --origin payments --execute",
+        "--default-origin payments --origin payments --execute --send-without-original",
         0,
         "Sent 1 ",
     );
@@ -330,7 +374,7 @@ fn scattered_originals_do_not_cost_a_round_trip_each() {
     check(&node, "", 0, "To send 200 ");
 
     round_trips.store(0, Ordering::Relaxed);
-    assert!(!check(&node, "", 0, "To send 200 ").contains("could not be checked"));
+    assert!(!check(&node, "", 0, "To send 200 ").contains("Refused"));
     let round_trips = round_trips.load(Ordering::Relaxed);
     assert!(round_trips < 100, "{round_trips}");
 }

@@ -69,7 +69,7 @@ async fn original_warning(client: &mut Client, record: &ConsumerRecord) -> Optio
         Ok(Outcome::Aborted) => {
             Some("The original record was aborted, but all consumers would receive a copy.")
         }
-        Ok(Outcome::Unknown) | Err(_) => Some(
+        Ok(Outcome::Undecided | Outcome::Unreadable | Outcome::Missing) | Err(_) => Some(
             "The original record could not be checked. If it was aborted, all consumers would still receive a copy.",
         ),
     }

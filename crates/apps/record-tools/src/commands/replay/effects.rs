@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter;
-use milena_client::originals::Outcome;
 use milena_client::producer::Record;
 
 use super::flags::Command;
@@ -16,7 +15,6 @@ const NAMED_KEYS_MAX: usize = 20;
 #[derive(Default)]
 pub struct Effects {
     copies: u64,
-    unchecked_originals: u64,
     split_keys: u64,
     expired: u64,
     skipped_deletions: u64,
@@ -26,9 +24,8 @@ pub struct Effects {
 }
 
 impl Effects {
-    pub fn add_copy(&mut self, target: &Target, copy: &Record, original: Outcome) {
+    pub fn add_copy(&mut self, target: &Target, copy: &Record) {
         self.copies += 1;
-        self.unchecked_originals += u64::from(original == Outcome::Unknown);
         self.split_keys += u64::from(target.splits_key(copy));
         if let (Ok(rules), Some(timestamp)) = (&target.rules, copy.timestamp) {
             self.expired += u64::from(timestamp < rules.retained_since);
@@ -51,8 +48,6 @@ impl Effects {
     /// One line for each warning.
     pub fn describe(&self, command: &Command, target: &Target) -> String {
         let warnings = [
-            self.originals_warning(target),
-            self.compaction_warning(target),
             self.deletions_warning(target),
             self.partitions_warning(target),
             self.timestamps_warning(command, target),
@@ -62,35 +57,6 @@ impl Effects {
             .flatten()
             .map(|text| format!("Warning: {text}\n"))
             .collect()
-    }
-
-    fn originals_warning(&self, target: &Target) -> Option<String> {
-        (self.unchecked_originals > 0).then(|| {
-            format!(
-                "for {}, the original could not be checked, so the copy is sent even if that was aborted. The check needs \
-                 the original's offset, READ on {}, and a record that still exists and precedes any open transaction.",
-                dead_letters(self.unchecked_originals),
-                target.origin
-            )
-        })
-    }
-
-    fn compaction_warning(&self, target: &Target) -> Option<String> {
-        let topic = &target.topic;
-        match &target.rules {
-            _ if self.copies == 0 => None,
-            Ok(rules) => rules.is_compacted.then(|| {
-                format!(
-                    "{topic} is compacted. Sending {} replaces the current value of each key, even if that is newer or \
-                     was deleted.",
-                    dead_letters(self.copies)
-                )
-            }),
-            Err(error) => Some(format!(
-                "it is unknown whether {topic} is compacted, and which copies it accepts and retains. Reading its \
-                 settings requires DESCRIBE_CONFIGS, and has failed: {error}"
-            )),
-        }
     }
 
     fn deletions_warning(&self, target: &Target) -> Option<String> {

@@ -12,6 +12,8 @@ use milena_client::dead_letter;
 use milena_config::alter::check_topic_name;
 use milena_protocol::Str;
 
+use super::risks::Risk;
+
 const SPEC: Spec = Spec {
     about: "Sends the dead letters of Spring, Kafka Connect, Kafka Streams and share groups again. Without --execute, it \
             only shows which topics they came from. A later run continues after the dead letters that were sent. The exit \
@@ -46,6 +48,23 @@ const SPEC: Spec = Spec {
             "skip-unusable",
             "Skip the dead letters that lack an origin or a value, whose original was aborted, or that the target would \
              reject. Otherwise they prevent the replay.",
+        ),
+        switch(
+            "overwrite-keys",
+            "Send to a compacted topic, where a copy replaces a newer value and revives a deleted key.",
+        ),
+        switch(
+            "send-unchecked",
+            "Send dead letters whose original cannot be read or follows an open transaction. It may have been aborted.",
+        ),
+        switch(
+            "send-without-original",
+            "Send dead letters whose original is deleted or unknown. It may have been aborted.",
+        ),
+        switch(
+            "send-old",
+            "Without a stored position, send dead letters that are older than the offsets' retention. An earlier replay \
+             may have sent them.",
         ),
         switch(
             "send-tombstones",
@@ -93,6 +112,7 @@ pub struct Command {
     default_origin: Option<Str>,
     to: Option<Str>,
     pub records_per_second: Option<NonZeroU32>,
+    pub accepted_risks: Vec<Risk>,
     pub skips_unusable: bool,
     pub sends_tombstones: bool,
     pub partitions_by_key: bool,
@@ -125,6 +145,10 @@ impl Command {
             default_origin: topic_name(&options, "default-origin")?,
             to: topic_name(&options, "to")?,
             records_per_second: options.number("rate")?,
+            accepted_risks: Risk::ALL
+                .into_iter()
+                .filter(|it| options.has(it.flag()))
+                .collect(),
             skips_unusable: options.has("skip-unusable"),
             sends_tombstones: options.has("send-tombstones"),
             partitions_by_key: options.has("partition-by-key"),
@@ -143,6 +167,15 @@ impl Command {
 
     pub fn target_of<'a>(&'a self, origin: &'a Str) -> &'a Str {
         self.to.as_ref().unwrap_or(origin)
+    }
+
+    /// The group that has the position. A trial with another target must not count as the replay.
+    pub fn group_of(&self, origin: &Str) -> String {
+        match self.target_of(origin) {
+            target if target == origin => format!("milena-replay-{origin}"),
+            // No topic's name has a colon.
+            target => format!("milena-replay-{origin}:{target}"),
+        }
     }
 }
 

@@ -12,6 +12,7 @@ mod flags;
 mod position;
 mod preview;
 mod reader;
+mod risks;
 mod rules;
 mod sender;
 mod summary;
@@ -89,13 +90,16 @@ async fn execute(
     let found = &survey.origins[origin];
     err(survey.describe_mixture(&command.topic));
     err(found.effects.describe(command, &target));
-    if !survey.unusable.is_empty() {
-        out(survey.unusable.describe());
-        if !command.skips_unusable {
-            return Err(refusal(
-                "Nothing was sent. Add --skip-unusable to send the other dead letters",
-            ));
-        }
+    out(survey.unusable.describe());
+    let refusals = found.risks.describe_refused(command, &target);
+    err(&refusals);
+    if !survey.unusable.is_empty() && !command.skips_unusable {
+        return Err(refusal(
+            "Nothing was sent. Add --skip-unusable to send the other dead letters",
+        ));
+    }
+    if !refusals.is_empty() {
+        return Err(refusal("Nothing was sent"));
     }
 
     if found.pending + found.unusable == 0 && position.is_new() {

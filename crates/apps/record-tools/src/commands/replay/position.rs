@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, Uuid};
+use milena_client::consumer::ConsumerRecord;
 use milena_client::offsets::{receive_committed, request_committed};
 use milena_client::{Client, Error, Node, Target, groups};
 use milena_protocol::Str;
@@ -18,6 +19,8 @@ type Commits = BTreeMap<i32, (i64, Str)>;
 pub struct SavedPosition {
     pub group: String,
     topic: Str,
+    /// A commit before this time has expired.
+    retained_since: i64,
     /// Where the run begins in each partition.
     pub offsets: Offsets,
     /// What the group had when this process last read or wrote it.
@@ -33,13 +36,9 @@ impl SavedPosition {
         source: &Source,
         origin: &Str,
     ) -> Result<SavedPosition, Error> {
-        // A trial with another target must not count as the replay. No topic's name has a colon.
-        let group = match command.target_of(origin) {
-            target if target == origin => format!("milena-replay-{origin}"),
-            target => format!("milena-replay-{origin}:{target}"),
-        };
         let mut position = SavedPosition {
-            group,
+            group: command.group_of(origin),
+            retained_since: source.offsets_retained_since,
             topic: command.topic.clone(),
             offsets: source.starts.clone(),
             committed: Commits::new(),
@@ -66,6 +65,11 @@ impl SavedPosition {
     /// Whether no earlier run is known.
     pub fn is_new(&self) -> bool {
         self.committed.is_empty()
+    }
+
+    /// Whether a run whose commits have expired can have sent this dead letter.
+    pub fn may_have_expired(&self, record: &ConsumerRecord) -> bool {
+        !self.committed.contains_key(&record.partition) && record.timestamp < self.retained_since
     }
 
     /// Whether the next run would begin at or before this offset.

@@ -50,6 +50,7 @@ fn print_origin(command: &Command, name: &str, origin: &OriginSurvey, is_selecte
     }
     if let Ok(target) = &origin.target {
         out(origin.effects.describe(command, target));
+        out(origin.risks.describe_refused(command, target));
     }
 
     let letters = dead_letters(origin.pending);

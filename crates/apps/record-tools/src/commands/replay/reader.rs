@@ -7,8 +7,9 @@ use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_cli::connect;
 use milena_cli::output::err;
 use milena_cli::progress::Progress;
+use milena_client::configs::{self, Detail};
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Start, Subscription, list_offsets};
-use milena_client::{Client, Consumer, Error};
+use milena_client::{Client, Consumer, Error, Target, now_millis};
 use milena_protocol::Str;
 use tokio::time::Instant;
 
@@ -17,6 +18,7 @@ use super::{Offsets, partition_count, refusal};
 
 /// A compressed record that is larger is not read into memory.
 const RECORD_BYTES_MAX: usize = 32 << 20;
+const DEFAULT_OFFSETS_RETENTION_MINUTES: i32 = 7 * 24 * 60;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The offsets of the dead-letter topic at the start of the run.
@@ -24,6 +26,8 @@ pub struct Source {
     pub starts: Offsets,
     /// The last stable offsets.
     pub ends: Offsets,
+    /// The earliest time of a commit that has not expired.
+    pub offsets_retained_since: i64,
 }
 
 impl Source {
@@ -59,8 +63,36 @@ impl Source {
                 "Warning: an open transaction holds back the latest records of {topic}-{index}.\n"
             ));
         }
-        Ok(Source { starts, ends })
+        let retention_minutes = offsets_retention_minutes(client).await;
+        let retention_minutes = retention_minutes.unwrap_or(DEFAULT_OFFSETS_RETENTION_MINUTES);
+        Ok(Source {
+            starts,
+            ends,
+            offsets_retained_since: now_millis() - i64::from(retention_minutes) * 60_000,
+        })
     }
+}
+
+/// Reading it requires DESCRIBE_CONFIGS on the cluster.
+async fn offsets_retention_minutes(client: &mut Client) -> Option<i32> {
+    let id = *client.nodes().keys().next()?;
+    let key = ["offsets.retention.minutes"];
+    let request = configs::describe_request(
+        configs::BROKER,
+        &[id.to_string().into()],
+        Some(&key),
+        Detail::Value,
+    );
+    let response = client.call_once(Target::Node(id), &request).await.ok()?;
+    response
+        .results
+        .first()?
+        .configs
+        .first()?
+        .value
+        .as_ref()?
+        .parse()
+        .ok()
 }
 
 pub struct Reader {

@@ -13,6 +13,7 @@ use super::effects::Effects;
 use super::flags::{Action, Command};
 use super::position::SavedPosition;
 use super::reader::{Reader, Source};
+use super::risks::{Risk, Risks};
 use super::summary::Summary;
 use super::target::Target;
 use super::unusable::{Defect, Unusable};
@@ -57,6 +58,7 @@ pub struct OriginSurvey {
     pub pending: u64,
     pub unusable: u64,
     pub effects: Effects,
+    pub risks: Risks,
     pub summary: Summary,
 }
 
@@ -91,7 +93,7 @@ impl OriginSurvey {
                     .outcome(client, origin.partition, origin.offset)
                     .await
             }
-            None => Outcome::Unknown,
+            None => Outcome::Missing,
         };
         if original == Outcome::Aborted {
             return Err(Defect::Aborted);
@@ -105,7 +107,22 @@ impl OriginSurvey {
         {
             return Err(defect);
         }
-        self.effects.add_copy(target, &copy, original);
+        self.effects.add_copy(target, &copy);
+
+        let may_be_compacted = !target.rules.as_ref().is_ok_and(|it| !it.is_compacted);
+        let may_be_sent = self
+            .position
+            .as_ref()
+            .is_ok_and(|it| it.may_have_expired(record));
+        let risks = [
+            (may_be_compacted && copy.key.is_some()).then_some(Risk::CompactedTarget),
+            Risk::of_original(original),
+            may_be_sent.then_some(Risk::ExpiredPosition),
+        ];
+        risks
+            .into_iter()
+            .flatten()
+            .for_each(|risk| self.risks.add(risk));
         Ok(())
     }
 }
@@ -137,6 +154,7 @@ impl Survey {
             pending: 0,
             unusable: 0,
             effects: Effects::default(),
+            risks: Risks::default(),
             summary: Summary::default(),
         };
         self.origins.insert(name, origin);

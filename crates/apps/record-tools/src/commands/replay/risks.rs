@@ -1,0 +1,113 @@
+//! The wrong results that a replay could have. Each prevents the run, unless its flag accepts it.
+//!
+//! The whole run is refused, because the position passes a skipped dead letter for good.
+
+use std::collections::BTreeMap;
+
+use milena_client::originals::Outcome;
+
+use super::dead_letters;
+use super::flags::Command;
+use super::target::Target;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Risk {
+    CompactedTarget,
+    UndecidedOriginal,
+    UnreadableOriginal,
+    MissingOriginal,
+    /// The dead letter may have been sent under a position that has expired.
+    ExpiredPosition,
+}
+
+impl Risk {
+    pub const ALL: [Risk; 5] = [
+        Risk::CompactedTarget,
+        Risk::UndecidedOriginal,
+        Risk::UnreadableOriginal,
+        Risk::MissingOriginal,
+        Risk::ExpiredPosition,
+    ];
+
+    pub fn of_original(outcome: Outcome) -> Option<Risk> {
+        match outcome {
+            Outcome::Committed | Outcome::Aborted => None,
+            Outcome::Undecided => Some(Risk::UndecidedOriginal),
+            Outcome::Unreadable => Some(Risk::UnreadableOriginal),
+            Outcome::Missing => Some(Risk::MissingOriginal),
+        }
+    }
+
+    pub fn flag(self) -> &'static str {
+        match self {
+            Risk::CompactedTarget => "overwrite-keys",
+            Risk::UndecidedOriginal | Risk::UnreadableOriginal => "send-unchecked",
+            Risk::MissingOriginal => "send-without-original",
+            Risk::ExpiredPosition => "send-old",
+        }
+    }
+
+    fn describe(self, count: u64, command: &Command, target: &Target) -> String {
+        const IF_ABORTED: &str = "If it was aborted, the copy would commit it";
+        const REPLACES: &str =
+            "would replace the current value of each key, even if that is newer or was deleted";
+        let letters = dead_letters(count);
+        let Target { topic, origin, .. } = target;
+        match (self, &target.rules) {
+            (Risk::CompactedTarget, Ok(_)) => {
+                format!(
+                    "{topic} is compacted, so {letters} {REPLACES}. Choose another target with --to"
+                )
+            }
+            (Risk::CompactedTarget, Err(error)) => format!(
+                "The settings of {topic} cannot be read: {}. If it is compacted, {letters} {REPLACES}. The check requires \
+                 DESCRIBE_CONFIGS",
+                error.to_string().trim_end_matches('.')
+            ),
+            (Risk::UndecidedOriginal, _) => format!(
+                "For {letters}, the original follows an open transaction in {origin}. {IF_ABORTED}. Wait until that \
+                 transaction ends"
+            ),
+            (Risk::UnreadableOriginal, _) => format!(
+                "For {letters}, the original cannot be read. {IF_ABORTED}. The check requires READ on {origin}, and its \
+                 leaders"
+            ),
+            (Risk::MissingOriginal, _) => {
+                format!(
+                    "For {letters}, the original is deleted or its offset is unknown. {IF_ABORTED}"
+                )
+            }
+            (Risk::ExpiredPosition, _) => format!(
+                "No position is stored, and a replay more than offsets.retention.minutes ago may already have sent \
+                 {letters}. Set the offsets of the group {} if it has",
+                command.group_of(origin)
+            ),
+        }
+    }
+}
+
+/// The number of dead letters with each risk.
+#[derive(Default)]
+pub struct Risks(BTreeMap<Risk, u64>);
+
+impl Risks {
+    pub fn add(&mut self, risk: Risk) {
+        *self.0.entry(risk).or_default() += 1;
+    }
+
+    /// One line for each risk that the command does not accept.
+    pub fn describe_refused(&self, command: &Command, target: &Target) -> String {
+        let refused = self
+            .0
+            .iter()
+            .filter(|(risk, _)| !command.accepted_risks.contains(risk));
+        let lines = refused.map(|(risk, count)| {
+            format!(
+                "Refused: {}. To send anyway, add --{}.\n",
+                risk.describe(*count, command, target),
+                risk.flag()
+            )
+        });
+        lines.collect()
+    }
+}
