@@ -1,8 +1,8 @@
 //! Copies the source's ACLs, so that applications keep their permissions when they move to the target.
 //!
 //! Each round compares both clusters, and creates the ACLs that the target lacks. The target can also have ACLs of its
-//! own, and nothing distinguishes those from copied ones. So an ACL is deleted there only if this process has seen it
-//! disappear from the source.
+//! own, and nothing distinguishes those from copied ones. So the mirror notes each ACL of the source in the target
+//! (see `notes.rs`), and deletes only those that have a note and have disappeared from the source.
 
 use std::collections::BTreeSet;
 
@@ -12,25 +12,39 @@ use milena_client::{Client, Error as ClientError, Target};
 
 use crate::Error;
 use crate::catalog::{Action, Catalog};
+use crate::notes::{self, Subject};
 use crate::shared::Shared;
 
 const ACLS_PER_REQUEST: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct AclCopier {
-    /// The source's ACLs in the last round.
-    known: BTreeSet<Acl>,
+    /// The ACLs that have a note, once these are loaded.
+    noted: Option<BTreeSet<Acl>>,
+}
+
+/// The differences among the selected ACLs.
+pub(crate) struct AclChanges {
+    pub missing: Vec<Acl>,
+    pub revoked: Vec<Acl>,
+    unnoted: Vec<Acl>,
+    /// The notes of the revoked ACLs, also of those that the target no longer has.
+    outdated_notes: Vec<Acl>,
 }
 
 impl AclCopier {
-    /// Returns the ACLs to create, those to delete, and all of the source's. An ACL that names a single topic or group
-    /// is created or deleted only if that topic or group is selected.
+    /// An ACL that names a single topic or group is created or deleted only if that topic or group is selected.
     pub async fn plan(
-        &self,
+        &mut self,
         shared: &Shared<'_>,
         catalog: &Catalog,
         (source, target): (&mut Client, &mut Client),
-    ) -> Result<(Vec<Acl>, Vec<Acl>, BTreeSet<Acl>), Error> {
+    ) -> Result<AclChanges, Error> {
+        // The notes are read first. Otherwise, another mirror could note an ACL that is newer than the listing.
+        let noted = match &mut self.noted {
+            Some(noted) => noted,
+            unknown => unknown.insert(load_noted(target, &catalog.source_cluster).await?),
+        };
         let in_source = describe(source).await.map_err(Error::in_source)?;
         let in_target = describe(target).await.map_err(Error::in_target)?;
 
@@ -52,17 +66,20 @@ impl AclCopier {
             }
         };
 
-        let missing = in_source
-            .difference(&in_target)
-            .filter(is_selected)
-            .cloned()
-            .collect();
-        let revoked = self
-            .known
-            .difference(&in_source)
-            .filter(|acl| in_target.contains(acl));
-        let revoked = revoked.filter(is_selected).cloned().collect();
-        Ok((missing, revoked, in_source))
+        let lacking = |all: &BTreeSet<Acl>, present| {
+            Vec::from_iter(all.difference(present).filter(is_selected).cloned())
+        };
+        let outdated_notes = lacking(noted, &in_source);
+        Ok(AclChanges {
+            missing: lacking(&in_source, &in_target),
+            revoked: outdated_notes
+                .iter()
+                .filter(|acl| in_target.contains(acl))
+                .cloned()
+                .collect(),
+            unnoted: lacking(&in_source, noted),
+            outdated_notes,
+        })
     }
 
     pub async fn copy(
@@ -71,13 +88,29 @@ impl AclCopier {
         catalog: &Catalog,
         (source, target): (&mut Client, &mut Client),
     ) -> Result<(), Error> {
-        let (missing, revoked, in_source) = self.plan(shared, catalog, (source, target)).await?;
+        let AclChanges {
+            missing,
+            revoked,
+            unnoted,
+            outdated_notes,
+        } = self.plan(shared, catalog, (source, target)).await?;
         for chunk in revoked.chunks(ACLS_PER_REQUEST) {
             let filters = chunk.iter().map(Acl::filter).collect();
             let deleted = acls::delete(target, Target::Any, filters).await;
             deleted.map_err(Error::in_target)?;
         }
-        self.known = in_source;
+
+        // A note outlives its ACL at both ends, so that a crash leaves no copy without one.
+        let subject = |acl: &Acl| Subject::Acl(catalog.source_cluster.clone(), acl.clone());
+        let added = unnoted.iter().map(|acl| (subject(acl), Some(0)));
+        let removed = outdated_notes.iter().map(|acl| (subject(acl), None));
+        notes::store(shared.config, added.chain(removed).collect()).await?;
+        let noted = self.noted.get_or_insert_default();
+        noted.extend(unnoted);
+        for acl in &outdated_notes {
+            noted.remove(acl);
+        }
+
         for chunk in missing.chunks(ACLS_PER_REQUEST) {
             let created = acls::create(target, Target::Any, chunk).await;
             created.map_err(Error::in_target)?;
@@ -91,6 +124,15 @@ impl AclCopier {
         }
         Ok(())
     }
+}
+
+async fn load_noted(target: &mut Client, source_cluster: &str) -> Result<BTreeSet<Acl>, Error> {
+    let subjects = notes::load(target).await?.into_keys();
+    let acls = subjects.filter_map(|subject| match subject {
+        Subject::Acl(cluster, acl) if cluster == source_cluster => Some(acl),
+        _ => None,
+    });
+    Ok(acls.collect())
 }
 
 async fn describe(client: &mut Client) -> Result<BTreeSet<Acl>, ClientError> {

@@ -2,8 +2,8 @@
 //!
 //! The clusters can have different defaults, and a shorter default retention in the target would delete copied records.
 //! So the keys that decide which records are kept or accepted get the source's effective value, even if the source only
-//! inherits it. Other keys are copied only if they are set on the topic, and those of replication and storage not at
-//! all. Once a standby has started, it accepts no change that would delete records earlier.
+//! inherits it. Other keys are copied only if they are set on the topic, and those of replication and storage are not
+//! followed. Once a standby has started, it accepts no change that would delete records earlier.
 //!
 //! An operator can override a config in the target. To recognize that, the mirror stores the values that it has set
 //! itself ([`Owned`]), and leaves all others alone.
@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::ErrorCode;
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::{Client, Error as ClientError, Target};
-use milena_config::{MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, RETENTION_ON_FULL};
+use milena_config::{
+    MIRROR_CONFIGS, MIRROR_SETTINGS, MirrorMark, REGISTRY_OWNED, RETENTION_ON_FULL,
+};
 use milena_protocol::Str;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use milena_stored_json::to_text;
@@ -29,6 +31,7 @@ const SET_ON_TOPIC: i8 = 1;
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(crate) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
 pub(crate) const COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
+pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 pub(crate) const RETENTION_BYTES: &str = "retention.bytes";
 pub(crate) const RETENTION_MS: &str = "retention.ms";
 /// These decide which records the target keeps. No topic is copied without them.
@@ -154,8 +157,9 @@ pub(crate) fn keeps_records(source: &TopicConfigs, target: &TopicConfigs) -> boo
 /// Whether a key is not copied, because it concerns the replication, storage or mirroring of its own cluster.
 pub(crate) fn is_local(key: &str) -> bool {
     let local = [
-        "min.insync.replicas",
+        MIN_INSYNC_REPLICAS,
         "unclean.leader.election.enable",
+        REGISTRY_OWNED,
         RETENTION_ON_FULL,
     ];
     local.contains(&key)

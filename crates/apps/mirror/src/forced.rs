@@ -16,12 +16,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::catalog::{self, Listed, UNKNOWN_MARK};
 use crate::closing::Closing;
 use crate::ledger::{self, Entries, HEARTBEAT_INTERVAL_MAX};
+use crate::notes::{self, Subject};
 use crate::promotion::{Promoted, refused, set_promoted, source_offsets, with_source_ends};
 use crate::replicator::{Mode, Side};
 use crate::schemas::NOT_COMPARED;
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
+use crate::tombstones::is_verified;
 use crate::{Config, Error, Gap, Registry};
 
 /// How long a forced promotion waits for a source that is presumed lost, and for the ledger.
@@ -44,6 +46,8 @@ pub struct ForcedPromotion {
     /// No cut is recorded for these topics, so their groups may have no offsets.
     pub topics_without_cut: Vec<Str>,
     pub groups_without_cut: BTreeSet<String>,
+    /// The compacted topics that may keep keys which the source has deleted.
+    pub late_topics: BTreeSet<Str>,
 }
 
 /// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing. Unless
@@ -114,7 +118,9 @@ pub async fn force_promote(
     topics.retain(|name, _| is_promoted(name));
     prepare_registry(&shared, &topics, registry).await;
     let entries = load_ledger(&mut session).await;
-    Ok(summarize(partitions, topics.iter(), &entries))
+    let mut result = summarize(partitions, topics.iter(), &entries);
+    result.late_topics = find_late(&mut session, &result.partitions, &topics, &entries).await;
+    Ok(result)
 }
 
 /// Repeats the steps after the promotion, which an interrupted command has not reached. Producers may have extended the
@@ -138,7 +144,38 @@ async fn repeat(
         was_promoted: true,
         ..Promoted::default()
     });
-    summarize(partitions.collect(), topics.iter(), &entries)
+    let mut result = summarize(partitions.collect(), topics.iter(), &entries);
+    result.late_topics = find_late(session, &result.partitions, &topics, &entries).await;
+    result
+}
+
+async fn find_late(
+    session: &mut Session<'_>,
+    partitions: &[Promoted],
+    topics: &BTreeMap<Str, Listed>,
+    entries: &Entries,
+) -> BTreeSet<Str> {
+    let now = Timestamp(now_millis());
+    let late = partitions.iter().filter_map(|it| {
+        let topic = topics.get(&it.topic)?;
+        let entry = entries.get(&(it.topic.clone(), it.partition));
+        let timeliness = entry
+            .and_then(|it| it.timeliness.clone())
+            .unwrap_or_default();
+        let end = timeliness.late_end_at(it.copied.unwrap_or(0), topic.delete_retention_ms(), now);
+        (end > 0).then_some((&it.topic, Subject::Verified(topic.id, it.partition), end))
+    });
+    let late = Vec::from_iter(late);
+    if late.is_empty() {
+        return BTreeSet::new();
+    }
+
+    let notes = timeout(TIMEOUT, notes::load(&mut session.target)).await;
+    let notes = notes.ok().and_then(Result::ok).unwrap_or_default();
+    let unverified = late
+        .into_iter()
+        .filter(|(_, subject, end)| !is_verified(&notes, subject, *end));
+    unverified.map(|(name, ..)| name.clone()).collect()
 }
 
 async fn load_ledger(session: &mut Session<'_>) -> Entries {

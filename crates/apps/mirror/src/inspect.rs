@@ -1,4 +1,4 @@
-//! `--status` and `--verify`, which report on a mirror without changing anything.
+//! `--status` and `--verify`, which report on a mirror without changing its topics.
 //!
 //! They run in a process of their own, possibly while no mirror is running. So they read both clusters themselves, with
 //! the same checks as a mirror that resumes, and `--verify` also compares all records. What only the running mirror can
@@ -18,7 +18,7 @@ use crate::schemas::{NOT_COMPARED, compare_global_settings};
 use crate::session::Session;
 use crate::settings::{Purpose, Selection};
 use crate::shared::Shared;
-use crate::{Compiled, Config, Error, Report, gaps, ledger, marks};
+use crate::{Compiled, Config, Error, Report, gaps, ledger, marks, tombstones};
 
 /// The lag and the state of each partition. If the source cannot be reached, the report has the target's offsets only.
 pub async fn status(config: &Config) -> Result<Report, Error> {
@@ -42,6 +42,12 @@ async fn compare(config: &Config) -> Result<Report, Error> {
     let mut report = inspect(&shared, &catalog).await;
     session.count_compacted(&catalog, &mut report).await?;
     check_completeness(&catalog, &mut report);
+    let noted = shared.note_verified(&mut session.target, &report).await;
+    report.errors.extend(
+        noted
+            .err()
+            .map(|error| format!("the result is not recorded: {error}")),
+    );
     Ok(report)
 }
 
@@ -72,9 +78,17 @@ async fn full_status(config: &Config) -> Result<Report, Error> {
 
     let topics = shared.mirrored_topics();
     if !topics.is_empty() {
-        if shared.load_ledger(&mut session.target).await.is_ok() {
-            report.warnings.extend(shared.outage_warnings());
-        }
+        let checked = shared.check_timeliness(&mut session.target).await;
+        report
+            .errors
+            .extend(checked.err().map(|error| error.to_string()));
+        let mut late = shared.late_topics();
+        let lagging = report
+            .partitions
+            .iter()
+            .filter(|it| shared.will_be_late(it));
+        late.extend(lagging.map(|it| it.topic.clone()));
+        report.warnings.extend(tombstones::describe_late(&late));
         let listing = OffsetCopier::new(&shared).list(false).await;
         report.errors.extend(listing.errors);
         report

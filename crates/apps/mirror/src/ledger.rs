@@ -24,6 +24,7 @@ use crate::groups::{self, Commit, Commits};
 use crate::replicator::{Side, State};
 use crate::shared::Shared;
 use crate::stored::{EntryJson, HeartbeatJson, VERSION};
+use crate::tombstones::Timeliness;
 
 pub(crate) const GROUP: &str = "__milena_mirror";
 /// Below the default of `offset.metadata.max.bytes`.
@@ -55,21 +56,12 @@ pub(crate) struct Heartbeat {
     pub groups_without_cut: Vec<String>,
     /// The source's groups that the stored settings select, and that the process leaves out by its `--groups`.
     pub omitted_groups: Vec<String>,
-    /// Whether the topic was ever left uncopied for longer than the source keeps its tombstones.
+    /// What release 0.8.0 has stored in place of the partitions' [`Timeliness`].
     pub had_outage: bool,
     pub errors: Vec<String>,
 }
 
 impl Heartbeat {
-    /// Whether the source may have removed a tombstone while no mirror was fetching.
-    pub fn is_overdue(&self, delete_retention_ms: i64, now: Timestamp) -> bool {
-        // The last fetch can be later than the recorded one by as long as the heartbeat was valid.
-        let validity_ms = self.valid_until.0.saturating_sub(self.written_at.0);
-        let limit_ms = delete_retention_ms.saturating_add(validity_ms);
-        let is_late = |seen_at: Timestamp| now.0.saturating_sub(seen_at.0) > limit_ms;
-        self.had_outage || self.source_seen_at.is_some_and(is_late)
-    }
-
     pub fn may_omit(&self, group: &str) -> bool {
         let mut names = self.omitted_groups.iter();
         names.any(|name| name == group || name == ELLIPSIS)
@@ -113,6 +105,7 @@ pub(crate) struct Entry {
     pub position: i64,
     /// The offset that a mirror has last committed for each group, by the hash of its name.
     commits: BTreeMap<u32, i64>,
+    pub timeliness: Option<Timeliness>,
     /// Only in partition 0.
     pub heartbeat: Option<Heartbeat>,
 }
@@ -158,6 +151,13 @@ impl Entry {
             target_end: commit.offset,
             position: stored.position,
             commits: stored.commits.into_iter().collect(),
+            timeliness: stored
+                .timeliness
+                .map(|[complete_at, read_to, late_end]| Timeliness {
+                    read_to,
+                    late_end,
+                    ..Timeliness::starting_at(Timestamp(complete_at))
+                }),
             heartbeat: stored.heartbeat.map(Heartbeat::from_json),
         };
         (stored.version == VERSION).then_some(entry)
@@ -169,6 +169,10 @@ impl Entry {
             version: VERSION,
             position: self.position,
             commits: Vec::new(),
+            timeliness: self
+                .timeliness
+                .as_ref()
+                .map(|it| [it.complete_at.0, it.read_to, it.late_end]),
             heartbeat: self.heartbeat.as_ref().map(Heartbeat::to_json),
         };
 
@@ -194,7 +198,29 @@ pub(crate) async fn load(target: &mut Client) -> Result<Entries, Error> {
     let entries = commits
         .into_iter()
         .filter_map(|(key, commit)| Some((key, Entry::parse(&commit)?)));
-    Ok(entries.collect())
+    let mut entries = entries.collect();
+    add_timeliness(&mut entries);
+    Ok(entries)
+}
+
+/// Release 0.8.0 has stored only the last fetch of each topic, and whether it ever had an outage.
+fn add_timeliness(entries: &mut Entries) {
+    let mut latest = None;
+    for ((_, index), entry) in entries {
+        if *index == 0 {
+            latest = entry
+                .heartbeat
+                .as_ref()
+                .and_then(|it| Some((it.source_seen_at?, it.had_outage)));
+        }
+        if let Some((seen_at, had_outage)) = latest {
+            entry.timeliness.get_or_insert(Timeliness {
+                read_to: entry.position,
+                late_end: if had_outage { entry.position } else { 0 },
+                ..Timeliness::starting_at(seen_at)
+            });
+        }
+    }
 }
 
 /// The heartbeat of a topic.
@@ -327,6 +353,27 @@ impl Ledger {
         }
     }
 
+    /// The partitions with late offsets, and the end of those.
+    pub fn late_partitions(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
+        let ends = self
+            .entries
+            .iter()
+            .filter_map(|(key, it)| Some((key, it.timeliness.as_ref()?.late_end)));
+        ends.filter(|(_, end)| *end > 0)
+    }
+
+    pub fn clear_late(&mut self, is_verified: impl Fn(&TopicPartition, i64) -> bool) {
+        for (key, entry) in &mut self.entries {
+            if let Some(timeliness) = &mut entry.timeliness
+                && timeliness.late_end > 0
+                && is_verified(key, timeliness.late_end)
+            {
+                timeliness.late_end = 0;
+                self.unwritten.insert(key.clone());
+            }
+        }
+    }
+
     /// The hashes of the groups that have a mirror's commit.
     pub fn groups(&self) -> BTreeSet<u32> {
         let entries = self.entries.values();
@@ -375,21 +422,51 @@ impl Shared<'_> {
         Ok(())
     }
 
-    /// Writes the entries that have changed, with the current positions.
-    pub async fn write_ledger(&self, target: &mut Client) -> Result<(), Error> {
+    /// Updates the entries of the partitions that are being copied, once the ledger is loaded.
+    pub fn note_positions(&self) {
+        let ledger = &mut *self.ledger.borrow_mut();
+        if !ledger.is_loaded {
+            return;
+        }
+        let topics = self.topics.borrow();
+        let now = Timestamp(now_millis());
         self.driver.read(|replicator| {
-            let copying = replicator
+            for partition in replicator
                 .progress()
-                .filter(|it| it.state == State::Copying);
-            for partition in copying {
+                .filter(|it| it.state == State::Copying)
+            {
                 let key = (partition.topic.clone(), partition.partition);
-                self.ledger.borrow_mut().change(&key, |entry| {
-                    entry.target_end = partition.target_end.unwrap_or(0);
-                    entry.position = partition.copied.unwrap_or(0);
-                });
+                let positions = [partition.target_end, partition.copied].map(|it| it.unwrap_or(0));
+                let stored = ledger
+                    .entries
+                    .get(&key)
+                    .map(|it| [it.target_end, it.position]);
+                if stored != Some(positions) {
+                    ledger.unwritten.insert(key.clone());
+                }
+                let entry = ledger.entries.entry(key).or_default();
+                [entry.target_end, entry.position] = positions;
+
+                // Without an entry, records that another process has copied may be of any age. The time alone is no
+                // reason for a write, because an older one is only more cautious.
+                let is_new = partition.initial_start.is_some()
+                    || entry.target_end == 0
+                    || self.seen_unstarted.borrow().contains(&partition.topic);
+                let start = if is_new { now } else { Timestamp(0) };
+                let retention_ms = topics
+                    .get(&partition.topic)
+                    .and_then(|it| it.delete_retention_ms);
+                let timeliness = entry
+                    .timeliness
+                    .get_or_insert(Timeliness::starting_at(start));
+                timeliness.observe(partition, retention_ms, now);
             }
         });
+    }
 
+    /// Writes the entries that have changed, with the current positions.
+    pub async fn write_ledger(&self, target: &mut Client) -> Result<(), Error> {
+        self.note_positions();
         let keys = Vec::from_iter(std::mem::take(&mut self.ledger.borrow_mut().unwritten));
         for chunk in keys.chunks(PARTITIONS_PER_REQUEST) {
             let commit = |key: &TopicPartition| {
@@ -410,24 +487,6 @@ impl Shared<'_> {
         Ok(())
     }
 
-    /// Warns of the compacted topics that may have missed a tombstone during an outage.
-    pub fn outage_warnings(&self) -> Vec<String> {
-        let ledger = self.ledger.borrow();
-        let topics = self.topics.borrow();
-        let overdue = topics.iter().filter(|(name, topic)| {
-            let both = heartbeat(&ledger.entries, name).zip(topic.delete_retention_ms);
-            !topic.is_promoted
-                && both.is_some_and(|(it, ms)| it.is_overdue(ms, Timestamp(now_millis())))
-        });
-        let warnings = overdue.map(|(name, _)| {
-            format!(
-                "{name} was not copied for longer than its delete.retention.ms, so the target may keep keys that the \
-                 source has deleted. Check it with --verify"
-            )
-        });
-        warnings.collect()
-    }
-
     /// It has its own client, so that no other task's timeouts make the mirror look dead.
     pub async fn send_heartbeats(&self) -> Infallible {
         let mut target = self.config.client(Side::Target);
@@ -437,6 +496,7 @@ impl Shared<'_> {
         let mut announced = Vec::new();
         loop {
             sleep(CHECK_INTERVAL).await;
+            self.note_positions();
             let topics = self.mirrored_topics();
             if topics.is_empty() || Instant::now() < due && topics == announced {
                 continue;
@@ -447,7 +507,15 @@ impl Shared<'_> {
                 self.update_heartbeats(&topics, (topics == announced).then_some(turn), interval);
                 result = self.write_ledger(&mut target).await;
             }
-            self.set_errors("ledger", result.err().as_ref().map(describe_failure));
+            let failure = match result {
+                Ok(()) => self
+                    .check_timeliness(&mut target)
+                    .await
+                    .err()
+                    .map(|it| it.to_string()),
+                Err(error) => Some(describe_failure(&error)),
+            };
+            self.set_errors("ledger", failure);
             due = Instant::now() + interval;
             turn += 1;
             announced = topics;
@@ -474,14 +542,7 @@ impl Shared<'_> {
             let errors = shortened(errors.map(|(_, error)| error.clone()));
             let key = (topic.clone(), 0);
             let source_seen_at = self.driver.read(|it| it.progress_of(&key)?.source_seen_at);
-            let retention_ms = self
-                .topics
-                .borrow()
-                .get(topic)
-                .and_then(|it| it.delete_retention_ms);
             ledger.change_heartbeat(topic, |heartbeat| {
-                heartbeat.had_outage |=
-                    retention_ms.is_some_and(|it| heartbeat.is_overdue(it, Timestamp(now)));
                 let source_seen_at = source_seen_at.or(heartbeat.source_seen_at);
                 if heartbeat.errors != errors
                     || turn.is_none_or(|turn| index % turns == turn % turns)
@@ -594,17 +655,20 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_counts_once_it_exceeds_the_retention_of_tombstones() {
-        let mut heartbeat = Heartbeat {
-            written_at: Timestamp(100),
-            valid_until: Timestamp(120),
-            source_seen_at: Some(Timestamp(90)),
-            ..Heartbeat::default()
-        };
-        let overdue = [160, 161].map(|now| heartbeat.is_overdue(50, Timestamp(now)));
-        assert_eq!(overdue, [false, true]);
-        heartbeat.had_outage = true;
-        assert!(heartbeat.is_overdue(50, Timestamp(100)));
+    fn an_outage_that_release_0_8_has_stored_makes_all_partitions_late() {
+        let first = with_heartbeat(r#"{"at":1,"outage":true,"source_at":5,"until":2}"#);
+        let stored = [
+            ("a", 0, &*first),
+            ("a", 1, PLAIN_ENTRY),
+            ("b", 0, PLAIN_ENTRY),
+        ];
+        let entry = |(topic, index, text)| ((Str::from(topic), index), parse(text).unwrap());
+        let mut entries = Entries::from(stored.map(entry));
+        add_timeliness(&mut entries);
+        let late = entries
+            .values()
+            .map(|it| Some(it.timeliness.as_ref()?.late_end));
+        assert_eq!(Vec::from_iter(late), [Some(9), Some(9), None]);
     }
 
     #[test]
@@ -613,6 +677,11 @@ mod tests {
             target_end: 7,
             position: 9,
             commits: BTreeMap::from([(hash("billing"), 5)]),
+            timeliness: Some(Timeliness {
+                read_to: 8,
+                late_end: 6,
+                ..Timeliness::starting_at(Timestamp(2))
+            }),
             heartbeat: Some(Heartbeat {
                 cut_at: Some(Timestamp(3)),
                 had_outage: true,

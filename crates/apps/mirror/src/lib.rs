@@ -14,6 +14,7 @@
 //!   committed in the target once all records up to those ends are copied.
 //! - A **gap** is a range of offsets that the source deleted before they were copied.
 //! - The **ledger** is the state that a running mirror stores in the target every few seconds, such as its heartbeats.
+//! - The **notes** are facts that must not expire, such as which ACLs were copied.
 //!
 //! [`replicator`] decides what to fetch and append, without I/O, and `driver` sends its requests. The other modules
 //! copy what surrounds the records: topics, configs, group offsets, ACLs and schemas. The crate prints nothing.
@@ -34,11 +35,13 @@ mod inspect;
 mod leaders;
 mod ledger;
 mod marks;
+mod notes;
 mod offsets;
 mod plan;
 mod promotion;
 mod recheck;
 mod refresh;
+mod replicas;
 mod report;
 mod returns;
 mod schemas;
@@ -49,6 +52,7 @@ mod source_marks;
 mod source_records;
 mod stored;
 mod target_losses;
+mod tombstones;
 mod topics;
 mod translation;
 
@@ -71,6 +75,7 @@ pub use schemas::Registry;
 pub use session::run;
 pub use settings::Pattern;
 pub use stored::UndoSummary;
+pub use tombstones::describe_late;
 
 use replicator::{Limits, Side};
 
@@ -94,8 +99,8 @@ pub struct Config {
     pub reconfigures: bool,
     /// The source's and the target's.
     pub registries: Option<[Registry; 2]>,
-    /// For new topics. −1 is the target's default.
-    pub replication_factor: i16,
+    /// For new topics. The default is the larger of the source's and the target's default.
+    pub replication_factor: Option<i16>,
     /// How often topics, configs, log start offsets, group offsets and ACLs are copied. Large clusters get a multiple.
     pub sync_interval: Duration,
     /// What `milena undo` stores with the topic before it is copied, as the member `undo` of `mirror.configs`.

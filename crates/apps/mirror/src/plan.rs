@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use milena_base::acl::AclOperation;
-use milena_client::{Client, Target};
+use milena_client::{Client, Error as ClientError, Target};
 use milena_config::{MIRROR_SETTINGS, MIRROR_SOURCE, MirrorSource};
 use milena_protocol::{MetadataRequest, Str};
 
@@ -132,17 +132,14 @@ impl Session<'_> {
         let changes: Vec<_> = changes.collect();
         failures.extend(configs::alter_or_validate(&mut self.target, &changes, true).await?);
 
-        let existing = catalog.with_action(&Action::Mark);
-        self.warn_of_fewer_replicas(
-            catalog,
-            existing.filter_map(|(name, topic)| Some((name, topic.target.as_ref()?.replicas))),
-        );
-
         let rejected = failures
             .into_iter()
             .filter(|(_, error)| !error.is_retriable());
         let mut problems: BTreeMap<Str, String> = rejected
-            .map(|(name, error)| (name, format!("the target rejects it: {error}")))
+            .map(|(name, error)| match error {
+                ClientError::Config(reason) => (name, reason),
+                error => (name, format!("the target rejects it: {error}")),
+            })
             .collect();
 
         // The validation does not show whether the mirror may read and write records.
@@ -245,8 +242,12 @@ pub async fn dry_run(config: &Config) -> Result<(Vec<String>, bool), Error> {
 
     if shared.selection().settings.copies_acls {
         let clients = (&mut session.source, &mut session.target);
-        let (missing, ..) = session.acls.plan(&shared, &catalog, clients).await?;
-        lines.push(format!("Would create {} ACLs.", missing.len()));
+        let changes = session.acls.plan(&shared, &catalog, clients).await?;
+        lines.push(format!(
+            "Would create {} ACLs, and delete {}.",
+            changes.missing.len(),
+            changes.revoked.len()
+        ));
     }
     if let Some(copier) = &shared.schemas {
         let (missing, conflicts) = copier.lock().await.plan().await?;

@@ -27,7 +27,7 @@ use crate::session::Session;
 use crate::settings::Purpose;
 use crate::shared::{SETUP_PAUSE, Shared};
 use crate::topics::Timing;
-use crate::{Compiled, Config, Error, Report, gaps, groups};
+use crate::{Compiled, Config, Error, Report, gaps, groups, tombstones};
 
 /// The source must not grow for at least this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
@@ -94,7 +94,8 @@ impl Session<'_> {
         last_step: Compiled<'_, Result<(), Error>>,
     ) -> Result<Vec<Promoted>, Error> {
         let catalog = self.prepare_all().await?;
-        self.shared.warn_of_global_settings().await;
+        // The ledger also times what this command copies. A failure is reported if a topic depends on it.
+        self.shared.load_ledger(&mut self.target).await.ok();
         let mut copier = OffsetCopier::new(self.shared);
         if let Some(error) = copier.learn_target_groups().await.first() {
             return Err(refused(error));
@@ -159,8 +160,10 @@ impl Session<'_> {
         });
 
         // The first round can take long under a rate limit, and no record advances meanwhile.
+        self.shared.copy_global_settings().await.map_err(refused)?;
         self.copy_schemas().await?;
         self.copy_to(&end_offsets).await?;
+        self.check_tombstones(&names).await?;
         let mut report = self.shared.report();
         self.find_lost_records(&mut report).await?;
         check_report(&report)?;
@@ -176,9 +179,6 @@ impl Session<'_> {
         self.copy_final_state(catalog, copier, &end_offsets).await?;
         self.check_at_rest(copier, &names, Some(&end_offsets))
             .await?;
-        for warning in self.shared.outage_warnings() {
-            self.shared.warn(warning);
-        }
 
         // This is the last step that can fail without promoting a topic.
         last_step.await?;
@@ -194,6 +194,31 @@ impl Session<'_> {
             .inspect_err(|error| self.shared.warn(error.to_string()))
             .unwrap_or_default();
         Ok(with_source_ends(promoted, after))
+    }
+
+    /// Fails if the copy of a compacted topic may have missed a tombstone.
+    async fn check_tombstones(&mut self, names: &[Str]) -> Result<(), Error> {
+        let shared = self.shared;
+        let is_compacted = |name: &Str| {
+            shared
+                .topic(name)
+                .is_some_and(|it| it.delete_retention_ms.is_some())
+        };
+        // `milena undo` compares all records itself.
+        if shared.config.undo.is_some() || !names.iter().any(is_compacted) {
+            return Ok(());
+        }
+        shared
+            .check_timeliness(&mut self.target)
+            .await
+            .map_err(refused)?;
+        match tombstones::describe_late(&shared.late_topics()) {
+            None => Ok(()),
+            Some(reason) => Err(refused(format!(
+                "{reason}. Run --verify, and then this command again. If that fails, delete the topic in the target to \
+                 copy it again, or accept those keys with --promote --force --topics"
+            ))),
+        }
     }
 
     async fn copy_schemas(&self) -> Result<(), Error> {

@@ -24,7 +24,7 @@ use crate::replicator::Side;
 use crate::settings::{Purpose, Selection, Settings};
 use crate::shared::{Known, SETUP_PAUSE, Shared};
 use crate::topics::{Failures, Timing};
-use crate::{Compiled, Config, Error, marks};
+use crate::{Compiled, Config, Error, marks, replicas};
 
 /// The pause between two listings grows by one sync interval for this many topics.
 const TOPICS_PER_INTERVAL: usize = 10;
@@ -149,7 +149,8 @@ impl<'a> Session<'a> {
     pub async fn discover(&mut self) -> Result<Catalog, Error> {
         self.check_target().await?;
         let selection = self.resolve_selection().await?;
-        let catalog = Catalog::discover(selection, &mut self.source, &mut self.target).await?;
+        let mut catalog = Catalog::discover(selection, &mut self.source, &mut self.target).await?;
+        replicas::block_weaker(self.shared.config, &mut catalog);
         self.cluster_ids = [
             catalog.source_cluster.clone(),
             catalog.target_cluster.clone(),
@@ -178,6 +179,9 @@ impl<'a> Session<'a> {
                     shared
                         .driver
                         .change(|replicator| replicator.set_topic(mirrored));
+                }
+                (Action::Create | Action::Mark | Action::Start, _) => {
+                    shared.seen_unstarted.borrow_mut().insert(name.clone());
                 }
                 (Action::Ignore, Some(mirrored)) if !mirrored.is_promoted => shared.warn(format!(
                     "{name} is ignored: it is a mirror of cluster {}, and the source is {}",

@@ -14,7 +14,7 @@ use regex_lite::Regex;
 
 use crate::catalog::Listed;
 use crate::stored::{SettingsJson, VERSION};
-use crate::{Config, Error, ledger};
+use crate::{Config, Error, ledger, notes};
 
 /// All names that do not begin with two underscores.
 const DEFAULT_TOPICS: &str = "[^_].*|_|_[^_].*";
@@ -354,6 +354,7 @@ impl Selection {
         (matches || self.marked.contains(name))
             && self.is_allowed_by_flags(name)
             && !is_registry
+            && name != notes::TOPIC
             && !INTERNAL_TOPICS.contains(&name)
     }
 

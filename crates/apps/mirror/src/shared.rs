@@ -24,9 +24,9 @@ use crate::gaps::{Gap, Gaps};
 use crate::ledger::{self, Ledger};
 use crate::replicator::{Mode, PartitionOffsets, Progress, Replicator, State, StopReason};
 use crate::report::UNCOMPARED;
-use crate::schemas::{SchemaCopier, SchemaRound, compare_global_settings};
+use crate::schemas::{SchemaCopier, SchemaRound, compare_global_settings, copy_global_configs};
 use crate::settings::{Purpose, Selection};
-use crate::{Config, Event, Report};
+use crate::{Config, Error, Event, Report};
 
 /// The first pause between the steps that set up a topic.
 pub(crate) const SETUP_PAUSE: Duration = Duration::from_millis(50);
@@ -61,6 +61,8 @@ pub(crate) struct Shared<'a> {
     pub selection: OnceCell<Selection>,
     pub topics: RefCell<BTreeMap<Str, Known>>,
     pub blocked_topics: RefCell<BTreeMap<Str, String>>,
+    /// The topics whose copy has begun while this process was running.
+    pub seen_unstarted: RefCell<BTreeSet<Str>>,
     /// Whether a cut has found a partition that is not mirrored yet.
     pub needs_discovery: Cell<bool>,
     /// How far the target's log start offsets may rise without passing input whose results or offsets are not copied.
@@ -90,6 +92,7 @@ impl<'a> Shared<'a> {
             selection: OnceCell::new(),
             topics: RefCell::default(),
             blocked_topics: RefCell::default(),
+            seen_unstarted: RefCell::default(),
             needs_discovery: Cell::new(false),
             log_start_limits: RefCell::default(),
             ledger: RefCell::default(),
@@ -218,22 +221,7 @@ impl<'a> Shared<'a> {
                 partition.state = state;
             }
         }
-
-        let topics = self.topics.borrow();
-        let late = report.partitions.iter().filter_map(|partition| {
-            let retention_ms = topics.get(&partition.topic)?.delete_retention_ms?;
-            let is_late =
-                partition.target_end > Some(0) && partition.lag_ms(report.time)? > retention_ms;
-            is_late.then_some((&partition.topic, retention_ms))
-        });
-        let late: BTreeMap<&Str, i64> = late.collect();
-        let warnings = late.into_iter().map(|(topic, retention_ms)| {
-            format!(
-                "{topic}: the lag exceeds delete.retention.ms ({retention_ms}), so the source may remove tombstones \
-                 before they are copied, and deleted keys would stay in the target. Check it with --verify"
-            )
-        });
-        report.warnings = warnings.chain(self.outage_warnings()).collect();
+        report.warnings.extend(self.late_warning());
         report
     }
 
@@ -269,6 +257,7 @@ impl<'a> Shared<'a> {
         let mut reported_gaps = Vec::new();
         loop {
             sleep(REPORT_INTERVAL).await;
+            self.note_positions();
             let report = self.report();
 
             // Collect the errors, each with its topic if it concerns only one.
@@ -352,10 +341,16 @@ impl<'a> Shared<'a> {
         let Some(copier) = &self.schemas else {
             match std::future::pending::<Infallible>().await {}
         };
-        // After a failover, the source can no longer be compared.
-        self.warn_of_global_settings().await;
         let mut due = Instant::now();
+        let mut settings_due = due;
         loop {
+            if Instant::now() >= settings_due && self.is_active.get() {
+                self.copy_global_settings()
+                    .await
+                    .inspect_err(|error| self.warn(error.to_string()))
+                    .ok();
+                settings_due = Instant::now() + WARNING_INTERVAL;
+            }
             let is_due = Instant::now() >= due && self.is_active.get();
             if !is_due && !self.driver.read(Replicator::awaits_release) {
                 sleep(SETUP_PAUSE).await;
@@ -385,6 +380,15 @@ impl<'a> Shared<'a> {
             }
             sleep(SCHEMA_INTERVAL_MIN).await;
         }
+    }
+
+    /// Gives the target's registry the global configs that it lacks, and warns of the other differences.
+    pub async fn copy_global_settings(&self) -> Result<(), Error> {
+        if let Some(registries) = &self.config.registries {
+            copy_global_configs(registries).await?;
+        }
+        self.warn_of_global_settings().await;
+        Ok(())
     }
 
     pub async fn warn_of_global_settings(&self) {

@@ -84,17 +84,25 @@ async fn find(
     source: &mut Client,
     key: &TopicPartition,
     offsets: Range<i64>,
-    mut matches: impl FnMut(&Record) -> bool,
+    matches: impl FnMut(&Record) -> bool,
 ) -> Result<Option<i64>, Error> {
+    search_all(source, key, offsets, matches)
+        .await
+        .map_err(Error::in_source)
+}
+
+/// Like [`find`], in either cluster.
+pub(crate) async fn search_all(
+    source: &mut Client,
+    key: &TopicPartition,
+    offsets: Range<i64>,
+    mut matches: impl FnMut(&Record) -> bool,
+) -> Result<Option<i64>, ClientError> {
     let mut next = offsets.start;
     while next < offsets.end {
         let step =
             async |source: &mut Client| search(source, key, next..offsets.end, &mut matches).await;
-        match source
-            .retry("fetch", step)
-            .await
-            .map_err(Error::in_source)?
-        {
+        match source.retry("fetch", step).await? {
             Step::Break(offset) => return Ok(Some(offset)),
             Step::Continue(offset) => next = offset,
         }

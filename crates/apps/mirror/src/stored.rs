@@ -1,4 +1,4 @@
-//! The JSON that a mirror stores in the target: three topic configs, and the commit metadata of its own group.
+//! The JSON that a mirror stores in the target: three topic configs, its own group's commit metadata, and its notes.
 //!
 //! Mirrors of different releases take over from each other, so these structs are separate from the types that the code
 //! works with. `docs/internals/mirror.md` describes the formats. All times are in milliseconds since the Unix epoch.
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_stored_json::{or_default, parse};
 use serde::{Deserialize, Serialize};
 
-/// The version of all four formats. Optional fields are added without a new version.
+/// The version of all these formats. Optional fields are added without a new version.
 pub(crate) const VERSION: u32 = 1;
 
 /// The topic config `mirror.settings`. Each list has regular expressions.
@@ -86,6 +86,27 @@ pub(crate) struct EntryJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<HeartbeatJson>,
     pub position: i64,
+    /// `complete_at`, `read_to` and `late_end` of `tombstones::Timeliness`.
+    #[serde(default, deserialize_with = "or_default")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeliness: Option<[i64; 3]>,
+    pub version: u32,
+}
+
+/// The key of a record in the topic `__milena_mirror`.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NoteKeyJson {
+    /// The source's cluster id; the codes of the resource type, pattern type, operation and permission; and the
+    /// resource's name, the principal and the host.
+    Acl(String, [i8; 4], [String; 3]),
+    /// The id of the target's topic, and the partition.
+    Verified(String, i32),
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct NoteValueJson {
+    pub offset: i64,
     pub version: u32,
 }
 

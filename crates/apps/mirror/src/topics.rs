@@ -16,11 +16,12 @@ use milena_protocol::Str;
 
 use crate::catalog::{self, Action, Catalog, Topic};
 use crate::configs::{
-    self, CLEANUP_POLICY, Changes, Owned, RETENTION_KEYS, TOPICS_PER_REQUEST, TopicConfigs,
+    self, CLEANUP_POLICY, Changes, MIN_INSYNC_REPLICAS, Owned, RETENTION_KEYS, TOPICS_PER_REQUEST,
+    TopicConfigs,
 };
 use crate::replicator::{PartitionOffsets, State};
 use crate::session::Session;
-use crate::{Error, marks, returns, translation};
+use crate::{Error, marks, replicas, returns, translation};
 
 /// A controller accepts 10,000 records in one request, and each partition is one.
 const PARTITIONS_PER_REQUEST: i32 = 2_000;
@@ -75,43 +76,7 @@ impl Session<'_> {
         for name in names.iter().filter(|name| !failures.contains_key(*name)) {
             self.shared.info(format!("Started to copy {name}"));
         }
-        let replicas = |name: &Str| Some(catalog.topics[name].0.target.as_ref()?.replicas);
-        self.warn_of_fewer_replicas(
-            catalog,
-            names
-                .iter()
-                .filter_map(|name| Some((name, replicas(name)?))),
-        );
         Ok(failures)
-    }
-
-    /// Takes topics with their replication factors in the target.
-    pub(crate) fn warn_of_fewer_replicas<'a>(
-        &self,
-        catalog: &Catalog,
-        topics: impl Iterator<Item = (&'a Str, usize)>,
-    ) {
-        let mut fewer: BTreeMap<(usize, usize), Vec<&Str>> = BTreeMap::new();
-        for (name, replicas) in topics {
-            let source = catalog
-                .topics
-                .get(name)
-                .and_then(|(topic, _)| topic.source.as_ref());
-            if let Some(source) = source.filter(|source| source.replicas > replicas) {
-                fewer
-                    .entry((source.replicas, replicas))
-                    .or_default()
-                    .push(name);
-            }
-        }
-        for ((from, to), names) in fewer {
-            self.shared.warn(format!(
-                "The replication factor falls from {from} to {to} for {} topics, such as {}. --replication-factor \
-                 sets it for new topics",
-                names.len(),
-                names[0]
-            ));
-        }
     }
 
     /// Creates the missing topics, already with their `marks`, so that no producer can write to them first.
@@ -121,12 +86,32 @@ impl Session<'_> {
         marks: &BTreeMap<Str, String>,
         validate_only: bool,
     ) -> Result<Failures, Error> {
+        let chosen = self.shared.config.replication_factor;
+        let default = match catalog.with_action(&Action::Create).next() {
+            Some((name, _)) if chosen.is_none() => {
+                replicas::target_default(&mut self.target, name).await?
+            }
+            _ => -1,
+        };
+        let in_source = |name: &Str| {
+            catalog.topics[name]
+                .0
+                .source
+                .as_ref()
+                .map_or(0, |it| it.replicas)
+        };
         let topics = catalog
             .with_action(&Action::Create)
             .filter_map(|(name, topic)| Some((name, topic, marks.get(name)?)))
             .map(|(name, topic, mark)| {
                 let partitions = topic.source.as_ref().map_or(-1, |source| source.partitions);
-                let replicas = self.shared.config.replication_factor;
+                let replicas = match chosen {
+                    Some(chosen) => chosen,
+                    None if default > 0 || in_source(name) > 1 => {
+                        default.max(in_source(name) as i16)
+                    }
+                    None => -1,
+                };
                 topics::new_topic(name, partitions, replicas, &[(MIRROR_SOURCE, mark)])
             });
 
@@ -147,18 +132,15 @@ impl Session<'_> {
             };
             let results = self.target.retry("createTopics", create).await;
             let results = results.map_err(Error::in_target)?;
-
-            let planned = results
-                .iter()
-                .filter(|result| validate_only && result.replication_factor > 0);
-            self.warn_of_fewer_replicas(
-                catalog,
-                planned.map(|result| (&result.name, result.replication_factor as usize)),
-            );
             for result in &results {
                 let error = (result.error_code, result.error_message.as_deref());
                 let exists = ErrorCode::TopicAlreadyExists;
                 add_failure(&mut failures, &result.name, error, exists);
+            }
+        }
+        for (name, error) in &mut failures {
+            if chosen.is_none() && in_source(name) > 1 {
+                replicas::explain_refusal(error, in_source(name));
             }
         }
         Ok(failures)
@@ -253,6 +235,10 @@ impl Session<'_> {
             Some(own) => returns::plan(own, target),
             None => configs::plan(&source, target, keeps_retention),
         };
+        if !is_started && former.is_none() {
+            let raised = replicas::raised_minimum(self.shared.config, &source, target);
+            changes.extend(raised.map(|it| (MIN_INSYNC_REPLICAS.into(), Some(it.to_string()))));
+        }
 
         // Leave out the keys that the operator has set, and the values that the target has rejected before.
         changes.retain(|key, value| {

@@ -2,6 +2,7 @@
 
 mod configs;
 mod failover;
+mod refusals;
 mod retention;
 mod sources;
 

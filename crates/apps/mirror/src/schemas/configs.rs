@@ -1,8 +1,8 @@
-//! Reads and replaces the config of a subject in a schema registry, and compares two registries' global settings.
+//! Reads and replaces the config of a subject in a schema registry, and copies and compares the global settings.
 //!
 //! These settings, such as the compatibility level, decide which schemas producers can register after a move. A
-//! subject's config is copied (see `subjects.rs`). The global ones also apply to the target's own subjects, so a
-//! difference only causes a warning.
+//! subject's config is copied (see `subjects.rs`). The global ones also apply to the target's own subjects, so they
+//! are copied only if the target has none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,25 +58,38 @@ impl Registry {
         if config.is_empty() {
             return self.call(Method::DELETE, &path, None).await.map(drop);
         }
-        // A request keeps the members that it omits, and has another name for the level.
+        // A request keeps the members that it omits.
         let mut request = Config::from_iter(current.keys().map(|key| (key.clone(), Value::Null)));
         request.extend(config.clone());
+        self.put_config(&path, request).await
+    }
+
+    async fn put_config(&self, path: &str, mut request: Config) -> Result<(), Error> {
+        // A request has another name for the level than a response.
         if let Some(level) = request.remove("compatibilityLevel") {
             request.insert("compatibility".into(), level);
         }
-        self.require(Method::PUT, &path, Some(&request.into()))
+        self.require(Method::PUT, path, Some(&request.into()))
             .await
             .map(drop)
     }
 
-    /// The config and the mode that the subjects of a context inherit. The default context is `.`.
-    async fn defaults(&self, context: &str) -> Result<Config, Error> {
-        let scope = match context {
-            "." => String::new(),
-            _ => format!("/{}", percent::encode(&format!(":{context}:"))),
-        };
+    /// The default context, `.`, comes first, because the others inherit from it.
+    async fn contexts(&self) -> Result<BTreeSet<String>, Error> {
+        let listed = self.get("/contexts").await?.unwrap_or_default();
+        let listed = listed
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
+        Ok(listed.chain(["."]).map(String::from).collect())
+    }
+
+    /// The members of these resources that the subjects of a context inherit.
+    async fn defaults(&self, context: &str, resources: &[&str]) -> Result<Config, Error> {
+        let scope = scope_path(context);
         let mut settings = Config::new();
-        for resource in ["config", "mode"] {
+        for resource in resources {
             let path = format!("/{resource}{scope}?defaultToGlobal=true");
             settings.extend(members(self.get(&path).await?));
         }
@@ -90,6 +103,28 @@ impl Registry {
     }
 }
 
+fn scope_path(context: &str) -> String {
+    match context {
+        "." => String::new(),
+        _ => format!("/{}", percent::encode(&format!(":{context}:"))),
+    }
+}
+
+/// Copies the config of each context that differs, unless one was set in the target.
+pub(crate) async fn copy_global_configs([source, target]: &[Registry; 2]) -> Result<(), Error> {
+    for context in source.contexts().await? {
+        let config = source.defaults(&context, &["config"]).await?;
+        let path = format!("/config{}", scope_path(&context));
+        // Other registries ignore the parameter, so their default level counts as set.
+        if config != target.defaults(&context, &["config"]).await?
+            && members(target.get(&format!("{path}?storedOnly=true")).await?).is_empty()
+        {
+            target.put_config(&path, config).await?;
+        }
+    }
+    Ok(())
+}
+
 /// A warning for each global setting that differs, or one if they cannot be read.
 pub(crate) async fn compare_global_settings([source, target]: &[Registry; 2]) -> Vec<String> {
     let compared = differences(source, target).await;
@@ -99,19 +134,14 @@ pub(crate) async fn compare_global_settings([source, target]: &[Registry; 2]) ->
 pub(crate) const NOT_COMPARED: &str = "the registries' global settings were not compared";
 
 async fn differences(source: &Registry, target: &Registry) -> Result<Vec<String>, Error> {
-    let listed = source.get("/contexts").await?.unwrap_or_default();
-    let listed = listed
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
     let mut warnings = Vec::new();
-    for context in BTreeSet::from_iter(listed.chain(["."])) {
+    for context in source.contexts().await? {
+        let resources = ["config", "mode"];
         let both = [
-            source.defaults(context).await?,
-            target.defaults(context).await?,
+            source.defaults(&context, &resources).await?,
+            target.defaults(&context, &resources).await?,
         ];
-        let scope = match context {
+        let scope = match &*context {
             "." => String::new(),
             _ => format!(" of context {context}"),
         };
@@ -120,8 +150,7 @@ async fn differences(source: &Registry, target: &Registry) -> Result<Vec<String>
             if values[0] != values[1] {
                 let [from, to] = values.map(describe);
                 warnings.push(format!(
-                    "the registry's global {key}{scope} is {from} in the source, but {to} in the target. Global \
-                     settings are not copied"
+                    "the registry's global {key}{scope} is {from} in the source, but {to} in the target"
                 ));
             }
         }

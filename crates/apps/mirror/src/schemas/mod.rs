@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::Error;
 use configs::{Config, is_alias};
-pub(crate) use configs::{NOT_COMPARED, compare_global_settings};
+pub(crate) use configs::{NOT_COMPARED, compare_global_settings, copy_global_configs};
 pub use registry::Registry;
 use registry::{VersionKey, version_path};
 

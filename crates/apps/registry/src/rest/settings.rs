@@ -17,6 +17,8 @@ pub fn config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let scope = authorized(call, Operation::Describe, name)?;
     let config = if call.flag("defaultToGlobal") {
         call.state.config_in_effect(&scope)
+    } else if call.flag("storedOnly") {
+        call.state.stored_config(&scope)
     } else {
         call.state.config(&scope)?
     };

@@ -37,6 +37,19 @@ impl State {
         })
     }
 
+    /// What was set for this scope. For the default context, that includes the global scope.
+    pub fn stored_config(&self, scope: &str) -> Config {
+        let global = self
+            .configs
+            .get(GLOBAL_SCOPE)
+            .filter(|_| has_defaults(scope));
+        self.configs
+            .get(scope)
+            .or(global)
+            .cloned()
+            .unwrap_or_default()
+    }
+
     /// The configuration that was set for exactly this scope, with the level that applies to it.
     pub fn config(&self, scope: &str) -> Result<Config> {
         let level = Config::with_level(self.config_in_effect(scope).level().unwrap_or_default());

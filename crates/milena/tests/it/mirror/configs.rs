@@ -68,12 +68,13 @@ fn wait_until_equal(ports: [u16; 2], path: &str) {
 }
 
 #[test]
-fn the_configs_of_subjects_are_followed_and_global_ones_are_compared() {
+fn the_configs_of_subjects_are_followed_and_global_ones_fill_those_that_are_unset() {
     let (pair, ports @ [from, to], flags) = with_registries();
     register(from, "s", "", "a");
     register(from, ":.team:s", "", "a");
     set_config(from, "", json!({"compatibility": "FULL_TRANSITIVE"}));
     set_config(from, "/:.team:", json!({"normalize": true}));
+    set_config(to, "", json!({"compatibility": "BACKWARD"}));
     let _mirror = pair.mirror(&flags);
     for config in [
         json!({"normalize": true, "compatibilityGroup": "major"}),
@@ -88,17 +89,20 @@ fn the_configs_of_subjects_are_followed_and_global_ones_are_compared() {
     wait_until_equal(ports, "/config/s");
 
     pair.wait_for_status(0, "global settings were not compared");
-    let context = "normalize of context .team is true in the source";
-    assert_contains(&pair.run(&format!("--status {flags}"), 0), context);
-    set_config(to, "/:.team:", json!({"normalize": true}));
-    for command in ["--status", "--promote"] {
-        let output = pair.run(&format!("{command} {flags}"), 0);
-        assert_contains(
-            &output,
-            "is FULL_TRANSITIVE in the source, but BACKWARD in the target",
-        );
-        assert!(!output.contains(context), "{output}");
-    }
+    wait_until_equal(ports, "/config/:.team:");
+    let kept = "is FULL_TRANSITIVE in the source, but BACKWARD in the target";
+    assert_contains(&pair.run(&format!("--status {flags}"), 0), kept);
+
+    call(to, "DELETE /config", "", "");
+    assert!(
+        !pair
+            .run(&format!("--promote {flags}"), 0)
+            .contains("global")
+    );
+    assert_eq!(
+        call(to, "GET /config", "", "")["compatibilityLevel"],
+        "FULL_TRANSITIVE"
+    );
 }
 
 #[test]

@@ -19,6 +19,8 @@ fn start_mirror(from: &str, to: &str, properties: &Path) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command.args([
         "mirror",
+        "--replication-factor",
+        "1",
         "--from",
         from,
         "--to",
@@ -142,9 +144,8 @@ fn a_frozen_broker_of_either_cluster_does_not_stop_the_offsets() {
     inbound.args(["mirror", "--from", &pair.source.address, "--to", middle]);
     inbound.args(["--sync-interval-ms", "200", "--to-config"]);
     let _inbound = Process::start(inbound.arg(&properties));
-    let outbound = start_mirror(middle, &pair.target.address, &properties);
+    let _outbound = start_mirror(middle, &pair.target.address, &properties);
     wait_for_commit(&mut target, "g", 1);
-    outbound.wait_for("The replication factor falls from 2 to 1", TIMEOUT);
 
     // A client sends the requests for any broker to the connected one with the highest id.
     cluster.node(3).pause();

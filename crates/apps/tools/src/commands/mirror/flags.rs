@@ -70,7 +70,8 @@ const SPEC: Spec = Spec {
         value(
             "replication-factor",
             "count",
-            "The replication factor of new topics. The default is the target's.",
+            "The replication factor of new topics. The default is the source's, or the target's default if that is \
+             larger.",
         ),
         value(
             "throttle",
@@ -94,12 +95,13 @@ const SPEC: Spec = Spec {
             "host:port",
             "Serve Prometheus metrics at /metrics on this address.",
         ),
+        switch("hide-names", "With --metrics, combine the series of all partitions, so that they name no topic."),
         switch("dry-run", "List what would be copied, and change nothing."),
         switch(
             "status",
             "Show the lag of each partition, the age of the group offsets, and what is not being copied.",
         ),
-        switch("verify", "Compare both clusters record by record."),
+        switch("verify", "Compare both clusters record by record. A promotion needs that if a compacted topic was copied too late."),
         switch(
             "promote",
             "Once the source's clients are stopped: copy the rest, and make the topics writable. This is permanent.",
@@ -148,7 +150,7 @@ impl Command {
         let (config, target_registry) = config(&options, running::listener(latest.clone()))?;
         let server = options
             .value("metrics")?
-            .map(|address| metrics::serve(address, latest));
+            .map(|address| metrics::serve(address, options.has("hide-names"), latest));
         Ok(Command {
             action,
             is_json: options.has("json"),
@@ -172,6 +174,9 @@ fn action(options: &Options) -> Result<Action, String> {
     }
     if options.has("json") && options.count_of(&["status", "verify", "promote"]) == 0 {
         return Err("--json requires --status, --verify or --promote".into());
+    }
+    if options.has("hide-names") && !options.has("metrics") {
+        return Err("--hide-names requires --metrics".into());
     }
     let needs_both = options.has("from-registry") || !options.has("force");
     if needs_both && options.count_of(&["from-registry", "to-registry"]) == 1 {
@@ -227,7 +232,7 @@ fn config(
         copies_acls: options.has("acls"),
         registries: registries.map(Into::into),
         replication_factor: positive(options, "replication-factor", i16::MAX as u64)?
-            .map_or(-1, |count| count as i16),
+            .map(|count| count as i16),
         sync_interval: Duration::from_millis(
             positive(options, "sync-interval-ms", 86_400_000)?.unwrap_or_default(),
         ),

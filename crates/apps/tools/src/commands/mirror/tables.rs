@@ -238,6 +238,9 @@ fn losses(forced: &ForcedPromotion) -> String {
             );
         }
     }
+    text.extend(
+        milena_mirror::describe_late(&forced.late_topics).map(|it| format!("Warning: {it}.\n")),
+    );
     forced
         .gaps
         .iter()
@@ -296,6 +299,11 @@ pub(super) fn promotion_json(promoted: &[Promoted], forced: Option<&ForcedPromot
             .map(|name| name.as_str())
             .collect();
         value["groups_without_cut"] = json!(forced.groups_without_cut);
+        value["topics_with_possibly_deleted_keys"] = forced
+            .late_topics
+            .iter()
+            .map(|name| name.as_str())
+            .collect();
         value["gaps"] = gaps_json(&forced.gaps).into();
     }
     format!("{value}\n")

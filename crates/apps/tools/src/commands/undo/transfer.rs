@@ -148,7 +148,7 @@ impl Transfer<'_> {
             copies_acls: false,
             reconfigures: false,
             registries: None,
-            replication_factor: self.contents.replicas,
+            replication_factor: Some(self.contents.replicas),
             sync_interval: Duration::from_secs(1),
             undo: Some(repetition::describe(self.command, self.contents)),
             limits: Limits {

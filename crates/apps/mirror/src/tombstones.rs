@@ -1,0 +1,193 @@
+//! Finds the compacted topics whose copy may keep keys that the source has deleted.
+//!
+//! The source removes a tombstone `delete.retention.ms` after the older records of its key. So a copy has all tombstones
+//! that it needs if it never takes longer than that to reach the source's end, counted from the last time or from its
+//! start. Offsets that are copied later are *late*. A promotion is refused until `--verify` has passed beyond them.
+
+use std::collections::BTreeSet;
+
+use milena_base::Timestamp;
+use milena_client::{Client, now_millis};
+use milena_protocol::Str;
+
+use crate::notes::{self, Notes, Subject};
+use crate::replicator::Progress;
+use crate::shared::Shared;
+use crate::{Error, Report};
+
+/// How promptly one partition was copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Timeliness {
+    /// Everything that the source had at this time is copied.
+    pub complete_at: Timestamp,
+    /// The highest position that was seen.
+    pub read_to: i64,
+    /// The end of the last late offsets, or 0 if there are none to verify.
+    pub late_end: i64,
+    /// The source's last stable offset at a later time. A busy partition may never be without lag.
+    pub goal: Option<(i64, Timestamp)>,
+}
+
+impl Timeliness {
+    /// For a copy that begins at this time.
+    pub fn starting_at(time: Timestamp) -> Timeliness {
+        Timeliness {
+            complete_at: time,
+            ..Timeliness::default()
+        }
+    }
+
+    /// The end of the late offsets, if the copy reaches `position` now. `retention_ms` is `None` without compaction.
+    pub fn late_end_at(&self, position: i64, retention_ms: Option<i64>, now: Timestamp) -> i64 {
+        let elapsed_ms = now.0.saturating_sub(self.complete_at.0);
+        if position > self.read_to && retention_ms.is_some_and(|it| elapsed_ms > it) {
+            position
+        } else {
+            self.late_end
+        }
+    }
+
+    pub fn observe(&mut self, partition: &Progress, retention_ms: Option<i64>, now: Timestamp) {
+        let position = partition.copied.unwrap_or(0);
+        self.late_end = self.late_end_at(position, retention_ms, now);
+        self.read_to = self.read_to.max(position);
+
+        let latest = partition.source_stable.zip(partition.source_seen_at);
+        for (end, time) in self.goal.take().into_iter().chain(latest) {
+            if position < end {
+                self.goal = Some((end, time));
+                break;
+            }
+            self.complete_at = self.complete_at.max(time);
+        }
+    }
+}
+
+pub(crate) fn is_verified(notes: &Notes, subject: &Subject, late_end: i64) -> bool {
+    late_end <= notes.get(subject).copied().unwrap_or(0)
+}
+
+/// Explains what may be wrong with these topics, if there are any.
+pub fn describe_late(topics: &BTreeSet<Str>) -> Option<String> {
+    let names = Vec::from_iter(topics.iter().map(Str::as_str)).join(", ");
+    (!topics.is_empty()).then(|| {
+        format!(
+            "the target may keep keys that the source has deleted in these topics, because their copy has fallen behind \
+             by more than delete.retention.ms: {names}"
+        )
+    })
+}
+
+impl Shared<'_> {
+    /// The mirrored topics with late offsets.
+    pub fn late_topics(&self) -> BTreeSet<Str> {
+        let ledger = self.ledger.borrow();
+        let topics = self.topics.borrow();
+        let late = ledger.late_partitions().map(|((name, _), _)| name);
+        late.filter(|name| topics.get(*name).is_some_and(|it| !it.is_promoted))
+            .cloned()
+            .collect()
+    }
+
+    pub fn late_warning(&self) -> Option<String> {
+        describe_late(&self.late_topics()).map(|text| text + ". A promotion needs --verify first")
+    }
+
+    /// Brings [`Shared::late_topics`] up to date with the positions and the verifications.
+    pub async fn check_timeliness(&self, target: &mut Client) -> Result<(), Error> {
+        self.load_ledger(target).await?;
+        self.note_positions();
+        if self.late_topics().is_empty() {
+            return Ok(());
+        }
+
+        let notes = notes::load(target).await?;
+        let topics = self.topics.borrow();
+        self.ledger
+            .borrow_mut()
+            .clear_late(|(name, index), late_end| {
+                let subject = topics
+                    .get(name)
+                    .map(|it| Subject::Verified(it.target_id, *index));
+                subject.is_some_and(|it| is_verified(&notes, &it, late_end))
+            });
+        Ok(())
+    }
+
+    /// Stores how far the late topics have passed this verification.
+    pub async fn note_verified(&self, target: &mut Client, report: &Report) -> Result<(), Error> {
+        let is_compacted = |it: &Progress| {
+            self.topic(&it.topic)
+                .is_some_and(|it| it.delete_retention_ms.is_some() && !it.is_promoted)
+        };
+        if !report.partitions.iter().any(is_compacted) {
+            return Ok(());
+        }
+
+        self.check_timeliness(target).await?;
+        let late = self.late_topics();
+        let passed = report
+            .partitions
+            .iter()
+            .filter(|it| it.verified.is_some() && late.contains(&it.topic));
+        let changes = passed.filter_map(|it| {
+            let subject = Subject::Verified(self.topic(&it.topic)?.target_id, it.partition);
+            let source_end = it.source_end.filter(|_| it.lag_records() == Some(0));
+            Some((subject, Some(it.copied.max(source_end)?)))
+        });
+        notes::store(self.config, changes.collect()).await
+    }
+
+    /// Whether the offsets that are not copied yet will be late.
+    pub fn will_be_late(&self, partition: &Progress) -> bool {
+        let retention_ms = self
+            .topic(&partition.topic)
+            .and_then(|it| it.delete_retention_ms);
+        let ledger = self.ledger.borrow();
+        let entry = ledger
+            .entries
+            .get(&(partition.topic.clone(), partition.partition));
+        let both = entry
+            .and_then(|it| it.timeliness.as_ref())
+            .zip(partition.source_stable);
+        both.is_some_and(|(it, end)| {
+            it.late_end_at(end, retention_ms, Timestamp(now_millis())) > it.late_end
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes the time, the position and the source's end of each observation. Tombstones stay for 10 ms.
+    fn late_end(observations: &[(i64, i64, i64)]) -> i64 {
+        let mut timeliness = Timeliness::starting_at(Timestamp(0));
+        for &(time, position, end) in observations {
+            let mut partition = Progress::new("t".into(), 0);
+            partition.copied = Some(position);
+            partition.source_stable = Some(end);
+            partition.source_seen_at = Some(Timestamp(time));
+            timeliness.observe(&partition, Some(10), Timestamp(time));
+        }
+        timeliness.late_end
+    }
+
+    #[test]
+    fn a_constant_lag_or_an_outage_without_records_is_not_late() {
+        assert_eq!(late_end(&[(4, 1, 2), (8, 2, 3), (12, 3, 4), (16, 4, 5)]), 0);
+        assert_eq!(late_end(&[(1, 5, 5), (99, 5, 5), (100, 6, 6)]), 0);
+    }
+
+    #[test]
+    fn a_slow_first_copy_and_the_records_of_an_outage_are_late() {
+        assert_eq!(
+            late_end(&[(1, 1, 9), (8, 5, 9), (16, 9, 9), (17, 10, 10)]),
+            9
+        );
+        assert_eq!(
+            late_end(&[(1, 5, 5), (99, 5, 8), (100, 8, 8), (101, 9, 9)]),
+            8
+        );
+    }
+}
