@@ -17,6 +17,8 @@ pub enum Json {
     /// A number as it was written.
     Number(String),
     String(String),
+    /// A string that begins with a `\u` escape. Only [`Json::parse_with_escapes`] distinguishes it.
+    Escaped(String),
     Array(Vec<Json>),
     Object(Vec<(String, Json)>),
 }
@@ -29,6 +31,18 @@ impl Json {
             position: 0,
             values: 0,
             comments: false,
+            marks_escapes: false,
+        }
+        .document()
+    }
+
+    pub(crate) fn parse_with_escapes(text: &str) -> Result<Json> {
+        Parser {
+            text,
+            position: 0,
+            values: 0,
+            comments: false,
+            marks_escapes: true,
         }
         .document()
     }
@@ -39,6 +53,7 @@ impl Json {
             position: 0,
             values: 0,
             comments: true,
+            marks_escapes: false,
         }
         .document()
     }
@@ -90,7 +105,7 @@ impl Json {
 
     pub fn as_str(&self) -> Option<&str> {
         match self {
-            Json::String(text) => Some(text),
+            Json::String(text) | Json::Escaped(text) => Some(text),
             _ => None,
         }
     }
@@ -170,7 +185,7 @@ impl fmt::Display for Json {
             Json::Null => out.write_str("null"),
             Json::Bool(value) => write!(out, "{value}"),
             Json::Number(digits) => out.write_str(digits),
-            Json::String(text) => Quoted(text).fmt(out),
+            Json::String(text) | Json::Escaped(text) => Quoted(text).fmt(out),
             Json::Array(items) => {
                 out.write_char('[')?;
                 for (index, item) in items.iter().enumerate() {
@@ -226,6 +241,7 @@ struct Parser<'a> {
     position: usize,
     values: usize,
     comments: bool,
+    marks_escapes: bool,
 }
 
 impl Parser<'_> {
@@ -280,6 +296,9 @@ impl Parser<'_> {
         Limit::JsonValues.check(self.values)?;
         self.skip_space();
         match self.peek() {
+            Some(b'"') if self.marks_escapes && self.text[self.position..].starts_with("\"\\u") => {
+                self.string().map(Json::Escaped)
+            }
             Some(b'"') => self.string().map(Json::String),
             Some(b'-' | b'0'..=b'9') => self.number(),
             _ if self.eat("{") => self.object(depth),

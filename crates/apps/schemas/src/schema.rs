@@ -215,7 +215,10 @@ impl Schema {
         match &self.0 {
             Parsed::Protobuf(schema) => protobuf::encode(schema, json, message),
             _ if message.is_some() => Err(bad_data("only a Protobuf schema has named messages")),
-            Parsed::Avro(schema) => avro::encode(schema, &record_json(json)?, notation),
+            Parsed::Avro(schema) => {
+                let value = Json::parse_with_escapes(json).map_err(in_record)?;
+                avro::encode(schema, &value, notation)
+            }
             Parsed::Json(schema) => {
                 let value = record_json(json)?;
                 json_schema::validate(schema, &value)?;
@@ -226,8 +229,12 @@ impl Schema {
 }
 
 fn record_json(text: &str) -> Result<Json> {
-    Json::parse(text).map_err(|error| match error {
+    Json::parse(text).map_err(in_record)
+}
+
+fn in_record(error: Error) -> Error {
+    match error {
         Error::Invalid(reason) => Error::Data(reason),
         other => other,
-    })
+    }
 }

@@ -23,7 +23,7 @@ pub fn decode(schema: &Avro, payload: &[u8], notation: Notation) -> Result<Strin
     };
     if let Type::Primitive(Primitive::Bytes, _) = schema.root {
         // Confluent's serializers write a top-level `bytes` value without its length.
-        match decoder.logical(&schema.root) {
+        match Logical::from_schema(&schema.named, &schema.root) {
             Some(Logical::Binary(kind, _)) => decoder.binary(kind, payload.len())?,
             _ => decoder.bytes(payload.len())?,
         }
@@ -95,13 +95,15 @@ impl<'a> Decoder<'a> {
         Limit::Depth.check(depth)?;
         self.budget
             .spend(1 + property_count(self.named, schema) / 8)?;
-        match self.logical(schema) {
-            Some(Logical::Temporal(kind)) => return self.temporal(kind),
+        match Logical::from_schema(self.named, schema) {
+            Some(Logical::Temporal(kind)) if self.notation == Notation::Readable => {
+                return self.temporal(kind);
+            }
             Some(Logical::Binary(kind, size)) => {
                 let size = size.map_or_else(|| read_size(&mut self.input), Ok)?;
                 return self.binary(kind, size);
             }
-            Some(Logical::TextUuid) | None => {}
+            Some(Logical::Temporal(_) | Logical::TextUuid) | None => {}
         }
         match schema {
             Type::Primitive(primitive, _) => self.primitive(*primitive),
@@ -141,6 +143,13 @@ impl<'a> Decoder<'a> {
     }
 
     fn binary(&mut self, kind: Binary, size: usize) -> Result<()> {
+        if self.notation == Notation::Standard {
+            let bytes = take(&mut self.input, size)?;
+            return match kind.escaped(bytes) {
+                Some(text) => self.emit(text),
+                None => self.emit(Quoted(&latin1_text(bytes))),
+            };
+        }
         self.budget.spend(decimal_steps(size))?;
         let text = kind.format(take(&mut self.input, size)?);
         self.emit(Quoted(
@@ -230,10 +239,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn bytes(&mut self, size: usize) -> Result<()> {
-        let text: String = take(&mut self.input, size)?
-            .iter()
-            .map(|byte| char::from(*byte))
-            .collect();
+        let text = latin1_text(take(&mut self.input, size)?);
         self.emit(Quoted(&text))
     }
 }
@@ -248,6 +254,10 @@ struct Encoder<'a> {
 
 fn expected(type_name: &str) -> Error {
     bad_data(format!("expected a value of type {type_name}"))
+}
+
+fn latin1_text(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| char::from(*byte)).collect()
 }
 
 /// In Avro's JSON encoding, each character of a string is one byte.
@@ -281,6 +291,12 @@ impl Encoder<'_> {
                 let bytes = latin1(value).unwrap_or_default();
                 self.budget.spend(decimal_steps(bytes.len()))?;
                 kind.check(&bytes)?;
+                if let (Json::String(text), Some(escaped)) = (value, kind.escaped(&bytes)) {
+                    return Err(bad_data(format!(
+                        "\"{text}\" looks like a number, but each character would be one byte of the decimal. If you mean \
+                         these bytes, write {escaped}"
+                    )));
+                }
                 self.underlying(schema, value, depth)
             }
             _ => self.underlying(schema, value, depth),
@@ -400,7 +416,7 @@ impl Encoder<'_> {
                     self.field(field, value, depth + 1)?;
                 }
             }
-            (Body::Enum { .. }, Json::String(symbol)) => {
+            (Body::Enum { .. }, Json::String(symbol) | Json::Escaped(symbol)) => {
                 write_long(
                     &mut self.out,
                     *named.positions.get(symbol).ok_or_else(mismatch)? as i64,
@@ -438,7 +454,9 @@ impl Encoder<'_> {
             (Primitive::Float, _) => self.out.extend(float::<f32>(value)?.to_le_bytes()),
             (Primitive::Double, _) => self.out.extend(float::<f64>(value)?.to_le_bytes()),
             (Primitive::Bytes, _) => self.sized(&latin1(value)?),
-            (Primitive::String, Json::String(text)) => self.sized(text.as_bytes()),
+            (Primitive::String, Json::String(text) | Json::Escaped(text)) => {
+                self.sized(text.as_bytes())
+            }
             _ => return None,
         }
         Some(())

@@ -109,7 +109,9 @@ impl Binary {
     pub fn parse(self, value: &Json, size: Option<usize>) -> Result<Vec<u8>> {
         let number = || {
             let parsed = match value {
-                Json::String(text) | Json::Number(text) => Decimal::parse(text),
+                Json::String(text) | Json::Escaped(text) | Json::Number(text) => {
+                    Decimal::parse(text)
+                }
                 _ => None,
             };
             parsed.ok_or_else(|| bad_data("expected a decimal such as \"19.99\""))
@@ -137,7 +139,17 @@ impl Binary {
         }
     }
 
-    /// Checks bytes that were given in Avro's JSON encoding. A number that was meant as text usually fails here.
+    /// If the bytes of a decimal look like a number, a JSON string for them that does not.
+    pub fn escaped(self, bytes: &[u8]) -> Option<String> {
+        let text = str::from_utf8(bytes)
+            .ok()
+            .filter(|_| !matches!(self, Binary::Uuid))?;
+        let is_numeric = |byte: &u8| byte.is_ascii_digit() || b"+-.,eE ".contains(byte);
+        let is_number = bytes.iter().all(is_numeric) && bytes.iter().any(u8::is_ascii_digit);
+        is_number.then(|| format!("\"\\u{:04x}{}\"", bytes[0], &text[1..]))
+    }
+
+    /// Checks bytes that were given in Avro's JSON encoding.
     pub fn check(self, bytes: &[u8]) -> Result<()> {
         if let Binary::Decimal { precision, scale } = self
             && Decimal::from_bytes(bytes, scale)
