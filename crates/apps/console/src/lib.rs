@@ -84,9 +84,8 @@ impl Console {
         let bound_address = socket.local_addr().map_err(to_message)?;
         let is_public = !bound_address.ip().to_canonical().is_loopback();
         proxies.is_proxy_required = is_public && connector.requires_login() && !address.tls;
-        if proxies.is_proxy_required && !proxies.has_trusted_proxies() {
-            return Err("passwords would cross the network in plain text: use https:// or a loopback address, or set \
-                        console.proxies to a proxy that terminates TLS".into());
+        if proxies.is_proxy_required {
+            proxies.trusted.require(keys::CONSOLE_PROXIES.name())?;
         }
         let token_from_config = configured_token(config, &connector);
         let needs_token = (is_public || proxies.is_behind_proxy()) && !connector.requires_login();

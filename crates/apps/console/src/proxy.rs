@@ -2,16 +2,15 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use milena_base::acl::AclHost;
 use milena_config::{NodeConfig, keys};
-use milena_web::Request;
+use milena_web::{Request, TrustedProxies};
 
 use crate::page_error::PageError;
 
 /// `console.hosts` and `console.proxies`.
 pub struct Proxies {
     pub hosts: Vec<String>,
-    trusted: Vec<AclHost>,
+    pub trusted: TrustedProxies,
     /// Passwords arrive without TLS, so other machines must come through a proxy.
     pub is_proxy_required: bool,
 }
@@ -28,26 +27,17 @@ impl Proxies {
         if let Some(host) = hosts.iter().find(|host| host.contains(['/', '*', ' '])) {
             return Err(format!("console.hosts: {host:?} is not a host name"));
         }
-        let trusted = proxies.iter().map(|text| match AclHost::parse(text) {
-            AclHost::Any | AclHost::Invalid => Err(format!(
-                "console.proxies: {text:?} is neither an IP address nor a CIDR range"
-            )),
-            host => Ok(host),
-        });
+        let trusted = TrustedProxies::parse(proxies.iter().map(String::as_str));
         Ok(Proxies {
             hosts: hosts.to_vec(),
-            trusted: trusted.collect::<Result<_, _>>()?,
+            trusted: trusted.map_err(|reason| format!("console.proxies: {reason}"))?,
             is_proxy_required: false,
         })
     }
 
     /// Whether the configuration says that a proxy publishes the console.
     pub fn is_behind_proxy(&self) -> bool {
-        !self.hosts.is_empty() || self.has_trusted_proxies()
-    }
-
-    pub fn has_trusted_proxies(&self) -> bool {
-        !self.trusted.is_empty()
+        !self.hosts.is_empty() || !self.trusted.is_empty()
     }
 
     /// Returns the address of the browser.
@@ -60,7 +50,7 @@ impl Proxies {
     /// Each proxy appends the address of its peer. The first untrusted address from the right is therefore the
     /// browser's, and everything before it is the browser's own text.
     fn resolve_client_ip(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, PageError> {
-        if self.is_proxy_required && !self.trusts(peer) && !peer.is_loopback() {
+        if self.is_proxy_required && !self.trusted.admits(peer) {
             let reason =
                 format!("Open the console through its proxy: {peer} is not in console.proxies.");
             return Err(PageError::new(403, reason));
@@ -68,17 +58,13 @@ impl Proxies {
         let mut client = peer;
         let hops = forwarded_for.rsplit(',').map(str::trim);
         for hop in hops.filter(|hop| !hop.is_empty()) {
-            if !self.trusts(client) {
+            if !self.trusted.contains(client) {
                 break;
             }
             let invalid = || PageError::new(400, "X-Forwarded-For contains an invalid address.");
             client = parse_address(hop).ok_or_else(invalid)?;
         }
         Ok(client)
-    }
-
-    fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|proxy| proxy.matches(address))
     }
 }
 

@@ -17,7 +17,7 @@ use milena_quota::Allowance;
 use crate::controller::charge_quota;
 use crate::decision::{Decision, RecordList};
 use crate::error_text::with_default_text;
-use crate::{Controller, RequestContext, remote_metadata};
+use crate::{Controller, RequestContext, registry_topic, remote_metadata};
 
 /// The deduplicated topics of a request, and the errors for invalid entries.
 #[derive(Default)]
@@ -103,22 +103,28 @@ impl Controller {
         }
 
         let mut requested = RequestedTopics::from_request(request);
-        let found = self.resolve(&mut requested);
+        let image = &self.state.image;
+        let mut found = Vec::from_iter(self.resolve(&mut requested));
+        // A registry's topic depends on the results of the others.
+        found.sort_by_key(|(id, _)| registry_topic::is_registry_topic(image, *id));
 
         let mut records = RecordList::default();
         let check = self.policy_check();
-        let verdicts = Vec::from_iter(found.values().map(|name| check.deletion(name)));
+        let verdicts = Vec::from_iter(found.iter().map(|(_, name)| check.deletion(name)));
+        let mut deleted = BTreeSet::new();
         for ((topic_id, name), verdict) in found.into_iter().zip(verdicts) {
             let topic = self.state.topic(topic_id);
             let partitions = topic.map_or(0, |topic| topic.partitions.len());
             let checked = verdict
                 .map_err(ApiError::from)
-                .and_then(|()| remote_metadata::check_deletion(&self.state.image, &name));
+                .and_then(|()| remote_metadata::check_deletion(image, &name))
+                .and_then(|()| registry_topic::check_deletion(image, topic_id, &name, &deleted));
             if let Err(error) = checked.and_then(|()| charge_quota(allowance, partitions)) {
                 requested.reject(Some(&name), topic_id, error);
                 continue;
             }
 
+            deleted.insert(topic_id);
             records.push(RemoveTopicRecord { topic_id }, 0);
             requested.results.push(DeletableTopicResult {
                 name: Some(name),

@@ -42,8 +42,10 @@ pub(crate) const DELAY_MAX: &str = "share.release.delay.max.ms";
 pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
 /// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
+/// Whether Milena's schema registry keeps its schemas in a topic.
+pub const REGISTRY_OWNED: &str = "schema.registry.owned";
 
-static KEYS: [ExtensionKey; 11] = [
+static KEYS: [ExtensionKey; 12] = [
     ExtensionKey {
         name: DELAY,
         owner: Owner::Group,
@@ -78,6 +80,13 @@ static KEYS: [ExtensionKey; 11] = [
         value_type: ValueType::Switch,
         default: "false",
         documentation: "Whether the oldest segments are deleted when the disk is full. Otherwise, writes are rejected.",
+    },
+    ExtensionKey {
+        name: REGISTRY_OWNED,
+        owner: Owner::Topic,
+        value_type: ValueType::Switch,
+        default: "false",
+        documentation: "Set by the schema registry on its topic, which is then flushed, and cannot be deleted before the others.",
     },
     ExtensionKey {
         name: MIRROR_SOURCE,

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
 use crate::node::{Node, NodeDir, TIMEOUT};
+use crate::replication::cluster::Cluster;
 use crate::tools::tool;
 use crate::wire::Wire;
 
@@ -132,6 +133,59 @@ fn the_topic_the_default_level_and_the_host_names_are_configurable() {
             .0
     };
     assert_eq!(["registry.test", "other.test"].map(status), [200, 421]);
+}
+
+// Sees: topic:schema.registry.owned
+#[test]
+fn its_topic_is_deleted_only_with_all_others_or_by_a_setting() {
+    let [port] = free_ports();
+    let node_dir = with_registry(NodeDir::new(), port);
+    let accept = "--alter --topic _schemas --add-config schema.registry.owned=false";
+    for (setting, topics) in [(None, "orders,_schemas"), (Some(accept), "_schemas")] {
+        let node = node_dir.start();
+        run(&node, "kafka-topics", "--create --topic orders");
+        assert_eq!(register(port, "s", "", "a")["id"], 1);
+        let (status, output, errors) =
+            tool(&node, "kafka-topics", &["--delete", "--topic", "_schemas"]);
+        assert!(status != 0 && (output + &errors).contains("topics such as orders"));
+
+        setting.inspect(|flags| drop(run(&node, "kafka-configs", flags)));
+        run(&node, "kafka-topics", &format!("--delete --topic {topics}"));
+        node.stop();
+    }
+}
+
+#[test]
+fn its_topic_gets_replicas_on_brokers_that_are_down() {
+    let ports = free_ports::<3>();
+    let next_port = std::cell::RefCell::new(ports.into_iter());
+    let mut cluster =
+        Cluster::start_each(|it| with_registry(it, next_port.borrow_mut().next().unwrap()));
+    cluster.stop(3);
+    until("the schema is registered", || {
+        register(ports[0], "s", "", "a")["id"].as_i64()
+    });
+    let described = run(
+        cluster.node(1),
+        "kafka-topics",
+        "--describe --topic _schemas",
+    );
+    assert!(described.contains("ReplicationFactor: 3"), "{described}");
+}
+
+// Sees: schema.registry.proxies
+#[test]
+fn passwords_cross_the_network_only_with_tls_or_through_a_proxy() {
+    let [port] = free_ports();
+    let node_dir = with_users(port).with("schema.registry.listener", &format!(":{port}"));
+    let node = node_dir.start();
+    node_dir.wait_for_log("or set schema.registry.proxies");
+    assert_eq!(http(port, "GET /subjects", "", ""), None);
+    node.stop();
+
+    let node_dir = node_dir.with("schema.registry.proxies", "192.0.2.0/24");
+    let _node = node_dir.start();
+    assert_eq!(http(port, "GET /subjects", "", "").unwrap().0, 401);
 }
 
 // Sees: schema.registry.group.id
@@ -489,6 +543,11 @@ fn the_tools_convert_logical_types_on_request() {
         !is_ok && errors.contains("Line 2") && errors.contains("--logical-types"),
         "{errors}"
     );
+    let (is_ok, errors) = produce(&node, &url, &[], "\"9.99\"\n");
+    assert!(
+        !is_ok && errors.contains(r#"write "\u0039.99""#) && errors.contains("--logical-types"),
+        "{errors}"
+    );
     let lines = "\u{feff}\"19.99\"\r\n \r\n\r\n5\r\n";
     let (is_ok, errors) = produce(&node, &url, &["--logical-types"], lines);
     assert!(is_ok, "{errors}");
@@ -503,6 +562,11 @@ fn the_tools_convert_logical_types_on_request() {
     };
     assert_eq!(consume(""), "\"\\u0007Ï\"\n\"\\u0001ô\"\n");
     assert_eq!(consume(" --logical-types"), "\"19.99\"\n\"5.00\"\n");
+
+    let escaped = "\"\\u0039.99\"\n";
+    assert!(produce(&node, &url, &[], escaped).0);
+    let third = flags.replace("--offset 0 --max-messages 2", "--offset 2 --max-messages 1");
+    assert_eq!(run(&node, "kafka-console-consumer", &third), escaped);
 }
 
 #[test]

@@ -259,6 +259,17 @@ fn no_schema_id_is_assigned_again() {
     assert_eq!(register(port, "first", "", "a")["id"], 1);
     site.end_regular_backups();
     assert_eq!(register(port, "second", "", "b")["id"], 2);
+    let accept = [
+        "--alter",
+        "--topic",
+        "_schemas",
+        "--add-config",
+        "schema.registry.owned=false",
+    ];
+    assert_eq!(
+        crate::tools::tool(&site.node, "kafka-configs", &accept).0,
+        0
+    );
     site.delete("_schemas");
     site.assert_returns("--topic _schemas", "is restored.");
     site.node.stop();

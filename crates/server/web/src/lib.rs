@@ -41,6 +41,7 @@ mod response;
 mod server;
 mod slots;
 mod sockets;
+mod trusted_proxies;
 mod write_timeout;
 
 pub use address::Address;
@@ -53,3 +54,4 @@ pub use request::{Pairs, Request};
 pub use response::Response;
 pub use server::{CurrentTls, Handler, Options, ResponseFuture, Server};
 pub use sockets::{Acceptor, Sockets, resolve};
+pub use trusted_proxies::TrustedProxies;

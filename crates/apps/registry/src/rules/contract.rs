@@ -27,7 +27,7 @@ fn string(json: &Json, key: &str) -> Result<Json> {
     match json {
         Json::Array(_) | Json::Object(_) => Err(wrong_type(key, "a string")),
         Json::Number(_) | Json::Bool(_) => Ok(json.to_string().into()),
-        Json::String(_) | Json::Null => Ok(json.clone()),
+        Json::String(_) | Json::Escaped(_) | Json::Null => Ok(json.clone()),
     }
 }
 

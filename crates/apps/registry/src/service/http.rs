@@ -1,6 +1,7 @@
 //! Turns an HTTP request into a read or a change.
 
 use std::cell::Cell;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -34,6 +35,7 @@ pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) ->
         let path = forwarded.unwrap_or(request.path()).to_owned();
         let mut authenticated = None;
         let result = with_timeout(async {
+            check_proxy(&service, request.peer())?;
             let authorization = request.header("authorization").map(str::to_owned);
             let login = service
                 .logins
@@ -73,6 +75,15 @@ pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) ->
         }
         response
     })
+}
+
+fn check_proxy(service: &Service, peer: IpAddr) -> Result<()> {
+    match &service.required_proxies {
+        Some(proxies) if !proxies.admits(peer) => Err(Error::Forbidden(format!(
+            "Use the registry's proxy: {peer} is not in schema.registry.proxies"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Counts a response against its pool, or replaces it with a retriable error if that is full.

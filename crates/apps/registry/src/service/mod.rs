@@ -25,7 +25,7 @@ use std::sync::Arc;
 use milena_base::BytePool;
 use milena_http_client::Options as HttpOptions;
 use milena_metrics::Sink;
-use milena_web::{Address, Options, Server};
+use milena_web::{Address, Options, Server, TrustedProxies};
 use tokio::sync::{Mutex, Semaphore};
 
 use access::Logins;
@@ -62,6 +62,8 @@ pub struct Registry {
 struct Service {
     store: Store,
     logins: Logins,
+    /// Set if passwords arrive from other machines without TLS.
+    required_proxies: Option<TrustedProxies>,
     /// How the topic names this node while it is the writer.
     identity: Writer,
     /// Held from the decision about a change until its records have been replayed, or its first append has failed.
@@ -90,9 +92,11 @@ impl Registry {
         let socket = listener.bind().map_err(failed)?;
         let bound = socket.local_addr().map_err(failed)?;
         let is_local = bound.ip().to_canonical().is_loopback();
-        if users.has_users() && !is_local && !listener.tls {
-            tracing::warn!("passwords reach the schema registry in plain text: use https://");
-        }
+        let needs_proxy = users.has_users() && !is_local && !listener.tls;
+        let required_proxies = needs_proxy.then(|| settings.proxies.clone());
+        required_proxies
+            .iter()
+            .try_for_each(|it| it.require("schema.registry.proxies"))?;
         let host = if bound.ip().is_unspecified() {
             settings.host.clone()
         } else {
@@ -125,6 +129,7 @@ impl Registry {
             }),
             store: Store::start(settings.clone()).map_err(failed)?,
             logins: Logins::new(users),
+            required_proxies,
             write_lock: Mutex::new(()),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             reads: Arc::new(Semaphore::new(EVALUATIONS_MAX)),

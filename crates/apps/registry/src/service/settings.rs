@@ -10,7 +10,7 @@ use milena_client::{ClientConfig, Error};
 use milena_config::{TLS_STORES, Url};
 use milena_http_client::Tls;
 use milena_tls::ServerTls;
-use milena_web::{Address, CurrentTls};
+use milena_web::{Address, CurrentTls, TrustedProxies};
 
 use super::access::{LoginFuture, Users};
 use super::login::{Credentials, Login};
@@ -28,6 +28,7 @@ pub struct Settings {
     /// The name of this machine, for a listener on all of its addresses.
     pub(super) host: String,
     pub(super) hosts: Vec<String>,
+    pub(super) proxies: TrustedProxies,
     pub(super) topic: String,
     pub(super) replication_factor: i16,
     pub(super) group: String,
@@ -40,10 +41,11 @@ pub struct Settings {
 
 impl Settings {
     /// The keys that [`Settings::new`] reads, without the prefix `schema.registry.`.
-    pub const KEYS: [&str; 7] = [
+    pub const KEYS: [&str; 8] = [
         "listener",
         "advertised.listener",
         "hosts",
+        "proxies",
         "topic",
         "topic.replication.factor",
         "group.id",
@@ -76,6 +78,7 @@ impl Settings {
         let factor = factor.ok().filter(|it| *it > 0);
         let level = Level::parse(get("compatibility.level").unwrap_or("BACKWARD"));
         let hosts = get("hosts").into_iter().flat_map(|it| it.split(','));
+        let proxies = get("proxies").into_iter().flat_map(|it| it.split(','));
         let extra_keys = ["ssl.enabled.protocols", "ssl.cipher.suites"];
         let tls_keys = TLS_STORES.into_iter().chain(extra_keys);
         let tls: BTreeMap<_, _> = tls_keys.filter_map(|key| Some((key, tls(key)?))).collect();
@@ -87,6 +90,8 @@ impl Settings {
             advertised: advertised.map(Into::into),
             host: host.into(),
             hosts: hosts.map(|it| it.trim().into()).collect(),
+            proxies: TrustedProxies::parse(proxies.map(str::trim))
+                .map_err(|reason| invalid("proxies", &reason))?,
             topic: get("topic").unwrap_or("_schemas").into(),
             replication_factor: factor
                 .ok_or_else(|| invalid("topic.replication.factor", &"expected 1 to 32767"))?,

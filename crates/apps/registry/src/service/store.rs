@@ -206,6 +206,10 @@ async fn follow(
                     .is_some()
                 {
                     audit::start(snapshot.state.clone());
+                    // A failure is retried before the next change.
+                    if snapshot.writer.is_some() {
+                        topic.protect().await.ok();
+                    }
                 }
             }
             Ok(false) => exists.notified().await,
@@ -328,8 +332,11 @@ async fn prepare(
     settings: &Settings,
 ) -> std::result::Result<Option<String>, KafkaError> {
     let obstacle = topic.obstacle(&settings.group).await?;
-    if obstacle.is_none() && topic.find().await?.is_none() {
-        topic.create(settings.replication_factor).await?;
+    if obstacle.is_none() {
+        if topic.find().await?.is_none() {
+            topic.create(settings.replication_factor).await?;
+        }
+        topic.protect().await?;
     }
     Ok(obstacle)
 }

@@ -16,11 +16,14 @@ use milena_base::{ErrorCode, Prng, Timestamp, Uuid};
 use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, ClientConfig, Error, Target, metadata_request, now_millis, topics};
+use milena_config::REGISTRY_OWNED;
 use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
-use milena_protocol::{DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str};
+use milena_protocol::{
+    DescribeClusterRequest, DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str,
+};
 use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
 use tokio::time::Instant;
 
@@ -51,6 +54,8 @@ pub struct Topic {
     /// `None` if the metadata has to be requested again.
     id: Option<Uuid>,
     found_at: Instant,
+    /// The topic for which [`Topic::protect`] has had a result.
+    protected: Option<Uuid>,
     pub cluster_id: String,
 }
 
@@ -61,6 +66,7 @@ impl Topic {
             name: Str::copy(name),
             id: None,
             found_at: Instant::now(),
+            protected: None,
             cluster_id: String::new(),
         }
     }
@@ -199,7 +205,7 @@ impl Topic {
 
     /// Creates the topic unless it exists.
     pub async fn create(&mut self, desired_replicas: i16) -> Result<(), Error> {
-        let brokers = self.client.nodes().len().clamp(1, i16::MAX as usize);
+        let brokers = self.registered_brokers().await?.clamp(1, i16::MAX as usize);
         let replicas = desired_replicas.min(brokers as i16);
         let min_isr = (replicas - 1).clamp(1, 2).to_string();
         let configs = [
@@ -220,6 +226,59 @@ impl Topic {
             );
         }
         Ok(())
+    }
+
+    /// The number of brokers, including those that are down if the cluster can list them.
+    async fn registered_brokers(&mut self) -> Result<usize, Error> {
+        let request = DescribeClusterRequest {
+            include_fenced_brokers: true,
+            ..Default::default()
+        };
+        match self.client.call_once(Target::Any, &request).await {
+            Ok(response) => {
+                Error::check(response.error_code, None).map(|()| response.brokers.len())
+            }
+            Err(Error::Unsupported { .. }) => Ok(self.client.nodes().len()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Has the brokers flush the topic, and Milena's also refuse its deletion. A missing permission is only logged, because
+    /// an operator can set the config instead.
+    pub async fn protect(&mut self) -> Result<(), Error> {
+        let missing = || Error::NotKnown("the topic is being created".into());
+        let id = Some(self.find().await?.ok_or_else(missing)?);
+        if self.protected == id {
+            return Ok(());
+        }
+
+        let result = match self.set_config(REGISTRY_OWNED, "true").await {
+            // Apache Kafka does not know that key.
+            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
+                self.set_config("flush.messages", "1").await
+            }
+            result => result,
+        };
+        match result {
+            Err(error @ Error::Refused { .. }) if !error.is_retriable() => {
+                tracing::warn!(
+                    "the schema registry cannot set {REGISTRY_OWNED}=true on {}: {error}",
+                    self.name
+                );
+            }
+            result => result?,
+        }
+        self.protected = id;
+        Ok(())
+    }
+
+    async fn set_config(&mut self, key: &'static str, value: &str) -> Result<(), Error> {
+        if self.config(key).await?.as_deref() == Some(value) {
+            return Ok(());
+        }
+        let change = vec![configs::set_or_delete(key, Some(value))];
+        let resources = vec![configs::resource(TOPIC, &self.name, change)];
+        configs::alter(&mut self.client, Target::Any, resources, None).await
     }
 
     /// Returns why this registry must not write, if there is a reason.

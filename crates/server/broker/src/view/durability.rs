@@ -3,6 +3,7 @@
 
 use milena_base::{Plant, planted};
 use milena_config::{NodeConfig, TopicSettings, keys};
+use milena_controller::is_registry_topic;
 use milena_metadata::{ConfigResource, Delta, Image};
 use milena_tiered::catalog::TOPIC as REMOTE_LOG_METADATA;
 use tracing::warn;
@@ -26,7 +27,12 @@ pub(super) fn require_flushes(
         TRANSACTION_STATE => {
             has_flushed_topic(image, config) && !planted(Plant::UnflushedTransactionState)
         }
-        _ => false,
+        // A schema's id must not be assigned again.
+        _ => {
+            let id = image.topics.id(topic);
+            topic == config.get(keys::SCHEMA_REGISTRY_TOPIC)
+                || id.is_some_and(|id| is_registry_topic(image, id))
+        }
     };
     if is_always_flushed && std::mem::replace(&mut settings.flush_messages, 1) != 1 {
         let resource = ConfigResource::topic(topic);
