@@ -72,7 +72,7 @@ fn describe(kind: &Kind, problem: &ClientProblem) -> String {
 }
 
 /// Adds up the entries of all brokers that have the same subject and error.
-fn most_frequent_first(snapshot: &Snapshot, kind: &str) -> Vec<ClientProblem> {
+pub(super) fn most_frequent_first(snapshot: &Snapshot, kind: &str) -> Vec<ClientProblem> {
     let mut merged = BTreeMap::<_, ClientProblem>::new();
     let all = snapshot
         .live_brokers()

@@ -11,6 +11,7 @@ mod compaction;
 mod connections;
 mod coordinators;
 mod damage;
+mod dead_letters;
 mod demotions;
 mod disks;
 mod frozen_metadata;
@@ -85,6 +86,7 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     connections::check(snapshot, report);
     memory::check(snapshot, report);
     clients::check(snapshot, report);
+    dead_letters::check(snapshot, report);
     ignored_configs::check(snapshot, command, report);
     jmx_exporter::check(snapshot, report);
     damage::check(snapshot, command, report);

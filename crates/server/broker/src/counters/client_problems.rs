@@ -4,7 +4,7 @@
 //! and their sizes are bounded. Each kind has its own entries, so that a flood of one does not hide the others.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ use milena_protocol::describe_log_dirs_response::ClientProblem;
 
 /// How long an entry is reported after its last case.
 const RECENT: Duration = Duration::from_secs(15 * 60);
+/// Waiting dead letters are retried within this time.
+const DEAD_LETTERS_RETRIED: Duration = Duration::from_secs(60);
 const ENTRIES_MAX: usize = 32;
 /// The longest name of a topic fits.
 const TEXT_BYTES_MAX: usize = 256;
@@ -104,6 +106,8 @@ pub struct ClientProblems {
     rejected_writes: RecentCases<(String, i16)>,
     refused_versions: RecentCases<(ApiKey, i16)>,
     deprecated_versions: RecentCases<(ApiKey, i16)>,
+    /// By share group.
+    waiting_dead_letters: RecentCases<String>,
 }
 
 impl ClientProblems {
@@ -136,6 +140,27 @@ impl ClientProblems {
         self.deprecated_versions.record(request, "", sender, now);
     }
 
+    /// Returns whether the wait has just begun.
+    pub(crate) fn record_dead_letter_wait(&self, group: &str, reason: &str, now: Instant) -> bool {
+        let group = truncated(group);
+        let is_new = !self.waiting_dead_letters.recent(now).contains_key(&group);
+        let broker = Sender {
+            client_id: "",
+            host: Ipv4Addr::LOCALHOST.into(),
+        };
+        self.waiting_dead_letters.record(group, reason, broker, now);
+        is_new
+    }
+
+    pub(crate) fn end_dead_letter_wait(&self, group: &str) {
+        let mut cases = self
+            .waiting_dead_letters
+            .0
+            .lock()
+            .expect("no panic while held");
+        cases.remove(&truncated(group));
+    }
+
     pub(crate) fn describe(&self, now: Instant) -> Vec<ClientProblem> {
         let rejected =
             self.rejected_writes
@@ -146,7 +171,14 @@ impl ClientProblems {
         let deprecated = self
             .deprecated_versions
             .describe("deprecated-version", request_name, now);
-        [rejected, refused, deprecated].concat()
+        // The wait also ends if another broker becomes the leader.
+        self.waiting_dead_letters
+            .recent(now)
+            .retain(|_, case| now < case.at + DEAD_LETTERS_RETRIED);
+        let waiting =
+            self.waiting_dead_letters
+                .describe("waiting-dead-letters", String::clone, now);
+        [rejected, refused, deprecated, waiting].concat()
     }
 }
 

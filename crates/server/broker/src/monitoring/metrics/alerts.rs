@@ -19,8 +19,7 @@ static DAYS_UNTIL_FULL: Family = Family::without_bean(
 static DEAD_LETTERS_LOST: Family = Family::without_bean(
     Kind::Counter,
     "kafka_consumergroup_dead_letters_lost_total",
-    "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
-     them.",
+    "Dead letters that were still waiting when their group's topic name was removed. The server log identifies them.",
 );
 static INVARIANT_VIOLATIONS: Family = Family::without_bean(
     Kind::Counter,

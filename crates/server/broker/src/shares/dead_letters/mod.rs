@@ -10,8 +10,8 @@
 //!    record, and then with only its headers. Other retriable errors back off.
 //! 4. After the last batch, the share partition finishes the records.
 //!
-//! The writes are not idempotent, so a retry or a new leader can repeat a dead letter. After a permanent error, such as
-//! a target that does not accept dead letters, the offsets are logged and the records are finished without them.
+//! The writes are not idempotent, so a retry or a new leader can repeat a dead letter. If the target does not accept
+//! dead letters, they wait until an operator corrects it, or removes the group's topic name.
 
 mod creation_event;
 mod records;
@@ -29,6 +29,7 @@ use milena_share::DeadLetter;
 use tracing::{error, warn};
 
 use super::leader::ShareLeader;
+use crate::counters::client_problems::ClientProblems;
 use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -87,6 +88,8 @@ impl Deferred for DeadLetterWrite {
             Some(ErrorCode::None) => {
                 self.next_offset = self.last_sent_offset + 1;
                 self.backoff = BACKOFF_MIN;
+                self.problems()
+                    .end_dead_letter_wait(&self.leader.share_partition.group);
                 // One oversized record must not cost the following ones their contents.
                 self.copies_record = true;
                 self.records_max = (2 * self.records_max).min(BATCH_RECORDS_MAX);
@@ -100,7 +103,11 @@ impl Deferred for DeadLetterWrite {
                 self.retry_with_smaller_batch(now, out);
             }
             Some(code @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTopicException)) => {
-                self.drop_dead_letters(code.name(), out);
+                let reason = format!(
+                    "the topic rejects them with {}. It must not be compacted",
+                    code.name()
+                );
+                self.await_operator(&reason, now, out);
             }
             Some(_) => self.retry_later(now, out),
         }
@@ -129,9 +136,12 @@ impl DeadLetterWrite {
         let partition = self.leader.share_partition.partition;
         let audit_log = self.leader.audit_log();
         let topic = &rules.dead_letter_topic;
+        if topic.is_empty() {
+            return self.drop_dead_letters(out);
+        }
         let target = match DeadLetterTarget::resolve(view, audit_log, topic, partition, now, out) {
             Ok(target) => target,
-            Err(TargetError::Permanent(reason)) => return self.drop_dead_letters(&reason, out),
+            Err(TargetError::Permanent(reason)) => return self.await_operator(&reason, now, out),
             Err(TargetError::Retriable) => return self.retry_later(now, out),
         };
 
@@ -301,8 +311,12 @@ impl DeadLetterWrite {
             self.records_max = 1;
             self.copies_record = false;
         } else {
-            return self
-                .drop_dead_letters("a dead letter is too large even without the record", out);
+            self.copies_record = true;
+            return self.await_operator(
+                "their headers alone exceed the topic's max.message.bytes",
+                now,
+                out,
+            );
         }
         self.attempt_write(now, out);
     }
@@ -316,8 +330,23 @@ impl DeadLetterWrite {
         waiting.park_without_recheck(retry, None, Vec::new(), now.mono + backoff, out);
     }
 
+    fn problems(&self) -> &ClientProblems {
+        &self.leader.waiting.partitions.view.counts.client_problems
+    }
+
+    fn await_operator(self: Box<Self>, reason: &str, now: Now, out: &mut Outbox) {
+        let group = &self.leader.share_partition.group;
+        if self
+            .problems()
+            .record_dead_letter_wait(group, reason, now.mono)
+        {
+            warn!(%group, "Dead letters wait, because {reason}.");
+        }
+        self.retry_later(now, out);
+    }
+
     /// Logs the offsets, so that an operator can still find the records in their own topic.
-    fn drop_dead_letters(&self, reason: &str, out: &mut Outbox) {
+    fn drop_dead_letters(&self, out: &mut Outbox) {
         let share_partition = &self.leader.share_partition;
         let name = &self.leader.hosted.partition.name;
         let first = self.next_offset;
@@ -328,7 +357,8 @@ impl DeadLetterWrite {
             .dead_letters
             .lost_records
             .add(&share_partition.group, records);
-        error!(group = %share_partition.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
+        error!(group = %share_partition.group, partition = %name, first, last, "Dead letters are dropped, because the group no longer has a topic for them.");
+        self.problems().end_dead_letter_wait(&share_partition.group);
         self.leader.dead_letter_written(self.letter.clone(), out);
     }
 }

@@ -143,6 +143,38 @@ fn dead_letters_go_only_to_topics_that_enable_them() {
     }
 }
 
+#[test]
+fn dead_letters_wait_for_their_topic_until_the_group_has_none() {
+    for creates_topic in [true, false] {
+        let mut node = start_with("errors.deadletterqueue.auto.create.topics.enable=false");
+        let mut member =
+            connect_member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        reject_one_record(&mut node, &mut member);
+        let problems = |node: &mut TestNode| {
+            let request = milena_protocol::DescribeLogDirsRequest::default();
+            timed_request(node, 4, &request).0.client_problems
+        };
+        assert!(
+            problems(&mut node)[0]
+                .reason
+                .contains("dlq.t does not exist")
+        );
+
+        if creates_topic {
+            create_topic(
+                &mut node,
+                "dlq.t",
+                &[("errors.deadletterqueue.group.enable", "true")],
+            );
+        } else {
+            configure_group(&mut node, &[("errors.deadletterqueue.topic.name", "")]);
+        }
+        node.advance_ms(10_000);
+        assert_eq!(problems(&mut node), []);
+        assert!(!creates_topic || batches(fetch_bytes(&mut node, "dlq.t")).count() == 1);
+    }
+}
+
 // Sees: errors.deadletterqueue.auto.create.topics.enable
 #[test]
 fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
@@ -294,7 +326,7 @@ fn written_dead_letters_and_failed_writes_are_counted() {
     // A compacted topic rejects dead letters.
     for (policy, expected) in [
         ("delete", [Some(3.0), Some(1.0), None]),
-        ("compact", [None, Some(1.0), Some(1.0)]),
+        ("compact", [None, Some(3.0), Some(3.0)]),
     ] {
         let mut node = start();
         let enable = ("errors.deadletterqueue.group.enable", "true");
