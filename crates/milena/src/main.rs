@@ -8,6 +8,7 @@
 mod balancer;
 mod console_token;
 mod help;
+mod java_tls;
 mod local;
 mod log;
 mod log_file;

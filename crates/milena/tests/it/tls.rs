@@ -337,6 +337,33 @@ fn the_certificate_and_its_ca_can_change_together() {
     assert_eq!(presented(&node.address, &former), None);
 }
 
+// Sees: ssl.client.own.subject.only
+#[test]
+fn a_listener_can_admit_only_its_own_subject() {
+    let authority = Authority::new();
+    let (node_dir, keystore) = node_dir(&authority);
+    let node_dir = node_dir.with("listener.name.ssl.ssl.client.own.subject.only", "true");
+    let node = node_dir.start();
+    let other = authority.sign(&node_dir.path().join("wiki.pem"), "wiki");
+    let is_served =
+        |store: &str| presented(&node.address, &authority.client(Some(store))).is_some();
+    assert_eq!([is_served(&keystore), is_served(&other)], [true, false]);
+}
+
+#[test]
+fn a_java_option_for_revocation_prevents_a_start() {
+    let (node_dir, _) = node_dir(&Authority::new());
+    let node_dir = node_dir.with_variable(
+        "JDK_JAVA_OPTIONS",
+        "-Xmx1g -Dcom.sun.net.ssl.checkRevocation=true",
+    );
+    let log = node_dir.start_expecting_failure();
+    assert!(
+        log.contains("in JDK_JAVA_OPTIONS rejects a revoked certificate"),
+        "{log}"
+    );
+}
+
 /// Writes `tls.key` and `tls.crt`, as cert-manager does.
 fn write_separate_files(authority: &Authority, dir: &Path) {
     let pem = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));

@@ -82,6 +82,8 @@ pub enum Error {
         "ssl.principal.mapping.rules: the pattern {pattern:?} is invalid or unsupported: {reason}"
     )]
     InvalidPattern { pattern: String, reason: String },
+    #[error("ssl.client.own.subject.only rejects the certificate subject {0:?}")]
+    OtherSubject(String),
     #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
     NoMatchingRule(String),
 

@@ -96,7 +96,7 @@ pub fn without_slow_groups(provider: &CryptoProvider) -> Arc<CryptoProvider> {
 }
 
 /// The name of a cipher suite in Java and in the IANA registry.
-fn suite_name(suite: &rustls::SupportedCipherSuite) -> String {
+pub fn suite_name(suite: &rustls::SupportedCipherSuite) -> String {
     let name = suite.suite().as_str().unwrap_or_default();
     name.replacen("TLS13_", "TLS_", 1)
 }

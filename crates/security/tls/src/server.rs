@@ -11,7 +11,7 @@ use rustls::{NamedGroup, ServerConfig};
 use crate::certificate::{Certificate, name_text, parse};
 use crate::error::Error;
 use crate::mapping::Mapping;
-use crate::stores::Stores;
+use crate::stores::{Stores, is_enabled};
 use crate::verifier::ClientVerifier;
 use crate::{Keys, Read, keys as settings};
 
@@ -23,6 +23,8 @@ pub struct ServerTls {
     /// `None` if the listener does not request client certificates.
     verifier: Option<Arc<ClientVerifier>>,
     mapping: Mapping,
+    /// The listener's own certificates, if a client must have the subject of one.
+    required_subjects: Option<Vec<Certificate>>,
     certificates: Vec<Certificate>,
     key_count: usize,
 }
@@ -72,6 +74,8 @@ impl ServerTls {
             config: config(provider)?,
             verifier,
             mapping: Mapping::parse(&rules)?,
+            required_subjects: is_enabled(keys, "ssl.client.own.subject.only")
+                .then(|| key_store.leaves().cloned().collect()),
             certificates: key_store.certificates(),
             key_count: key_store.leaves().count(),
         })
@@ -108,6 +112,15 @@ impl ServerTls {
             return Ok(None);
         };
         let subject = name_text(parse(leaf)?.subject());
+        if let Some(own) = &self.required_subjects {
+            let peer = Certificate::read(leaf)?;
+            let is_same = |it: &Certificate| {
+                it.subject == peer.subject && (!subject.is_empty() || it.names == peer.names)
+            };
+            if !own.iter().any(is_same) {
+                return Err(Error::OtherSubject(subject));
+            }
+        }
         self.mapping.name(&subject).map(Some)
     }
 

@@ -174,6 +174,6 @@ impl Stores {
     }
 }
 
-fn is_enabled(keys: Keys<'_>, key: &str) -> bool {
+pub(crate) fn is_enabled(keys: Keys<'_>, key: &str) -> bool {
     settings::text(keys, key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }

@@ -12,8 +12,9 @@ use milena_tls::Stores;
 use crate::tls::error::TlsConfigError;
 
 /// The settings other than those of the stores that affect a TLS configuration.
-const NON_STORE_KEYS: [&str; 6] = [
+const NON_STORE_KEYS: [&str; 7] = [
     "ssl.client.auth",
+    "ssl.client.own.subject.only",
     "ssl.enabled.protocols",
     "ssl.cipher.suites",
     "ssl.endpoint.identification.algorithm",
