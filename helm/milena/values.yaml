@@ -136,6 +136,8 @@ mirror:
   standby: false
   # 0 is no limit.
   throttleBytesPerSecond: 0
+  # The metrics need no login, so by default they name no topic if there are auth.users or a fromSecretName.
+  namesInMetrics: false
   # Further flags, such as [--acls].
   extraArgs: []
   # The default is {requests: {cpu: 100m, memory: 128Mi}}.

@@ -128,7 +128,7 @@ def check_mirror(template: list[str], everything: Path) -> None:
     assert arguments(as_node) == (
         "--from old.test:9096 --to milena-0.milena-headless.a.svc.cluster.local:9094"
         " --to-config /etc/milena/to/client.properties --from-config /etc/milena/from/client.properties"
-        " --standby --throttle 50000000 --metrics :9404"
+        " --standby --throttle 50000000 --hide-names --metrics :9404"
     )
     kinds = re.findall(r"^kind: (.*)", as_node, re.MULTILINE)
     assert sorted(kinds) == ["Deployment", "NetworkPolicy", "Service", "ServiceMonitor"], kinds
@@ -137,7 +137,7 @@ def check_mirror(template: list[str], everything: Path) -> None:
     as_user = render("--set=mirror.toSecretName=user,mirror.topics=a.*,mirror.groups=b,mirror.extraArgs={--acls}")
     assert re.findall(r'secretName: "(.*?)"', as_user) == ["old", "user"], "the pod must not have the nodes' key"
     assert arguments(as_user).count(":9092") == 3
-    assert "--topics a.* --groups b --standby --throttle 50000000 --acls" in arguments(as_user)
+    assert "--topics a.* --groups b --standby --throttle 50000000 --hide-names --acls" in arguments(as_user)
 
 
 def check(helm: Path, home: Path) -> None:

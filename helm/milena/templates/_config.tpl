@@ -81,6 +81,9 @@ metrics.hide.names: true
 {{- if .Values.tls.enabled }}
 listener.name.internal.ssl.client.auth: required
 listener.name.controller.ssl.client.auth: required
+{{- /* The CA may also issue the certificates of other workloads. */}}
+listener.name.internal.ssl.client.own.subject.only: true
+listener.name.controller.ssl.client.own.subject.only: true
 {{- /* All nodes share the files. A node that refused a new CA would be cut off from each one that restarts. */}}
 ssl.allow.ca.changes: true
 {{- end }}

@@ -55,7 +55,7 @@
 {{- end }}
 {{- end }}
 {{- with $values.mirror }}
-{{- if and (not .from) (or .fromSecretName .toSecretName .topics .groups .standby .throttleBytesPerSecond .extraArgs .resources .podAnnotations) }}
+{{- if and (not .from) (or .fromSecretName .toSecretName .topics .groups .standby .throttleBytesPerSecond .namesInMetrics .extraArgs .resources .podAnnotations) }}
 {{- fail "the values below mirror require mirror.from" }}
 {{- end }}
 {{- end }}

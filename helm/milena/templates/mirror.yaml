@@ -17,6 +17,7 @@
 {{- with $mirror.throttleBytesPerSecond }}
 {{- $args = concat $args (list "--throttle" (include "milena.scalar" (list "mirror.throttleBytesPerSecond" .))) }}
 {{- end }}
+{{- if and (or .Values.auth.users $mirror.fromSecretName) (not $mirror.namesInMetrics) }}{{ $args = append $args "--hide-names" }}{{ end }}
 {{- $args = concat $args ($mirror.extraArgs | default list) (list "--metrics" ":9404") }}
 apiVersion: apps/v1
 kind: Deployment

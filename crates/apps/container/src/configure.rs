@@ -143,8 +143,8 @@ fn open_web_listeners(keys: &mut Keys, environment: &Environment) -> Option<Stri
         return None;
     }
     let authorizer = keys.get("authorizer.class.name");
-    if authorizer.is_some_and(|class| !class.trim().is_empty()) {
-        // The user did not ask for this listener, so it must not reveal names that ACLs hide.
+    if authorizer.is_some_and(|class| !class.trim().is_empty()) || requires_login(keys) {
+        // The user did not ask for this listener, so it must not reveal names that a login or ACLs protect.
         defaults::set(keys, "metrics.hide.names", "true");
     }
     let password = keys.get("metrics.password");
@@ -152,6 +152,36 @@ fn open_web_listeners(keys: &mut Keys, environment: &Environment) -> Option<Stri
     let (address, warning) = metrics_listener::default(environment, has_password);
     keys.insert("metrics.listener".into(), address);
     warning
+}
+
+/// Whether a listener other than the controller's has SASL or requests certificates.
+fn requires_login(keys: &Keys) -> bool {
+    let items = |key: &str| {
+        let value = keys
+            .get(key)
+            .map(|it| it.to_uppercase())
+            .unwrap_or_default();
+        Vec::from_iter(value.split(',').map(|it| it.trim().to_owned()))
+    };
+    let listeners = [items("listeners"), items("advertised.listeners")].concat();
+    let mut names = listeners
+        .iter()
+        .filter_map(|it| Some(it.split_once(':')?.0));
+    let protocols = items("listener.security.protocol.map");
+    names.any(|name| {
+        let mut mapped = protocols.iter().filter_map(|it| it.split_once(':'));
+        let protocol = mapped
+            .find(|(it, _)| it.trim() == name)
+            .map_or(name, |(_, it)| it.trim());
+        let own_key = format!("listener.name.{}.ssl.client.auth", name.to_lowercase());
+        let client_auth = keys.get(&own_key).or(keys.get("ssl.client.auth"));
+        let wants_certificate =
+            client_auth.is_some_and(|it| !it.trim().eq_ignore_ascii_case("none"));
+        !items("controller.listener.names")
+            .iter()
+            .any(|it| it == name)
+            && (protocol.starts_with("SASL") || protocol == "SSL" && wants_certificate)
+    })
 }
 
 /// Returns the configuration that the server derives from its file, and whether the server starts through a ZooKeeper.
@@ -169,7 +199,7 @@ mod tests {
     use crate::variables::pairs;
 
     #[test]
-    fn only_the_default_metrics_listener_of_a_node_with_acls_hides_names() {
+    fn only_the_default_metrics_listener_of_a_node_with_acls_or_logins_hides_names() {
         let hides = |text| {
             let mut keys = pairs(text);
             open_web_listeners(&mut keys, &Environment::new());
@@ -181,6 +211,13 @@ mod tests {
         ));
         assert!(!hides(
             "authorizer.class.name=Standard metrics.hide.names=false"
+        ));
+        assert!(hides(
+            "listeners=a://:1 listener.security.protocol.map=A:SASL_PLAINTEXT"
+        ));
+        assert!(hides("listeners=SSL://:1 ssl.client.auth=required"));
+        assert!(!hides(
+            "listeners=SSL://:1,SASL_SSL://:2 controller.listener.names=SASL_SSL"
         ));
         assert!(!hides("authorizer.class.name="));
         assert!(!hides(""));

@@ -59,7 +59,7 @@ pub use dynamic::{FIXED_WHILE_RUNNING, TLS_STORES};
 pub use dynamic_address::DYNAMIC_ADDRESS;
 pub use dynamic_values::IgnoredValue;
 pub use endpoint::{CONTAINERS, Endpoint, Listener, SecurityProtocol, Voter};
-pub use extension_keys::{ExtensionKey, Owner, RETENTION_ON_FULL, switch};
+pub use extension_keys::{ExtensionKey, Owner, REGISTRY_OWNED, RETENTION_ON_FULL, switch};
 pub use group::GroupSettings;
 pub use java::{double_text as java_double, trim};
 pub use key::{Importance, Key, Keys, Scope, Support, Synonym, Type, Update, keys};

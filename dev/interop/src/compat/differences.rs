@@ -29,6 +29,8 @@ operators see during a failure.
 | The inter-broker listener uses OAUTHBEARER, and the broker has no way to get a token | starts, but cannot log in to any broker | refuses to start, and names the missing setting |
 | A client sends a request version that Kafka 4 has removed | closes the connection | [serves most of them](docs/clients.md#older-clients) without advertising them |
 | DescribeGroups up to version 5 names a group of the consumer protocol | describes it as dead and empty | describes its state, members and assignments |
+| A Java option rejects a certificate, protocol or cipher that the node would accept | applies it | [refuses to start](docs/security/tls.md#javas-options) |
+| A share group's dead-letter topic is missing, is not enabled or rejects its records | drops the dead letters | [lets them wait](docs/queues.md#dead-letters), which can stop the queue |
 | Sessions, members, streams tasks or expanded batches exceed their part of the memory budget | has no such limit | [refuses further ones](docs/reference/memory.md#bounds) |
 
 #### Scripts
@@ -41,6 +43,7 @@ operators see during a failure.
 | A console consumer gets a deprecated flag | prints a notice among the records | prints it to standard error |
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | Partitions are added to `__consumer_offsets`, `__transaction_state`, `__share_group_state`, `__remote_log_metadata` or the schema registry's topic | adds them, after which groups lose their offsets, for example | returns INVALID_PARTITIONS, unless both the broker and the active controller are Apache Kafka's |
+| The topic of Milena's schema registry is deleted before other topics | deletes it | [returns POLICY_VIOLATION](docs/schema-registry.md#configuration) |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |

@@ -186,7 +186,9 @@ fn topics_with_changed_marks(delta: &Delta) -> BTreeSet<Uuid> {
         .filter(|key| old.get(*key) != new.get(*key));
     let ids = changed.filter_map(|stored| {
         let (key, id) = ExtensionKey::parse_stored(stored)?;
-        id.parse().ok().filter(|_| MirrorMark::has_key(key.name))
+        id.parse()
+            .ok()
+            .filter(|_| MirrorMark::has_key(key.name) || key.name == milena_config::REGISTRY_OWNED)
     });
     ids.collect()
 }
