@@ -15,7 +15,7 @@ use milena_tiered::store::SimRuntime;
 use milena_tiered::{RemoteStorage, StorageSettings};
 
 use crate::bucket::Bucket;
-use crate::clients::history_writer::{COMPACTED_TOPIC, TIERED_TOPIC};
+use crate::clients::history_writer::{COMPACTED_TOPIC, ORDINARY_TOPIC, TIERED_TOPIC};
 use crate::node::WALL_AT_ZERO;
 use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, Time};
@@ -58,6 +58,8 @@ impl Command {
         adjust: impl FnOnce(&mut Target),
     ) -> Result<(), Error> {
         let mut target = Target::new(plan, config, None, false)?;
+        // A fault can interrupt a backup after its offsets were read.
+        target.accepts_loss = plan.findings.losses.is_empty();
         adjust(&mut target);
         let (disk, progress) = (Arc::new(disk.clone()), Progress::new(drop));
         let restored = restore(&self.storage, plan, &target, disk, config, &progress, || {});
@@ -74,7 +76,11 @@ impl Command {
         let (disk, mut restored) = (SimDisk::new(0), BTreeSet::new());
         self.write(plan, (&disk, config), |it| it.is_read_only = true)?;
         for (path, bytes) in disk.files(Path::new("/data")) {
-            if path.starts_with(COMPACTED_TOPIC) && path.ends_with(".log") {
+            if [COMPACTED_TOPIC, ORDINARY_TOPIC]
+                .iter()
+                .any(|it| path.starts_with(it))
+                && path.ends_with(".log")
+            {
                 restored.extend(values(bytes.into(), Offset::ZERO..Offset::MAX));
             }
         }

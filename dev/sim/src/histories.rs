@@ -24,7 +24,9 @@ use milena_protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, Str};
 use crate::backup_checks::{BackupChecks, Command, wall_clock};
 use crate::bucket::Bucket;
 use crate::clients::Client;
-use crate::clients::history_writer::{COMPACTED_TOPIC, HistoryWriter, TIERED_TOPIC};
+use crate::clients::history_writer::{
+    COMPACTED_TOPIC, HistoryWriter, ORDINARY_TOPIC, TIERED_TOPIC,
+};
 use crate::lifecycle::{CLUSTER, machines};
 use crate::node::Node;
 use crate::partition_checks::{Check, violation};
@@ -265,6 +267,7 @@ impl Run {
         self.request(CreateTopicsRequest {
             topics: vec![
                 topic(COMPACTED_TOPIC, &compacted),
+                topic(ORDINARY_TOPIC, &[("retention.ms", "-1")]),
                 topic(TIERED_TOPIC, &tiered),
             ],
             ..CreateTopicsRequest::default()

@@ -273,7 +273,10 @@ fn tiered_storage(tiered: &Tiered) -> Vec<(&'static str, &'static str)> {
 
 /// The settings for plans with backups, which have one node or three.
 fn backups(shape: &Shape) -> Vec<(&'static str, &'static str)> {
-    let mut settings = vec![("remote.storage.backup.interval.ms", "1000")];
+    let mut settings = vec![
+        ("remote.storage.backup.interval.ms", "1000"),
+        ("remote.storage.deletion.delay.ms", "0"),
+    ];
     if shape.nodes.len() == 1 {
         let factor = "rlmm.config.remote.log.metadata.topic.replication.factor";
         settings.extend([(factor, "1"), ("min.insync.replicas", "1")]);

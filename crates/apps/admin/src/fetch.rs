@@ -256,6 +256,7 @@ async fn broker(
 
 fn backup(response: &DescribeLogDirsResponse) -> BackupHealth {
     BackupHealth {
+        backlog: response.backup_backlog,
         age_ms: response.backup_age_ms.try_into().ok(),
         lost_logs: Vec::from_iter(response.lost_logs.iter().map(|it| {
             let name = TopicPartition::new(it.topic.as_str(), it.partition_index);

@@ -106,6 +106,8 @@ pub struct Broker {
 pub struct BackupHealth {
     /// The age of the cluster's last complete backup.
     pub age_ms: Option<u64>,
+    /// The offsets that the broker has yet to copy for its last backup.
+    pub backlog: i64,
     /// Describes another cluster that writes to the same store.
     pub second_writer: Option<String>,
     /// The partitions whose logs were found empty or shorter, with the offsets that are known to be lost.

@@ -23,6 +23,7 @@ use crate::blobs::{self, Input};
 use crate::layout::{ROOT, list};
 use crate::proof::Superseded;
 use crate::topic_description::TopicDescription;
+use crate::writer::delete_stream;
 
 /// Every broker begins a backup no sooner than this after a deletion, so that it has the commits that were in flight.
 pub(crate) const BACKUP_DELAY: Duration = Duration::from_secs(2);
@@ -154,6 +155,7 @@ impl Deletion {
             for object in list(storage, &superseded.layout().partition_dir(self.id)).await? {
                 superseded.delete(storage, &object.key).await?;
             }
+            delete_stream(storage, superseded, self.id, Offset::MAX).await?;
         }
         Ok(storage.store().delete(&proof.note, &proof).await?)
     }

@@ -121,7 +121,8 @@ impl BackedUpLogs {
             return Err(Error::MissingKey(reason.clone()));
         }
         for (index, layout) in self.layouts.iter().enumerate() {
-            let pieces = layout.pieces_of(storage, id).await?;
+            let mut pieces = layout.pieces_of(storage, id).await?;
+            pieces.extend(layout.stream_of(storage, id).await?.pop());
             log.end = pieces.iter().map(|it| it.to).fold(log.end, Offset::max);
             log.has_records |= index == 0 && pieces.iter().any(|it| it.to > log.log_start);
         }

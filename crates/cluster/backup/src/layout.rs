@@ -12,6 +12,7 @@
 //! | `ID/logs/TOPIC_ID/PARTITION/EPOCH-TIME-FROM-TO-EPOCH-TIME` | A [`Piece`] of a log |
 //! | `ID/writers/BROKER.EPOCH.INCARNATION` | The claim of a broker's process to the generation |
 //! | `ID/heartbeats/BROKER-NUMBER` | Shows that the cluster is running. The number is optional |
+//! | `ID/streams` | Shows that the generation also has the logs that are not compacted (see `streams.rs`) |
 //! | `ID/summary` | The times of the latest parts, so that only one broker has to list them |
 //!
 //! Format version 1 has one generation, directly below `milena-backup/v1/CLUSTER_ID/`. It has no claims, and its
@@ -30,6 +31,7 @@ use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::{ObjectInfo, Selection};
 
+use crate::streams::{self, StreamPiece};
 use crate::{Error, dating};
 
 pub const ROOT: &str = "milena-backup/";
@@ -73,6 +75,7 @@ pub struct Layout {
     cluster: String,
     generation: String,
     root: String,
+    streams: String,
     /// The parts of backups that began after this time are ignored.
     until: Option<Timestamp>,
 }
@@ -89,6 +92,7 @@ impl Layout {
             cluster,
             generation: generation.to_owned(),
             root,
+            streams: format!("{prefix}{}{cluster_id}/", streams::ROOT),
             until: None,
         }
     }
@@ -111,6 +115,19 @@ impl Layout {
 
     pub fn root(&self) -> &str {
         &self.root
+    }
+
+    pub fn streams_dir(&self) -> &str {
+        &self.streams
+    }
+
+    pub fn streams_marker(&self) -> String {
+        format!("{}streams", self.root)
+    }
+
+    /// The id as a number. Format version 1 has no streams, so its number does not matter.
+    pub fn generation_number(&self) -> u64 {
+        u64::from_str_radix(&self.generation, 16).unwrap_or(u64::MAX)
     }
 
     pub fn generations_dir(&self) -> String {
@@ -242,6 +259,9 @@ impl Layout {
     }
 
     pub fn piece(&self, id: TopicIdPartition, piece: &Piece) -> String {
+        if let Some(stream) = piece.stream {
+            return self.stream_key(id, piece, stream);
+        }
         let (epoch, started) = piece.chain;
         let from = piece.from;
         let to = piece.to;
@@ -313,6 +333,7 @@ impl Layout {
             time: Timestamp(time),
             key_time: Timestamp(time),
             stored_bytes: object.size,
+            stream: None,
         };
         (from <= to).then_some((id, piece))
     }
@@ -393,12 +414,14 @@ pub struct Piece {
     pub time: Timestamp,
     pub key_time: Timestamp,
     pub stored_bytes: u64,
+    /// Set if it belongs to a stream instead of a chain.
+    pub stream: Option<StreamPiece>,
 }
 
 impl Piece {
     pub fn is_first(&self) -> bool {
         let (_, chain_start) = self.chain;
-        self.key_time == chain_start
+        self.key_time == chain_start || self.stream.is_some()
     }
 }
 
@@ -464,6 +487,7 @@ mod tests {
             cluster: "b/".into(),
             generation: "g".into(),
             root: "b/g/".into(),
+            streams: "s/".into(),
             until: None,
         };
         let id = TopicIdPartition {

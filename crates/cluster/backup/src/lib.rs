@@ -1,7 +1,7 @@
 //! Backs up a cluster to the bucket of its tiered storage, and restores a cluster or a deleted topic from there.
 //!
 //! Tiered storage uploads closed segments, but those alone cannot rebuild a cluster. A backup adds the metadata, the
-//! records of compacted topics (which include the groups' offsets), and each partition's offsets. This crate reaches
+//! records of all other topics (which include the groups' offsets), and each partition's offsets. This crate reaches
 //! the bucket, the disk and the clock only through the ports of `tiered` and `disk`, so the simulator can run it.
 //!
 //! All modules use these terms:
@@ -12,7 +12,8 @@
 //! - A **part** is one broker's share of one backup: the logs that it leads, and then one object with their positions.
 //!   It is *partial* if a log could not be backed up.
 //! - A **piece** is an object with a range of one log's batches. A **chain** is a piece with a copy of the whole log,
-//!   followed by pieces with what was appended since.
+//!   followed by pieces with what was appended since. Compacted logs have chains.
+//! - A **stream** is the pieces of an *ordinary* log, one that is neither compacted nor tiered. Generations share them.
 //! - A **note** is the object in which the last leader of a deleted partition records where its log ended.
 //! - The **deletion delay** is `remote.storage.deletion.delay.ms`, for which outdated objects stay in the bucket.
 //!
@@ -30,6 +31,7 @@ mod positions;
 mod proof;
 mod recent;
 pub mod restore;
+mod streams;
 #[cfg(test)]
 mod testing;
 pub mod topic_configs;

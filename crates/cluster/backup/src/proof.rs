@@ -3,13 +3,14 @@
 //! The store's port deletes or replaces a key only for a [`DeletionProof`] that covers it. Each type here stands for
 //! one reason: a newer backup is stored, the object holds no data, or an operator has ordered the removal. Each covers
 //! the keys of one generation at most, so a cluster cannot delete the backups of another history with the same cluster
-//! id.
+//! id. The pieces of streams are shared, so their callers select those of the generation's history.
 
 use milena_tiered::{DeletionProof, RemoteStorage};
 
 use crate::Error;
 use crate::blobs::Stored;
 use crate::layout::Layout;
+use crate::streams::VERIFIED;
 use crate::writer::SoleWriter;
 
 /// A newer backup of the same history is complete.
@@ -32,11 +33,11 @@ impl Superseded {
 
 impl DeletionProof for Superseded {
     fn covers(&self, key: &str) -> bool {
-        key.starts_with(self.0.root())
+        key.starts_with(self.0.root()) || key.starts_with(self.0.streams_dir())
     }
 }
 
-/// The object is a heartbeat, a claim, the summary or the announcement of this writer's generation. These hold no data.
+/// The object is a heartbeat, a claim, the summary or a marker of this writer's generation. These hold no data.
 pub struct ControlObjectProof<'a>(&'a Layout);
 
 impl<'a> ControlObjectProof<'a> {
@@ -61,9 +62,11 @@ impl DeletionProof for ControlObjectProof<'_> {
             layout.heartbeats_dir(),
             layout.writers_dir(),
             layout.summary(),
+            layout.streams_marker(),
             layout.announcement(),
         ];
-        prefixes.iter().any(|prefix| key.starts_with(prefix))
+        let is_verification = key.starts_with(layout.streams_dir()) && key.ends_with(VERIFIED);
+        is_verification || prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 }
 
@@ -87,6 +90,7 @@ impl<'a> OperatorRemoval<'a> {
 
 impl DeletionProof for OperatorRemoval<'_> {
     fn covers(&self, key: &str) -> bool {
-        self.prefixes().iter().any(|prefix| key.starts_with(prefix))
+        key.starts_with(self.0.streams_dir())
+            || self.prefixes().iter().any(|prefix| key.starts_with(prefix))
     }
 }

@@ -29,6 +29,7 @@ pub fn piece(chain: (i32, i64), from: i64, to: i64, time: i64) -> Piece {
         time: Timestamp(time),
         key_time: Timestamp(time),
         stored_bytes: 1,
+        stream: None,
     }
 }
 

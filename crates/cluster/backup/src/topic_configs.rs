@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_config::topic_policy::{BACKUP_EXCLUSION, TopicPolicy};
 use milena_config::{ExtensionKey, MirrorMark, Owner};
 use milena_metadata::{ConfigResource, Image};
 use milena_tiered::catalog;
@@ -32,12 +33,31 @@ pub fn is_mirror(image: &Image, topic: &str) -> bool {
     mark.state.is_read_only()
 }
 
-/// Whether a backup certainly includes the records of a topic. The defaults in the brokers' files are not known here.
-pub(crate) fn has_log_backup(image: &Image, topic: &str) -> bool {
+/// The topics whose records are not backed up.
+pub struct Exclusion(TopicPolicy);
+
+impl Exclusion {
+    pub fn read(image: &Image) -> Exclusion {
+        let cluster = ConfigResource::default_broker();
+        Exclusion(TopicPolicy::read(|key| {
+            let value = image
+                .configs
+                .value(&cluster, key)
+                .filter(|_| key == BACKUP_EXCLUSION);
+            Some(value?.as_str())
+        }))
+    }
+
+    pub fn has(&self, topic: &str) -> bool {
+        topic == TRANSACTIONS_TOPIC || self.0.is_excluded_from_backups(topic)
+    }
+}
+
+/// Whether a backup certainly has a chain for each log of a topic. The defaults in the brokers' files are not known here.
+pub(crate) fn has_log_backup(image: &Image, exclusion: &Exclusion, topic: &str) -> bool {
     let policy = image
         .configs
         .value(&ConfigResource::topic(topic), "cleanup.policy");
     let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
-    topic == SHARE_STATE_TOPIC
-        || (is_compacted && ![TRANSACTIONS_TOPIC, catalog::TOPIC].contains(&topic))
+    topic == SHARE_STATE_TOPIC || is_compacted && topic != catalog::TOPIC && !exclusion.has(topic)
 }

@@ -31,6 +31,8 @@ pub enum LogKind {
     Plain = 0,
     Tiered = 1,
     Compacted = 2,
+    /// Neither tiered nor compacted. It has a stream.
+    Ordinary = 3,
 }
 
 /// A topic according to the leader of one of its partitions.
@@ -75,7 +77,12 @@ impl TopicDescription {
     /// Returns `None` if the bytes are invalid or have another version.
     pub fn decode(bytes: &[u8]) -> Option<TopicDescription> {
         let mut rest = bytes.strip_prefix(&[VERSION])?;
-        let kinds = [LogKind::Plain, LogKind::Tiered, LogKind::Compacted];
+        let kinds = [
+            LogKind::Plain,
+            LogKind::Tiered,
+            LogKind::Compacted,
+            LogKind::Ordinary,
+        ];
         let mut description = TopicDescription {
             kind: *kinds.get(usize::from(rest.try_get_u8().ok()?))?,
             partitions: rest.try_get_i32().ok()?,

@@ -4,11 +4,30 @@
 use std::time::Duration;
 
 use crate::describe::listener_base;
+use crate::keys;
 use crate::node::{NodeConfig, table};
 use crate::typed_key::{BrokerKey, Millis, ValueType};
 use crate::value::Value;
 
+/// Resolves the value of `remote.storage.deletion.delay.ms`, whose default depends on whether backups are enabled.
+pub fn deletion_delay_ms(configured_ms: i64, backup_interval_ms: i64) -> i64 {
+    const DAY_MS: i64 = 86_400_000;
+    match configured_ms {
+        ..0 if backup_interval_ms >= 0 => DAY_MS,
+        _ => configured_ms.max(0),
+    }
+}
+
 impl NodeConfig {
+    /// How long deleted records stay in remote storage.
+    pub fn deletion_delay_ms(&self) -> i64 {
+        let interval_ms = self.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS);
+        deletion_delay_ms(
+            self.get(keys::REMOTE_STORAGE_DELETION_DELAY_MS),
+            interval_ms,
+        )
+    }
+
     /// The effective value of a key.
     pub fn get<T: ValueType>(&self, key: BrokerKey<T>) -> T::Borrowed<'_> {
         key.read(self.values[key.index].as_ref())

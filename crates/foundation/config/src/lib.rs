@@ -49,6 +49,7 @@ mod url;
 mod value;
 mod zookeeper_security;
 
+pub use accessors::deletion_delay_ms;
 pub use anonymous_access::{LOGIN_LISTENER, NoLoginListener, PASSWORD_MECHANISMS};
 pub use authorizer::is_standard_authorizer;
 pub use check::Allowed;

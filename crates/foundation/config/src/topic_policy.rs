@@ -16,6 +16,9 @@ use crate::topic::CleanupPolicy;
 /// How the names of all keys begin.
 pub const PREFIX: &str = "topic.policy.";
 
+/// The pattern of the topics that backups leave out. It is read and checked like the rules.
+pub const BACKUP_EXCLUSION: &str = "remote.storage.backup.exclude.pattern";
+
 /// The topics that brokers and the schema registry create for themselves.
 const INTERNAL_TOPICS: [&str; 5] = [
     "__consumer_offsets",
@@ -137,6 +140,7 @@ pub struct TopicPolicy {
     name: Option<Pattern>,
     exempt: Option<Pattern>,
     protected: Option<Pattern>,
+    backup_exclusion: Option<Pattern>,
     bounds: Vec<Bounds>,
     /// Describes the invalid values. A node that does not know the keys stores them without a check.
     pub invalid: Vec<String>,
@@ -151,6 +155,7 @@ impl TopicPolicy {
         let name = pattern(TOPIC_POLICY_NAME_PATTERN.name());
         let exempt = pattern(TOPIC_POLICY_EXEMPT_PATTERN.name());
         let protected = pattern(TOPIC_POLICY_PROTECTED_PATTERN.name());
+        let backup_exclusion = pattern(BACKUP_EXCLUSION);
         let mut bounds = Vec::new();
         for property in Property::ALL {
             let mut bound = |key: String| parse_bound(&key, value(&key)?, &mut invalid);
@@ -168,6 +173,7 @@ impl TopicPolicy {
             name,
             exempt,
             protected,
+            backup_exclusion,
             bounds,
             invalid,
         }
@@ -182,6 +188,12 @@ impl TopicPolicy {
     pub fn is_exempt(&self, topic: &str) -> bool {
         let exempt = self.exempt.as_ref();
         is_internal_topic(topic) || exempt.and_then(|it| it.matches(topic)) == Some(true)
+    }
+
+    /// Internal topics are always backed up.
+    pub fn is_excluded_from_backups(&self, topic: &str) -> bool {
+        let pattern = self.backup_exclusion.as_ref();
+        !is_internal_topic(topic) && pattern.and_then(|it| it.matches(topic)) == Some(true)
     }
 
     /// An invalid pattern protects every topic, because it is unknown which ones it was meant for.
@@ -272,8 +284,9 @@ pub(crate) fn check_change(
     new: &ConfigValues,
     changes: &[(String, Option<String>)],
 ) -> Result<(), AlterError> {
-    let is_set =
-        |(key, value): &&(String, Option<String>)| key.starts_with(PREFIX) && value.is_some();
+    let is_set = |(key, value): &&(String, Option<String>)| {
+        (key.starts_with(PREFIX) || key == BACKUP_EXCLUSION) && value.is_some()
+    };
     let mut sets_any = false;
     for (key, _) in changes.iter().filter(is_set) {
         if keys(Scope::Broker).get(key).is_none() {

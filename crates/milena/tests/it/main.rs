@@ -55,6 +55,7 @@ mod node;
 mod odd_requests;
 mod offset_expiry;
 mod old_clients;
+mod ordinary_backups;
 mod overlap;
 mod parked_responses;
 mod peer_links;

@@ -85,6 +85,15 @@ impl NodeDir {
         self
     }
 
+    /// Like [`NodeDir::with`], unless the key is set.
+    pub fn with_default(self, key: &str, value: &str) -> NodeDir {
+        if self.properties.contains_key(key) {
+            self
+        } else {
+            self.with(key, value)
+        }
+    }
+
     pub fn property(&self, key: &str) -> String {
         self.properties.get(key).expect("it is set").to_owned()
     }

@@ -34,6 +34,8 @@ const TIERED: [(&str, &str); 3] = [
 const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
 
 pub fn with_backups(node_dir: NodeDir, bucket: &Path) -> NodeDir {
+    let delay = "remote.storage.deletion.delay.ms";
+    let node_dir = node_dir.with_default(delay, "0");
     node_dir
         .with(
             "remote.storage.url",

@@ -101,6 +101,7 @@ const MILENA_ONLY: &[&str] = &[
     "log.scan.interval.ms",
     "log.scan.max.bytes.per.second",
     "log.segment.repair.enable",
+    "remote.storage.backup.exclude.pattern",
     "remote.storage.backup.generation",
     "remote.storage.backup.interval.ms",
     "remote.storage.cache.bytes",

@@ -14,6 +14,7 @@ use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
 pub const COMPACTED_TOPIC: &str = "table";
+pub const ORDINARY_TOPIC: &str = "orders";
 pub const TIERED_TOPIC: &str = "events";
 const PAUSE: Time = 300 * MILLI;
 /// Nothing is written while this is the number of the history.
@@ -50,7 +51,7 @@ impl Actor for HistoryWriter {
             return Ok(());
         }
         self.view.refresh(&self.brokers, cx);
-        let topics = [COMPACTED_TOPIC, TIERED_TOPIC].map(str::to_owned);
+        let topics = [COMPACTED_TOPIC, ORDINARY_TOPIC, TIERED_TOPIC].map(str::to_owned);
         for (_, id) in self.view.partitions_of(&topics) {
             self.written += 1;
             let value = (self.history.get() << 32 | self.written).to_be_bytes();

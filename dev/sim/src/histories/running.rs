@@ -10,7 +10,7 @@ use milena_protocol::delete_topics_request::DeleteTopicState;
 
 use super::{Run, SETTLES_WITHIN, STARTS_WITHIN};
 use crate::backup_checks::{Command, wall_clock};
-use crate::clients::history_writer::{COMPACTED_TOPIC, IDLE, TIERED_TOPIC};
+use crate::clients::history_writer::{COMPACTED_TOPIC, IDLE, ORDINARY_TOPIC, TIERED_TOPIC};
 use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, SECOND, StoreFault, Time};
 
@@ -40,7 +40,7 @@ impl Run {
     /// Waits for the leaders. Each has to begin after the offsets in the bucket.
     fn offsets_are_not_reused(&mut self, plan: &Plan) -> Check {
         let deadline = self.now + STARTS_WITHIN;
-        for topic in [COMPACTED_TOPIC, TIERED_TOPIC] {
+        for topic in [COMPACTED_TOPIC, ORDINARY_TOPIC, TIERED_TOPIC] {
             let id = partition_of(plan, topic);
             while self.leader(id).is_none() && self.now < deadline {
                 self.advance(100 * MILLI)?;
@@ -74,13 +74,22 @@ impl Run {
     pub(super) fn expired_objects(&mut self) -> Check {
         self.clusters[0].history.set(IDLE);
         self.advance(3 * SECOND)?;
-        let topic_id = partition_of(&self.current_plan(), COMPACTED_TOPIC).topic_id;
+        let plan = self.current_plan();
+        let [topic_id, ordinary_id] =
+            [COMPACTED_TOPIC, ORDINARY_TOPIC].map(|it| partition_of(&plan, it).topic_id);
         let store = self.bucket.store.clone();
         let pieces = || {
             let objects = store.objects().into_iter();
             objects.filter(|(key, _)| key.contains(&topic_id.to_string()))
         };
         pieces().for_each(|(key, _)| store.set_object(&key, None));
+        let stream = store
+            .objects()
+            .into_keys()
+            .filter(|key| key.contains(&ordinary_id.to_string()));
+        stream
+            .filter(|_| self.prng.chance(1, 2))
+            .for_each(|key| store.set_object(&key, None));
         self.advance(INSPECTS_WITHIN)?;
         self.check()?;
         for (key, bytes) in pieces() {
@@ -103,10 +112,13 @@ impl Run {
         self.checks.as_of = Some(wall_clock(self.now));
         self.advance(SECOND)?;
         self.delete_topic(COMPACTED_TOPIC);
-        if self.prng.chance(1, 2) {
-            self.configure(TIERED_TOPIC, "retention.ms", "1");
-        } else {
-            self.delete_topic(TIERED_TOPIC);
+        let is_expired = self.prng.chance(1, 2);
+        for topic in [ORDINARY_TOPIC, TIERED_TOPIC] {
+            if is_expired {
+                self.configure(topic, "retention.ms", "1");
+            } else {
+                self.delete_topic(topic);
+            }
         }
         self.advance(2 * SECOND)?;
         self.work()?;
@@ -116,6 +128,13 @@ impl Run {
         let segments = plan.partitions.values().flat_map(|it| &it.segments);
         let mut ids = Vec::from_iter(segments.map(|it| it.id.id.to_string()));
         ids.push(partition_of(&plan, COMPACTED_TOPIC).topic_id.to_string());
+        // A sweep finds the oldest piece within an inspection, and the cleanup then waits for running restores.
+        self.advance(INSPECTS_WITHIN)?;
+        ids.push(format!(
+            "{}/0/{:020}-",
+            partition_of(&plan, ORDINARY_TOPIC).topic_id,
+            0
+        ));
         let mut keys = self.bucket.store.objects().into_keys();
         match keys.find(|key| ids.iter().any(|id| key.contains(id))) {
             Some(key) => violation("the-delay-ends", key),

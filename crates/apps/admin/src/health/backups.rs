@@ -41,6 +41,14 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
             format!("Set {INTERVAL} on every broker, or as a cluster-wide dynamic config. All brokers must run Milena."),
         );
     }
+    if let backlog @ 1.. = writers.iter().map(|it| it.backup.backlog).sum::<i64>() {
+        report.advice(
+            CHECK,
+            format!("A backup is still copying {backlog} offsets, which a restore would lack."),
+            "Wait until that number reaches 0. remote.log.manager.copy.max.bytes.per.second limits the rate, and \
+             remote.storage.backup.exclude.pattern leaves topics out.",
+        );
+    }
     match writers.iter().filter_map(|it| it.backup.age_ms).min() {
         Some(age_ms)
             if age_ms

@@ -16,6 +16,7 @@ use milena_config::{NodeConfig, keys};
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;
+use regex_lite::Regex;
 
 use crate::shared::ownership::OwnershipGuard;
 use crate::shared::restoring::{parse_time, print_progress};
@@ -54,7 +55,12 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "accept-loss",
-            "Restore the rest if objects are missing or damaged.",
+            "Restore the rest if objects are missing or damaged, or the backup was behind.",
+        ),
+        value(
+            "exclude",
+            "regex",
+            "Leave out these topics, for lack of space. milena undo can add them later. Tiered and internal topics stay.",
         ),
         switch(
             "again",
@@ -67,7 +73,7 @@ pub const SPEC: Spec = Spec {
         value(
             "as-of",
             "time",
-            "With --read-only or --dry-run, use the last backup before this time, such as 2026-01-31T12:00:00Z. Without a zone, it is UTC. This needs remote.storage.deletion.delay.ms.",
+            "With --read-only or --dry-run, use the last backup before this time, such as 2026-01-31T12:00:00Z. Without a zone, it is UTC. It must lie within remote.storage.deletion.delay.ms.",
         ),
         value(
             "brokers",
@@ -110,6 +116,7 @@ struct Restoration<'a> {
     as_of: Deferred<Option<&'a str>>,
     generation: Deferred<Option<&'a str>>,
     brokers: Deferred<Option<&'a str>>,
+    exclude: Deferred<Option<&'a str>>,
     is_dry_run: bool,
     is_read_only: bool,
     is_repeated: bool,
@@ -131,6 +138,7 @@ impl<'a> Command<'a> {
                 as_of: options.value("as-of"),
                 generation: options.value("generation"),
                 brokers: options.value("brokers"),
+                exclude: options.value("exclude"),
                 is_dry_run: options.has("dry-run"),
                 is_read_only: options.has("read-only"),
                 is_repeated: options.has("again"),
@@ -205,15 +213,38 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             Ok(0)
         }
         Action::Restore(restoration) => {
-            let backup = choose(&backups, cluster_id, restoration.generation.clone()?)
+            let mut backup = choose(&backups, cluster_id, restoration.generation.clone()?)
                 .inspect_err(|_| list_if_several(&backups))
-                .map_err(failed)?;
+                .map_err(failed)?
+                .clone();
+            if let Some(pattern) = restoration.exclude.clone()? {
+                leave_out(&mut backup, pattern)?;
+            }
             let progress = print_progress();
-            let plan = Plan::read(&remote.storage, &backups, backup, &config, &progress);
+            let plan = Plan::read(&remote.storage, &backups, &backup, &config, &progress);
             let plan = remote.block_on(plan).map_err(failed)?;
             restore_plan(&remote, &plan, &config, restoration)
         }
     }
+}
+
+fn leave_out(backup: &mut Backup, pattern: &str) -> Result<(), String> {
+    let regex = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
+    let regex =
+        regex.map_err(|error| format!("--exclude is not a valid regular expression: {error}."))?;
+    let names = backup
+        .leave_out(|name| regex.is_match(name))
+        .map_err(|error| error.to_string())?;
+    if names.is_empty() {
+        return Err("--exclude matches no topic that can be left out.".into());
+    }
+    out(format_args!(
+        "Left out: {}. Once the cluster has room, add each before a client creates it:\n  \
+         milena undo -c server.properties --topic NAME --as-of '{}'\n\n",
+        names.join(", "),
+        time(backup.last_backup)
+    ));
+    Ok(())
 }
 
 fn as_of(restoration: &Restoration<'_>, now: Timestamp) -> Result<Option<Timestamp>, Stop> {
@@ -246,7 +277,7 @@ fn restore_plan(
     let accepts_loss = restoration.accepts_loss;
     if restoration.is_dry_run {
         out("Nothing was changed.\n");
-        if plan.findings.losses.is_empty() || accepts_loss {
+        if !plan.findings.has_loss() || accepts_loss {
             return Ok(0);
         }
         let reason =
@@ -328,7 +359,7 @@ fn list(backups: &[Backup]) {
         };
         out(format_args!(
             "Generation {}\n  Cluster id:      {}\n  Began:           {} ({origin}{parent})\n  Last backup:     {}\n  \
-             Complete as of:  {}\n  Last heartbeat:  {}\n  Contents:        {contents}, {} bytes without remote segments\n\n",
+             Complete as of:  {}\n  Last heartbeat:  {}\n  Contents:        {contents}, {} bytes without remote segments and ordinary topics\n\n",
             generation.id,
             backup.cluster_id,
             time(Some(generation.started).filter(|time| time.0 > 0)),
@@ -372,7 +403,7 @@ fn describe_findings(plan: &Plan, store_warnings: &[String]) {
     for warning in store_warnings.iter().chain(&findings.warnings) {
         out(format_args!("Warning: {warning}\n"));
     }
-    for loss in &findings.losses {
+    for loss in findings.losses.iter().chain(&findings.late) {
         out(format_args!("Loss: {loss}\n"));
     }
 }
@@ -448,9 +479,10 @@ fn describe(plan: &Plan) {
     ]
     .map(String::from));
     topics().for_each(|topic| row(summary(plan, topic)));
-    out(
-        "\nGroup offsets are in __consumer_offsets. A topic that is neither tiered nor compacted comes back empty.\n",
-    );
+    out(format_args!(
+        "\nGroup offsets are in __consumer_offsets. The logs need {} bytes on this node.\n",
+        plan.bytes()
+    ));
 }
 
 fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {

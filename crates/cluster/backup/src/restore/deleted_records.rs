@@ -47,6 +47,8 @@ impl DeletedTopic {
     /// The size of its objects in the bucket.
     pub async fn stored_bytes(&self, storage: &RemoteStorage) -> Result<u64, Error> {
         let mut objects = list(storage, &self.backup.layout.topic_dir(self.id)).await?;
+        let streams = format!("{}{}/", self.backup.layout.streams_dir(), self.id);
+        objects.extend(list(storage, &streams).await?);
         for id in self.partition_ids().filter(|_| self.is_tiered()) {
             objects.extend(list(storage, &storage.segment_directory(&self.name, id)).await?);
         }
@@ -75,6 +77,10 @@ impl DeletedTopic {
             let pieces = self.backup.layout.pieces_of(storage, note.id).await?;
             let end_offsets = chain_with_gaps(&pieces).into_iter().map(|it| it.to);
             return Ok(end_offsets.fold(note.log_start, Offset::max));
+        }
+        if self.description.as_ref().map(|it| it.kind) == Some(LogKind::Ordinary) {
+            let last = self.backup.layout.stream_of(storage, note.id).await?.pop();
+            return Ok(last.map_or(note.log_start, |it| it.to.max(note.log_start)));
         }
         if note.first_upload >= note.log_end {
             return Ok(note.log_end);

@@ -8,8 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::Timestamp;
+use milena_config::topic_policy::is_internal_topic;
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{Generation, Origin};
+use milena_protocol::{MetadataRecord, RemoveTopicRecord};
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
@@ -37,6 +39,8 @@ pub struct Backup {
     /// The object of `image`.
     pub(super) metadata_key: Option<String>,
     pub(super) heartbeats: Vec<Option<Heartbeat>>,
+    /// Whether its writers have backed up ordinary logs.
+    pub(super) has_streams: bool,
     /// Whether a restore has written its logs to a broker. One that ran only on a controller has not.
     has_restored_logs: bool,
 }
@@ -104,6 +108,25 @@ impl Backup {
         Ok(backups)
     }
 
+    /// Removes the selected topics from the metadata, and returns their names. Internal and tiered ones stay.
+    pub fn leave_out(&mut self, is_selected: impl Fn(&str) -> bool) -> Result<Vec<String>, Error> {
+        let Some(image) = &mut self.image else {
+            return Ok(Vec::new());
+        };
+        let is_needed = |name: &str| is_internal_topic(name) || image.configs.is_tiered(name);
+        let selected = image
+            .topics
+            .by_name()
+            .filter(|it| is_selected(&it.name) && !is_needed(&it.name));
+        let (ids, names): (Vec<_>, Vec<_>) =
+            selected.map(|it| (it.id, it.name.to_string())).unzip();
+        for topic_id in ids {
+            let record = MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id });
+            image.replay(&record).map_err(Error::local)?;
+        }
+        Ok(names)
+    }
+
     /// Summarizes one generation from its listed `objects`, as of `time` if that is given.
     async fn read(
         storage: &RemoteStorage,
@@ -152,6 +175,7 @@ impl Backup {
 
         Ok(Backup {
             cluster_id,
+            has_streams: keys().any(|key| key == layout.streams_marker()),
             last_backup: dating::latest(times, now),
             // Format version 1 does not show when a broker's part was complete.
             complete_at: complete_at.filter(|_| generation.id != VERSION_1),

@@ -1,6 +1,6 @@
 //! Writes the logs of a [`Plan`] to a broker's directories, as if that broker had shut down cleanly.
 //!
-//! A compacted log gets its backed-up batches. A tiered log stays in the bucket, so it gets only an empty local log
+//! A compacted or ordinary log gets its backed-up batches. A tiered log stays in the bucket, so it gets only an empty local log
 //! that starts after its last remote segment. `__remote_log_metadata` is rebuilt from the segments that the plan has
 //! found.
 //!
@@ -34,12 +34,12 @@ const BATCH_BYTES: usize = 256 << 10;
 
 type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 
-/// Writes all logs of the plan, and spreads them evenly over `dirs`.
+/// Writes all logs of the plan, each to the directory with its index in `places`.
 pub(super) async fn write_all(
     storage: &RemoteStorage,
     plan: &Plan,
     disk: &Arc<dyn Disk>,
-    dirs: &[LogDir],
+    (dirs, places): (&[LogDir], &BTreeMap<TopicIdPartition, usize>),
     progress: &Progress,
 ) -> Result<(), Error> {
     let segments = segments_by_metadata_partition(plan)?;
@@ -56,11 +56,10 @@ pub(super) async fn write_all(
         progress,
     };
 
-    let write = async |(number, id): (usize, &TopicIdPartition)| {
-        let at = number % dirs.len();
-        writer.write(*id, &dirs[at]).await.map(|log| (at, log))
+    let write = async |(id, at): (&TopicIdPartition, &usize)| {
+        writer.write(*id, &dirs[*at]).await.map(|log| (*at, log))
     };
-    let writes = stream::iter(plan.partitions.keys().enumerate()).map(write);
+    let writes = stream::iter(places).map(write);
     let mut writes = writes.buffer_unordered(CONCURRENT_LOGS);
     let mut closed: Vec<Vec<(TopicPartition, Closed)>> = dirs.iter().map(|_| Vec::new()).collect();
     while let Some((at, log)) = writes.try_next().await? {

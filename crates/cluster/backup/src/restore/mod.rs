@@ -26,7 +26,11 @@ mod plan;
 mod progress;
 mod records;
 mod removal;
+mod room;
 mod segments;
+mod stored_logs;
+mod streams;
+mod tails;
 mod takeover;
 
 use std::sync::Arc;
@@ -216,7 +220,7 @@ async fn write_dirs(
         .map_err(|error| Error::Refused(error.to_string()))?;
 
     // Make all checks before the first log is written.
-    if !plan.findings.losses.is_empty() && !target.accepts_loss {
+    if plan.findings.has_loss() && !target.accepts_loss {
         return reject(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
         );
@@ -233,7 +237,8 @@ async fn write_dirs(
     directories::begin(&*disk, dirs, &target.options(plan, config))?;
     if config.is_broker() {
         let log_dirs = &dirs[..config.log_dirs().len()];
-        logs::write_all(storage, plan, &disk, log_dirs, progress).await?;
+        let places = room::place(plan, &*disk, log_dirs)?;
+        logs::write_all(storage, plan, &disk, (log_dirs, &places), progress).await?;
     }
 
     let now = storage.runtime().now().wall;

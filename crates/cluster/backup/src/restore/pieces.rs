@@ -83,7 +83,8 @@ impl<'a> PieceReader<'a> {
 
     /// Starts again with a newer copy of the log, if a running cluster has written one.
     pub async fn switch_to_newer_copy(&mut self) -> Result<bool, Error> {
-        if self.relistings == RELISTINGS_MAX || planted(Plant::RestoreListsOnce) {
+        let is_stream = self.pieces.iter().any(|it| it.stream.is_some());
+        if is_stream || self.relistings == RELISTINGS_MAX || planted(Plant::RestoreListsOnce) {
             return Ok(false);
         }
         let chain = current_chain(&self.layout.pieces_of(self.storage, self.id).await?);

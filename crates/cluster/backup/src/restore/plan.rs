@@ -1,9 +1,8 @@
 //! Determines what a backup can restore, without writing anything, so that the operator sees all losses first.
 //!
-//! The backed-up metadata names the partitions. The records of a compacted partition come from the objects (pieces) of
-//! its backup, all of which are read and verified here. Those of a tiered partition stay in its remote segments, which
-//! `segments.rs` finds. Any other partition is restored empty. The backed-up log start offsets and high watermarks then
-//! show which records were deleted, and how many are lost.
+//! The backed-up metadata names the partitions. The records of a tiered partition stay in its remote segments, which
+//! `segments.rs` finds. Those of any other come from the objects (pieces) of its backup, all of which `stored_logs.rs`
+//! verifies. The backed-up log start offsets and high watermarks then show which records were deleted, and how many are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -14,7 +13,7 @@ use milena_config::NodeConfig;
 use milena_log::RemoteState;
 use milena_metadata::Image;
 use milena_tiered::storage::NeededKey;
-use milena_tiered::{RemoteStorage, SegmentMetadata, catalog};
+use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use super::missing::{RetentionBounds, with_cluster_configs};
 use super::offsets::{DroppedOffsets, StoredOffsets};
@@ -25,15 +24,15 @@ use super::{Backup, Progress, Step, liveness, reject};
 use crate::blobs::Position;
 use crate::continuation::{Cause, Continuation, Loss};
 use crate::end_offsets::{RECENT_PARTS, successors};
-use crate::layout::{Layout, Piece, VERSION_1, are_related, chain_with_gaps};
+use crate::layout::{Layout, Piece, VERSION_1, are_related};
 use crate::positions::StoredPositions;
-use crate::topic_configs::{has_log_backup, is_mirror};
+use crate::topic_configs::is_mirror;
 use crate::{Error, GROUP_OFFSETS_TOPIC};
 
 /// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
 const CONCURRENT_PARTITIONS: usize = 16;
 
-type PartitionPlans = BTreeMap<TopicIdPartition, PartitionPlan>;
+pub(super) type PartitionPlans = BTreeMap<TopicIdPartition, PartitionPlan>;
 
 /// What a restore brings back.
 #[derive(Debug)]
@@ -55,6 +54,8 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// Records that were backed up and are not restored. The operator has to accept these.
     pub losses: Vec<String>,
+    /// Records that should have reached the bucket by the last backup. The operator has to accept these too.
+    pub late: Vec<String>,
     /// The number of remote segments that other generations have uploaded.
     pub foreign_segments: usize,
     /// The key pairs that the restored cluster needs, by id.
@@ -71,6 +72,10 @@ pub struct KeyPairUse {
 }
 
 impl Findings {
+    pub fn has_loss(&self) -> bool {
+        !self.losses.is_empty() || !self.late.is_empty()
+    }
+
     pub(super) fn skip_segment(&mut self, error: &dyn Display) {
         self.warnings.push(format!("Skipped a segment: {error}."));
     }
@@ -83,14 +88,14 @@ impl Findings {
         }
     }
 
-    fn add_backup_key(&mut self, pair: &str) {
+    pub(super) fn add_backup_key(&mut self, pair: &str) {
         self.key_pairs
             .entry(pair.to_owned())
             .or_default()
             .backup_objects += 1;
     }
 
-    fn merge(&mut self, other: Findings) {
+    pub(super) fn merge(&mut self, other: Findings) {
         self.warnings.extend(other.warnings);
         self.losses.extend(other.losses);
         self.foreign_segments += other.foreign_segments;
@@ -130,6 +135,8 @@ pub struct PartitionPlan {
     pub end: Offset,
     /// The number of offsets that are known to be lost. Those after the last backup are not known.
     pub lost: i64,
+    /// The size of the batches that are written to the disk.
+    pub bytes: u64,
     pub continuation: Continuation,
     /// The highest end offset that the bucket knows.
     pub(super) known_end: Offset,
@@ -197,6 +204,7 @@ impl Plan {
         plan.add_partitions(storage, &positions, cause, config, progress)
             .await?;
 
+        plan.explain_tails(storage, config).await?;
         let unknown = plan
             .partitions
             .keys()
@@ -242,7 +250,12 @@ impl Plan {
         Ok(positions)
     }
 
-    fn partition_ids(&self) -> Vec<TopicIdPartition> {
+    /// The space that the logs need on the disks.
+    pub fn bytes(&self) -> u64 {
+        self.partitions.values().map(|it| it.bytes).sum()
+    }
+
+    pub(super) fn partition_ids(&self) -> Vec<TopicIdPartition> {
         let ids = self.image.topics.iter().flat_map(|topic| {
             let indexes = topic.partitions.keys();
             indexes.map(|index| TopicIdPartition::new(topic.id, *index))
@@ -311,112 +324,6 @@ impl Plan {
             }
         }
         Ok(())
-    }
-
-    /// Verifies and plans the logs whose records are in the backup itself.
-    async fn backed_up_partitions(
-        &mut self,
-        storage: &RemoteStorage,
-        positions: &StoredPositions,
-        progress: &Progress,
-    ) -> Result<PartitionPlans, Error> {
-        let layout = self.backup.layout.clone();
-        let mut all = layout
-            .as_of(None)
-            .pieces(storage, &layout.logs_dir())
-            .await?;
-
-        // Set aside the pieces that were written after the time to restore.
-        let mut later = BTreeSet::new();
-        for (id, pieces) in &mut all {
-            let is_later =
-                |piece: &mut Piece| layout.until().is_some_and(|until| piece.time > until);
-            later.extend(pieces.extract_if(.., is_later).map(|piece| (*id, piece.to)));
-        }
-        self.check_last_pieces(&mut all, &later, positions);
-
-        let mut logs = Vec::new();
-        for (id, pieces) in all {
-            let log_start = positions
-                .latest
-                .get(&id)
-                .map(|(_, position)| position.log_start);
-            // A restore rebuilds the topic of remote segments from the segments that it finds.
-            if let Some(topic) = self.image.topics.get(id.topic_id)
-                && topic.partitions.contains_key(&id.partition)
-                && *topic.name != *catalog::TOPIC
-                && !self.image.configs.is_tiered(&topic.name)
-                // The last copy of an emptied log is neither replaced nor verified.
-                && pieces.iter().any(|piece| Some(piece.to) > log_start)
-            {
-                logs.push((
-                    id,
-                    format!("{}-{}", topic.name, id.partition),
-                    chain_with_gaps(&pieces),
-                ));
-            }
-        }
-
-        let piece_count = logs.iter().map(|(_, _, chain)| chain.len()).sum();
-        progress.begin(Step::VerifyLogs, piece_count);
-        let verify = async |(id, name, chain): (TopicIdPartition, String, Vec<Piece>)| {
-            let mut pieces = PieceReader::new(storage, &layout, id, chain);
-            loop {
-                let (plan, findings) = PartitionPlan::verify(&name, &mut pieces, progress).await?;
-                if findings.losses.is_empty() || !pieces.switch_to_newer_copy().await? {
-                    return Ok::<_, Error>((id, plan, findings));
-                }
-            }
-        };
-
-        let mut reads = stream::iter(logs).map(verify).buffered(CONCURRENT_LOGS);
-        let mut plans = PartitionPlans::new();
-        while let Some((id, plan, findings)) = reads.try_next().await? {
-            plans.insert(id, plan);
-            self.findings.merge(findings);
-        }
-        Ok(plans)
-    }
-
-    /// No later piece shows that the last one of a log is missing, but the offsets of a complete backup do. `later` has
-    /// the ends of the pieces after the time to return to, because a backup can be in progress at that time.
-    ///
-    /// A topic that is no longer compacted keeps its last copy for a while. That is left out, because it lacks the later
-    /// tombstones.
-    fn check_last_pieces(
-        &mut self,
-        pieces: &mut BTreeMap<TopicIdPartition, Vec<Piece>>,
-        later: &BTreeSet<(TopicIdPartition, Offset)>,
-        positions: &StoredPositions,
-    ) {
-        for (id, end) in &positions.complete_ends {
-            let Some(topic) = self.image.topics.get(id.topic_id) else {
-                continue;
-            };
-            let chain = chain_with_gaps(pieces.get(id).map_or(&[], Vec::as_slice));
-            let found = chain.last().map_or(Offset::ZERO, |last| last.to);
-            let (_, position) = &positions.latest[id];
-            let from = found.max(position.log_start);
-            let is_written_later = later.contains(&(*id, *end));
-            let was_in_progress = !chain.is_empty() && is_written_later;
-            if from >= *end || was_in_progress {
-                continue;
-            }
-            if !has_log_backup(&self.image, &topic.name) {
-                pieces.remove(id);
-                continue;
-            }
-            let name = format!("{}-{}", topic.name, id.partition);
-            let offsets = format!("the offsets {from} to {}", *end - 1);
-            // A later copy is no substitute, because it can have the tombstones of the mistake that is being undone.
-            self.findings.losses.push(if is_written_later {
-                format!(
-                    "The backup of {name} has {offsets} only in a copy that began after that time. Choose a later time."
-                )
-            } else {
-                format!("The backup of {name} lacks the object with {offsets}.")
-            });
-        }
     }
 
     /// Plans the logs whose records are in remote segments.
@@ -534,6 +441,7 @@ impl PartitionPlan {
             start: Offset::ZERO,
             end: Offset::ZERO,
             lost: 0,
+            bytes: 0,
             continuation: Continuation::default(),
             known_end: Offset::ZERO,
             time: None,
@@ -542,63 +450,6 @@ impl PartitionPlan {
             segments: Vec::new(),
             remote_state: None,
         }
-    }
-
-    /// Uses the intact pieces of the log `name`, and describes the offsets that are lost.
-    async fn verify(
-        name: &str,
-        pieces: &mut PieceReader<'_>,
-        progress: &Progress,
-    ) -> Result<(PartitionPlan, Findings), Error> {
-        let mut plan = PartitionPlan::empty(Epoch::NONE);
-        let mut findings = Findings::default();
-        let mut losses = Vec::new();
-        let mut end = None;
-        while let Some((piece, input)) = pieces.next().await {
-            plan.epoch = plan.epoch.max(piece.chain.0).max(piece.last_epoch);
-            plan.known_end = plan.known_end.max(piece.to);
-
-            // Each piece must begin where the previous one has ended.
-            let from = piece.from;
-            let last = piece.to - 1;
-            match end.replace(piece.to) {
-                None if !piece.is_first() => {
-                    losses.push(format!("lacks the object with the offsets below {from}"));
-                }
-                Some(end) if end < from => losses.push(format!(
-                    "lacks the object with the offsets {end} to {}",
-                    from - 1
-                )),
-                _ => {}
-            }
-
-            if let Some(pair) = input.as_ref().ok().and_then(|input| input.key_pair()) {
-                findings.add_backup_key(pair);
-            }
-            match async { input?.verify(|bytes| progress.add_bytes(bytes)).await }.await {
-                Ok(()) => plan.pieces.push(piece),
-                Err(error) if error.is_damage() => {
-                    losses.push(format!("has lost the offsets {from} to {last}: {error}"));
-                }
-                // All pieces of a chain have the same key pair.
-                Err(Error::MissingKey(reason)) => {
-                    losses.push(format!("cannot be read from offset {from} on: {reason}"));
-                    break;
-                }
-                Err(error) => return Err(error),
-            }
-            progress.advance();
-        }
-
-        if let Some((first, last)) = plan.pieces.first().zip(plan.pieces.last()) {
-            plan.source = Source::Backup;
-            plan.time = Some(last.time);
-            plan.start = first.from;
-            plan.end = last.to;
-        }
-        let describe = |loss| format!("The backup of {name} {loss}.");
-        findings.losses.extend(losses.into_iter().map(describe));
-        Ok((plan, findings))
     }
 
     /// Applies the partition's backed-up offsets: records below its log start offset stay deleted, and those that are

@@ -15,8 +15,9 @@ use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 
 use super::age::{MonoMs, mono_ms};
+use super::stream_cleanup::{delete_stream, delete_streams, unneeded_below};
 use super::sweep::needs_no_copy;
-use super::{Host, Settings, Task, Writer};
+use super::{Host, Kinds, Settings, Task, Writer};
 use crate::Error;
 use crate::blobs;
 use crate::deletions::Deletion;
@@ -45,6 +46,8 @@ pub(super) enum Outdated {
     /// All copies of a log, unless one has grown beyond this offset.
     Log(TopicIdPartition, Offset),
     FinalUpload(Deletion),
+    /// The pieces of a stream up to this offset.
+    Stream(TopicIdPartition, Offset),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +82,7 @@ impl Replacement {
             Outdated::Positions(_)
             | Outdated::Chain(..)
             | Outdated::Log(..)
+            | Outdated::Stream(..)
             | Outdated::FinalUpload(_) => is_delay_over && waited >= grace,
         }
     }
@@ -183,7 +187,7 @@ async fn delete<H: Host>(
             let layout = proof.layout();
             let pieces = layout.stored_pieces(storage, *id).await?;
             if pieces.iter().any(|piece| piece.to > *end)
-                || !needs_no_copy(&writer.host, image, *id, *end)
+                || !needs_no_copy(&writer.host, &Kinds::new(image), *id, *end)
             {
                 return Ok(());
             }
@@ -198,6 +202,12 @@ async fn delete<H: Host>(
             )
             .await
         }
+        Outdated::Stream(id, end) => {
+            let leader = writer.host.leader_partition(*id);
+            let below = leader
+                .and_then(|it| Some(unneeded_below(Kinds::new(image).of(id.topic_id, &it)?, &it)));
+            delete_stream(storage, proof, *id, below.unwrap_or(Offset::ZERO).min(*end)).await
+        }
         Outdated::Obsolete(key) | Outdated::Positions(key) => proof.delete(storage, key).await,
         Outdated::Metadata { key, next } => {
             match delete_removed_topics(storage, proof, [key, next], image).await {
@@ -205,32 +215,39 @@ async fn delete<H: Host>(
                 _ => proof.delete(storage, key).await,
             }
         }
-        Outdated::Chain(id, chain) => {
-            let layout = proof.layout();
-            let pieces = layout.stored_pieces(storage, *id).await?;
-            // The newer copy may have been lost since.
-            if current_chain(&pieces)
-                .first()
-                .is_none_or(|first| first.chain <= *chain)
-            {
-                return Ok(());
-            }
-
-            // Earlier releases leave the empty pieces of a chain behind.
-            let old = pieces.iter().filter(|piece| {
-                piece.chain == *chain || piece.chain < *chain && piece.from == piece.to
-            });
-            delete_all(
-                storage,
-                proof,
-                old.map(|piece| layout.piece(*id, piece)).collect(),
-            )
-            .await
-        }
+        Outdated::Chain(id, chain) => delete_chain(storage, proof, *id, *chain).await,
     }
 }
 
-async fn delete_all(
+async fn delete_chain(
+    storage: &RemoteStorage,
+    proof: &Superseded,
+    id: TopicIdPartition,
+    chain: Chain,
+) -> Result<(), Error> {
+    let layout = proof.layout();
+    let pieces = layout.stored_pieces(storage, id).await?;
+    // The newer copy may have been lost since.
+    if current_chain(&pieces)
+        .first()
+        .is_none_or(|first| first.chain <= chain)
+    {
+        return Ok(());
+    }
+
+    // Earlier releases leave the empty pieces of a chain behind.
+    let old = pieces
+        .iter()
+        .filter(|piece| piece.chain == chain || piece.chain < chain && piece.from == piece.to);
+    delete_all(
+        storage,
+        proof,
+        old.map(|piece| layout.piece(id, piece)).collect(),
+    )
+    .await
+}
+
+pub(super) async fn delete_all(
     storage: &RemoteStorage,
     proof: &Superseded,
     keys: Vec<String>,
@@ -259,6 +276,7 @@ async fn delete_removed_topics(
     let next = blobs::read_metadata(storage, next).await?;
     removed.retain(|id| next.topics.get(*id).is_none());
     for id in removed {
+        delete_streams(storage, proof, id).await?;
         let objects = list(storage, &proof.layout().topic_dir(id)).await?;
         delete_all(
             storage,
@@ -282,6 +300,7 @@ mod tests {
                 interval: Duration::from_secs(1),
                 may_delete: true,
                 deletion_delay: Duration::from_millis(delay_ms),
+                copy_bytes_per_second: u64::MAX,
             };
             let found_at = Now::from_millis(0, 100_000 - waited_ms as i64);
             let replacement = Replacement::new(Timestamp(replaced_ms), found_at);
@@ -299,6 +318,7 @@ mod tests {
             interval: Duration::from_secs(1),
             may_delete: true,
             deletion_delay: Duration::from_secs(60),
+            copy_bytes_per_second: u64::MAX,
         };
         for (replaced_ms, found_ms) in [(NOW, NOW + HOUR), (NOW - HOUR, NOW - HOUR)] {
             let found_at = Now::from_millis(0, found_ms);

@@ -16,6 +16,7 @@ use tracing::warn;
 use crate::Error;
 use crate::deletions::Deletion;
 use crate::layout::Piece;
+use crate::topic_configs::Exclusion;
 use crate::topic_description::{LogKind, TopicDescription};
 
 /// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point.
@@ -46,11 +47,13 @@ struct Compaction {
     delete_retention_ms: i64,
 }
 
-fn kind_of(log: &Log) -> LogKind {
+fn kind_of(log: &Log, image: &Image) -> LogKind {
     match log.options().tiering {
         Some(tiering) if !tiering.is_copy_disabled => LogKind::Tiered,
+        Some(_) => LogKind::Plain,
+        None if Exclusion::read(image).has(&log.partition().topic) => LogKind::Plain,
         None if log.options().cleanup.compact => LogKind::Compacted,
-        _ => LogKind::Plain,
+        None => LogKind::Ordinary,
     }
 }
 
@@ -65,7 +68,7 @@ impl DeletedLog {
         dir: usize,
         now: Now,
     ) -> Option<DeletedLog> {
-        let kind = kind_of(log);
+        let kind = kind_of(log, image);
         let reader = log.reader();
         let uploaded = reader.highest_remote().map_or(Offset::ZERO, |it| it + 1);
         let next = uploaded.max(reader.local_start());

@@ -1,4 +1,4 @@
-//! Completes the backup of a compacted log whose topic was deleted.
+//! Completes the backup of a compacted or ordinary log whose topic was deleted.
 //!
 //! Regular backups cover only existing topics, so the records since the last one would be lost. They are added to the
 //! log's chain of backup objects as a last piece. If compaction may have removed a tombstone that the chain lacks, a
@@ -13,7 +13,9 @@ use milena_tiered::RemoteStorage;
 
 use super::DeletedLog;
 use super::logs::{copy, epoch_before, is_prefix_of, read_failure};
+use super::stream_copy::{Gap, StreamCopy};
 use crate::layout::{Layout, Piece, current_chain};
+use crate::streams::NO_LINK;
 use crate::{Error, blobs};
 
 /// The generation that this broker's last backup has claimed, and when it did.
@@ -79,10 +81,44 @@ pub(super) async fn write(
             time,
             key_time: time,
             stored_bytes: 0,
+            stream: None,
         };
         let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
-        let written = copy(reader, range.start, range.end, &mut blob).await;
+        let written = copy(reader, range.start, range.end, &mut blob, None).await;
         blobs::close(blob, written).await?;
+    }
+    Ok(())
+}
+
+/// Adds what its stream lacks of an ordinary log. A hole becomes a missing piece.
+pub(super) async fn complete_stream(copy: StreamCopy<'_>) -> Result<(), Error> {
+    let reader = copy.reader;
+    let inspection = copy.inspect(&Default::default()).await?;
+    let inspection =
+        inspection.ok_or_else(|| Error::local("the log lacks records of its backup"))?;
+    let holes = reader
+        .find_holes()
+        .map_err(|error| read_failure(reader, error))?;
+    for Gap { offsets, link } in inspection.gaps {
+        let offsets = offsets.start..offsets.end.min(reader.log_end());
+        let inside = holes
+            .iter()
+            .map(|hole| hole.offsets.clone())
+            .filter(|it| it.start < offsets.end);
+        for range in ranges_between(offsets.clone(), inside) {
+            let link = if range.start == offsets.start {
+                link
+            } else {
+                NO_LINK
+            };
+            let mut gap = Gap {
+                offsets: range,
+                link,
+            };
+            while let Some(cut) = copy.cut(gap.offsets.clone())? {
+                copy.write(&mut gap, &cut, None, || Ok(())).await?;
+            }
+        }
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Uploads the records of a deleted topic that only the brokers' disks have, so that `milena undo` can restore them.
 //!
 //! The last leader of each partition first writes a note, which states where the log ended (see `deletions.rs`). It
-//! then uploads the remaining segments of a tiered log, or completes the backup of a compacted one. Any other log gets
+//! then uploads the remaining segments of a tiered log, or completes the backup of any other. An excluded log gets
 //! only the note. Failures of the store are retried.
 //!
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
@@ -19,6 +19,7 @@ use milena_tiered::plan::segment_epochs;
 use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState};
 use tracing::{info, warn};
 
+use super::stream_copy::StreamCopy;
 use super::{DeletedLog, Host, TICK, Task, Writer, final_piece};
 use crate::Error;
 use crate::topic_description::LogKind;
@@ -107,17 +108,17 @@ impl Queue {
 }
 
 /// Each stage has its own queue, so the notes never wait for uploads. `milena undo` waits only for what they announce.
-/// Compacted logs wait for a backup, so they do not share the queue of the tiered ones.
+/// The other logs wait for a backup, so they do not share the queue of the tiered ones.
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let notes = Queue::default();
     let tiered = Queue::default();
-    let compacted = Queue::default();
+    let others = Queue::default();
     let failing = FailingLogs::default();
     join4(
         accept_logs(&writer, &notes),
-        announce_logs(&writer, &notes, [&tiered, &compacted], &failing),
+        announce_logs(&writer, &notes, [&tiered, &others], &failing),
         upload_logs(&writer, &tiered, &failing),
-        upload_logs(&writer, &compacted, &failing),
+        upload_logs(&writer, &others, &failing),
     )
     .await;
 }
@@ -138,7 +139,7 @@ async fn accept_logs<H: Host>(writer: &Writer<H>, notes: &Queue) {
 async fn announce_logs<H: Host>(
     writer: &Writer<H>,
     notes: &Queue,
-    [tiered, compacted]: [&Queue; 2],
+    [tiered, others]: [&Queue; 2],
     failing: &FailingLogs,
 ) {
     loop {
@@ -149,8 +150,8 @@ async fn announce_logs<H: Host>(
         for (upload, result) in ended {
             if result.is_err() || upload.is_complete() {
                 upload.finish(writer, result);
-            } else if upload.log.kind() == LogKind::Compacted {
-                compacted.push(upload);
+            } else if upload.log.kind() != LogKind::Tiered {
+                others.push(upload);
             } else {
                 tiered.push(upload);
             }
@@ -187,7 +188,7 @@ async fn report<H: Host>(writer: &Writer<H>, failure: Option<Error>, failing: &F
 
 fn first_offset(log: &DeletedLog) -> Offset {
     match log.kind() {
-        LogKind::Compacted => log.deletion.log_start,
+        LogKind::Compacted | LogKind::Ordinary => log.deletion.log_start,
         LogKind::Tiered | LogKind::Plain => log.deletion.first_upload,
     }
 }
@@ -231,7 +232,7 @@ impl Upload {
     async fn attempt<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
         self.check_delay(writer)?;
         match self.log.kind() {
-            LogKind::Compacted => self.complete_backup(writer).await,
+            LogKind::Compacted | LogKind::Ordinary => self.complete_backup(writer).await,
             LogKind::Tiered | LogKind::Plain => self.upload_segments(writer).await,
         }
     }
@@ -251,7 +252,17 @@ impl Upload {
         };
         let log = self.open(writer)?;
         let reader = log.reader();
-        final_piece::write(&writer.storage, &layout, &self.log, &reader).await?;
+        if self.log.kind() == LogKind::Compacted {
+            final_piece::write(&writer.storage, &layout, &self.log, &reader).await?;
+        } else {
+            let copy = StreamCopy {
+                storage: &writer.storage,
+                layout: &layout,
+                id: self.log.deletion.id,
+                reader: &reader,
+            };
+            final_piece::complete_stream(copy).await?;
+        }
         self.next = reader.log_end();
         Ok(())
     }

@@ -19,13 +19,14 @@ use milena_tiered::storage::BlobWriter;
 use tracing::{info, warn};
 
 use super::cleanup::Outdated;
+use super::throttle::Throttle;
 use super::{Host, INSPECTION_INTERVALS, LeaderPartition, LogProgress, Progress, Round};
 use crate::Error;
 use crate::blobs;
 use crate::dating::is_future;
 use crate::layout::{Chain, Piece, chain_with_gaps, current_chain};
 
-const READ_BYTES: u32 = 1 << 20;
+pub(super) const READ_BYTES: u32 = 1 << 20;
 const CHAIN_PIECES_MAX: usize = 500;
 /// A chain is replaced when its further pieces are larger than both this and its first piece.
 const CHAIN_GROWTH_MIN: u64 = 1 << 20;
@@ -58,7 +59,7 @@ impl LogProgress {
     }
 }
 
-impl<H: Host> Round<'_, H> {
+impl<H: Host + 'static> Round<'_, H> {
     /// Brings the backup of one log up to its high watermark. An unchanged log causes no request until its next
     /// inspection, which lists its pieces and checks their key pair.
     pub(super) async fn back_up_log(
@@ -238,12 +239,13 @@ impl<H: Host> Round<'_, H> {
             time,
             key_time: time,
             stored_bytes: 0,
+            stream: None,
         };
         let mut blob = self
             .storage
             .write_blob(&self.layout.piece(id, &piece))
             .await?;
-        let mut written = copy(&leader.reader, from, to, &mut blob).await;
+        let mut written = copy(&leader.reader, from, to, &mut blob, None).await;
         // Only a follower truncates its log.
         if self
             .host
@@ -399,11 +401,15 @@ pub(super) async fn copy(
     mut from: Offset,
     to: Offset,
     blob: &mut BlobWriter,
+    throttle: Option<&Throttle>,
 ) -> Result<(), Error> {
     let failed = |error| read_failure(reader, error);
     while from < to {
         let mut scan = reader.scan_batches(from..to).map_err(failed)?;
         while let Some(bytes) = scan.step(READ_BYTES).map_err(failed)? {
+            if let Some(throttle) = throttle {
+                throttle.pace(bytes.len()).await;
+            }
             blob.write(&bytes).await?;
         }
         from = scan.end_offset();

@@ -6,7 +6,8 @@
 //! has written to that generation, a broker requests a new one, so both histories stay restorable.
 //!
 //! [`run`] starts five tasks, so that a slow one does not delay the others: `schedule` (the backups themselves),
-//! `heartbeats`, `cleanup`, `verification` and `final_uploads`. They reach the broker only through [`Host`].
+//! `heartbeats`, `cleanup`, `verification` and `final_uploads`. A backup adds one for its ordinary logs (`stream_pass`).
+//! They reach the broker only through [`Host`].
 
 mod after_deletions;
 mod age;
@@ -21,7 +22,11 @@ mod logs;
 mod neighbors;
 mod round;
 mod schedule;
+mod stream_cleanup;
+mod stream_copy;
+mod stream_pass;
 mod sweep;
+mod throttle;
 mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +34,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{BrokerId, Epoch, Instant, Offset, Timestamp, TopicIdPartition};
+use milena_base::{BrokerId, Epoch, Instant, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_disk::Disk;
 use milena_log::LogReader;
 use milena_metadata::Image;
@@ -42,10 +47,16 @@ use cleanup::Cleanup;
 pub use deleted_log::DeletedLog;
 use final_piece::LastClaim;
 use round::Round;
+pub(crate) use stream_cleanup::delete_stream;
+use stream_pass::Streams;
+use throttle::Throttle;
 use verification::Damaged;
 
-use crate::layout::{Chain, Layout};
-use crate::{Error, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::blobs::Positions;
+use crate::layout::{Chain, Layout, Part};
+use crate::topic_configs::Exclusion;
+use crate::topic_description::LogKind;
+use crate::{Error, SHARE_STATE_TOPIC};
 
 /// How often the configuration is read. It is also the shortest backup interval.
 const TICK: Duration = Duration::from_millis(250);
@@ -103,6 +114,8 @@ pub struct Settings {
     pub may_delete: bool,
     /// How long they stay first.
     pub deletion_delay: Duration,
+    /// The limit for ordinary logs.
+    pub copy_bytes_per_second: u64,
 }
 
 impl Settings {
@@ -118,6 +131,8 @@ pub struct Status {
     /// The age of the last complete backup that can be restored. Without one, how long one has been expected.
     pub age: Duration,
     pub measured_at: Instant,
+    /// The offsets of this broker's ordinary logs that its latest round has yet to copy.
+    pub backlog: i64,
     /// Describes another cluster that writes to the store. Nothing is deleted while there is one.
     pub second_writer: Option<String>,
 }
@@ -151,6 +166,8 @@ struct Writer<H> {
     last_claim: LastClaim,
     cleanup: Cleanup,
     damaged: Damaged,
+    streams: Streams,
+    throttle: Throttle,
 }
 
 /// What one backup leaves for the next one of its generation.
@@ -163,6 +180,9 @@ struct Progress {
     is_broken: bool,
     /// When the bucket was last searched for what no backup replaces.
     swept_at: Option<Instant>,
+    has_streams_marker: bool,
+    /// The part that is complete once the running pass is.
+    unfinished_part: Option<(Part, Positions)>,
 }
 
 #[derive(Clone, Copy)]
@@ -208,6 +228,8 @@ pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Ide
         last_claim: LastClaim::default(),
         cleanup: Cleanup::default(),
         damaged: Damaged::default(),
+        streams: Streams::default(),
+        throttle: Throttle::new(runtime.clone()),
     });
     runtime.spawn(Box::pin(heartbeats::run(writer.clone())));
     runtime.spawn(Box::pin(cleanup::run(writer.clone())));
@@ -248,10 +270,30 @@ impl<H: Host> Writer<H> {
     }
 }
 
-/// Whether the records of a partition are part of a backup.
-fn is_backed_up(topic: &str, leader: &LeaderPartition) -> bool {
-    [SHARE_STATE_TOPIC, catalog::TOPIC].contains(&topic)
-        || (leader.is_compacted && topic != TRANSACTIONS_TOPIC)
+/// Decides how the records of a log reach the bucket.
+struct Kinds<'a> {
+    image: &'a Image,
+    exclusion: Exclusion,
+}
+
+impl Kinds<'_> {
+    fn new(image: &Image) -> Kinds<'_> {
+        Kinds {
+            image,
+            exclusion: Exclusion::read(image),
+        }
+    }
+
+    fn of(&self, topic: Uuid, leader: &LeaderPartition) -> Option<LogKind> {
+        let name = self.image.topics.get(topic)?.name.as_str();
+        Some(match name {
+            SHARE_STATE_TOPIC | catalog::TOPIC => LogKind::Compacted,
+            _ if self.image.configs.is_tiered(name) && !leader.is_compacted => LogKind::Tiered,
+            _ if self.exclusion.has(name) => LogKind::Plain,
+            _ if leader.is_compacted => LogKind::Compacted,
+            _ => LogKind::Ordinary,
+        })
+    }
 }
 
 fn leader_partitions(image: &Image, node: BrokerId) -> Vec<(TopicIdPartition, &str)> {
@@ -274,8 +316,6 @@ fn has_tiered_topic(image: &Image) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use milena_base::Uuid;
-
     use super::*;
 
     #[test]

@@ -1,11 +1,16 @@
 //! Writes one broker's share of one backup, which is called a round.
 //!
-//! The broker backs up each compacted log that it leads, and then writes one object with the offsets of all partitions
+//! The broker backs up each log that it leads, and then writes one object with the offsets of all partitions
 //! that it leads. That object comes last, so it proves that the logs were stored up to those offsets, unless its key
 //! marks it as partial. Only then are the replaced objects passed to `cleanup.rs`. One broker's round also includes the
 //! metadata.
+//!
+//! Ordinary logs are copied by another task (`stream_pass.rs`). If that takes long, the round writes a partial part and
+//! ends. The same offsets are written as a complete part when that task is done.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::{BrokerId, Offset, Plant, Timestamp, TopicIdPartition, planted};
 use milena_metadata::Image;
@@ -14,16 +19,20 @@ use milena_tiered::{RemoteStorage, catalog};
 
 use super::cleanup::Outdated;
 use super::logs::Outcome;
-use super::{Host, Progress, Settings, SoleWriter, Writer, is_backed_up, leader_partitions};
+use super::stream_pass::{self, Goal};
+use super::{Host, Kinds, Progress, Settings, SoleWriter, TICK, Writer, leader_partitions};
 use crate::blobs::{self, Position, Positions, Stored};
 use crate::dating::is_future;
 use crate::end_offsets::{BackedUpLogs, RECENT_PARTS};
 use crate::layout::{Layout, Part, list};
 use crate::positions::StoredPositions;
-use crate::proof::Superseded;
+use crate::proof::{ControlObjectProof, Superseded};
+use crate::topic_description::LogKind;
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 const METADATA_BACKUPS_RETAINED: usize = 10;
+/// A round waits this long for its ordinary logs, or for an interval if that is shorter.
+const STREAMS_WAIT_MAX: Duration = Duration::from_secs(10);
 const INTERNAL_TOPICS: [&str; 4] = [
     GROUP_OFFSETS_TOPIC,
     SHARE_STATE_TOPIC,
@@ -32,18 +41,19 @@ const INTERNAL_TOPICS: [&str; 4] = [
 ];
 
 pub(super) struct Round<'a, H> {
-    pub writer: &'a Writer<H>,
+    pub writer: &'a Arc<Writer<H>>,
     pub host: &'a H,
     pub storage: &'a RemoteStorage,
     pub generation: &'a Generation,
     pub layout: &'a Layout,
     pub image: &'a Image,
+    pub kinds: Kinds<'a>,
     pub node: BrokerId,
     pub sole_writer: SoleWriter,
     pub settings: Settings,
 }
 
-impl<H: Host> Round<'_, H> {
+impl<H: Host + 'static> Round<'_, H> {
     pub fn now(&self) -> Timestamp {
         self.storage.runtime().now().wall
     }
@@ -77,6 +87,7 @@ impl<H: Host> Round<'_, H> {
 
         let mut positions = self.leaderless_positions().await?;
         let mut is_complete = true;
+        let mut goals = Vec::new();
         let obsolete = earlier_claims.into_iter().map(Outdated::Obsolete);
         let mut outdated = Vec::from_iter(obsolete.map(|claim| (claim, time)));
 
@@ -94,7 +105,15 @@ impl<H: Host> Round<'_, H> {
                 log_start: leader.reader.proven_start(),
                 high_watermark: leader.high_watermark,
             };
-            if is_backed_up(topic, &leader) {
+            let kind = self.kinds.of(id.topic_id, &leader);
+            if kind == Some(LogKind::Ordinary) {
+                let offsets = leader.reader.log_start()..leader.high_watermark;
+                goals.push(Goal {
+                    id,
+                    leader_epoch: leader.leader_epoch,
+                    offsets,
+                });
+            } else if kind == Some(LogKind::Compacted) {
                 match self.back_up_log(id, &leader, progress).await {
                     Ok(Outcome::Current(chains)) => outdated.extend(chains),
                     Ok(Outcome::Truncated) => return Ok(Some(name(topic, id))),
@@ -106,6 +125,72 @@ impl<H: Host> Round<'_, H> {
             positions.insert(id, position);
         }
 
+        let mut part = Part {
+            broker: self.node,
+            time,
+            is_complete: is_complete && result.is_ok(),
+        };
+        match self
+            .back_up_streams(goals, part, &positions, progress)
+            .await?
+        {
+            stream_pass::Outcome::Complete => {}
+            stream_pass::Outcome::Truncated(name) => return Ok(Some(name)),
+            stream_pass::Outcome::Unfinished => part.is_complete = false,
+            stream_pass::Outcome::Failed(error) => {
+                part.is_complete = false;
+                result = result.and(Err(error));
+            }
+        }
+        self.write_part(part, &positions, outdated, progress)
+            .await?;
+        result
+    }
+
+    /// Starts a pass unless one is running, and waits briefly for it.
+    async fn back_up_streams(
+        &self,
+        goals: Vec<Goal>,
+        part: Part,
+        positions: &Positions,
+        progress: &mut Progress,
+    ) -> Result<stream_pass::Outcome, Error> {
+        if goals.is_empty() {
+            return Ok(stream_pass::Outcome::Complete);
+        }
+        if !progress.has_streams_marker {
+            let marker = self.layout.streams_marker();
+            ControlObjectProof::of(self.layout)
+                .write(self.storage, &marker, "1\n".into())
+                .await?;
+            progress.has_streams_marker = true;
+        }
+        if !stream_pass::start(self.writer, self.layout, goals) {
+            return Ok(stream_pass::Outcome::Unfinished);
+        }
+
+        let runtime = self.storage.runtime();
+        let deadline = runtime.now().mono + self.settings.intervals(1).min(STREAMS_WAIT_MAX);
+        let mut pause = Duration::from_millis(1);
+        while runtime.now().mono < deadline {
+            runtime.sleep(pause).await;
+            pause = TICK.min(2 * pause);
+            if let Some(outcome) = self.writer.streams.take_outcome() {
+                return Ok(outcome);
+            }
+        }
+        progress.unfinished_part = part.is_complete.then(|| (part, positions.clone()));
+        Ok(stream_pass::Outcome::Unfinished)
+    }
+
+    /// Writes the offsets, and passes what is outdated now to the cleanup.
+    async fn write_part(
+        &self,
+        part: Part,
+        positions: &Positions,
+        mut outdated: Vec<(Outdated, Timestamp)>,
+        progress: &mut Progress,
+    ) -> Result<(), Error> {
         // Forget the logs that this broker no longer leads.
         progress.logs.retain(|id, _| positions.contains_key(id));
         progress.compared.retain(|id, _| positions.contains_key(id));
@@ -114,21 +199,18 @@ impl<H: Host> Round<'_, H> {
             .lock()
             .retain(|id, _| progress.logs.contains_key(id));
 
-        let part = Part {
-            broker: self.node,
-            time,
-            is_complete: is_complete && result.is_ok(),
-        };
         let key = self.layout.positions(part);
-        let stored = blobs::write_positions(self.storage, &key, time, &positions).await?;
+        let stored = blobs::write_positions(self.storage, &key, part.time, positions).await?;
         progress.is_broken &= !part.is_complete;
 
         if self.may_delete() {
+            let replaced = self.writer.streams.take_replaced().into_iter();
+            outdated.extend(replaced.map(|key| (Outdated::Obsolete(key), part.time)));
             outdated.extend(self.older_parts(part).await?);
-            outdated.extend(self.sweep(&positions, progress).await?);
+            outdated.extend(self.sweep(positions, progress).await?);
         }
         self.supersede(&stored, outdated);
-        result
+        Ok(())
     }
 
     /// Compares each log that has a new leader epoch with its backed-up offsets, and names one that ends below them.

@@ -23,12 +23,13 @@ use super::age::{Age, MonoMs, mono_ms};
 use super::claims::Claims;
 use super::latest::Latest;
 use super::neighbors::{Neighbors, Observations};
+use super::stream_pass::Outcome;
 use super::{
-    Host, Leadership, Progress, Round, Settings, Status, TICK, Task, Writer, has_tiered_topic,
-    leader_partitions,
+    Host, Kinds, Leadership, Progress, Round, Settings, Status, TICK, Task, Writer,
+    has_tiered_topic, leader_partitions,
 };
-use crate::Error;
 use crate::layout::{Component, VERSION_1};
+use crate::{Error, blobs};
 
 /// The longest wait before a failed backup is retried, and between two looks for a second writer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,6 +57,8 @@ struct GenerationState {
     last_backup: Option<Instant>,
     /// Whether the next backup does not wait for a long interval.
     is_urgent: bool,
+    /// Whether the last round has ended before its ordinary logs were copied.
+    has_backlog: bool,
     last_check: Option<Instant>,
     /// Whether a look for a second writer has succeeded.
     is_checked: bool,
@@ -75,7 +78,7 @@ struct Schedule<H> {
     enabled_at: Option<MonoMs>,
 }
 
-pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
+pub(super) fn run<H: Host + 'static>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
     let identity = &writer.identity;
     let claims = Claims::load(
         identity.disk.clone(),
@@ -104,7 +107,7 @@ fn is_due(last: Option<Instant>, wait: Duration, now: Instant) -> bool {
     last.is_none_or(|last| now.since(last) >= wait)
 }
 
-impl<H: Host> Schedule<H> {
+impl<H: Host + 'static> Schedule<H> {
     fn now(&self) -> Now {
         self.writer.storage.runtime().now()
     }
@@ -122,6 +125,7 @@ impl<H: Host> Schedule<H> {
             self.state = GenerationState::default();
             self.enabled_at = None;
             self.writer.cleanup.clear();
+            self.writer.streams.reset();
             // A copy can be made writable between two ticks, and must then look for its original before it deletes.
             let reason = is_read_only.then_some(UNCHECKED);
             self.writer.suspend_deletions(reason);
@@ -137,6 +141,7 @@ impl<H: Host> Schedule<H> {
                 ..GenerationState::default()
             };
             self.writer.cleanup.clear();
+            self.writer.streams.reset();
         }
 
         // The broker reports a store that it may not write to.
@@ -167,6 +172,11 @@ impl<H: Host> Schedule<H> {
             interval: settings.interval,
             age: Duration::from_millis((mono_ms(now) - since).max(0) as u64),
             measured_at: now.mono,
+            backlog: if state.has_backlog {
+                self.writer.streams.backlog()
+            } else {
+                0
+            },
             second_writer: state.second_writer.clone().or(split.map(describe_split)),
         }));
     }
@@ -206,12 +216,14 @@ impl<H: Host> Schedule<H> {
             self.publish(settings);
         }
 
+        self.finish_pass(&generation, rank).await?;
         let mut result = Ok(());
         if self.is_backup_due(image, settings, now) {
             result = self.back_up(image, &generation, settings, rank).await;
             self.state.last_backup = Some(now);
             self.state.deletions.on_backup(now);
             self.state.is_urgent = result.is_err();
+            self.state.has_backlog = self.writer.streams.backlog() > 0;
         } else if !is_check_due {
             return Ok(());
         }
@@ -360,6 +372,7 @@ impl<H: Host> Schedule<H> {
             generation,
             layout,
             image,
+            kinds: Kinds::new(image),
             node: writer.identity.node,
             sole_writer,
             settings,
@@ -376,6 +389,31 @@ impl<H: Host> Schedule<H> {
             return Ok(());
         };
 
+        self.end_truncated(generation, &truncated, rank);
+        Ok(())
+    }
+
+    /// Takes the outcome of a pass that has outlasted its round.
+    async fn finish_pass(&mut self, generation: &Generation, rank: usize) -> Result<(), Error> {
+        let Some(outcome) = self.writer.streams.take_outcome() else {
+            return Ok(());
+        };
+        let unfinished = self.state.progress.unfinished_part.take();
+        self.state.is_urgent |= !matches!(outcome, Outcome::Complete) || unfinished.is_none();
+        match (outcome, unfinished) {
+            (Outcome::Complete, Some((part, positions))) => {
+                let key = self.writer.layout(generation).positions(part);
+                blobs::write_positions(&self.writer.storage, &key, part.time, &positions).await?;
+                self.state.progress.is_broken = false;
+            }
+            (Outcome::Truncated(name), _) => self.end_truncated(generation, &name, rank),
+            (Outcome::Failed(error), _) => return Err(error),
+            (Outcome::Complete | Outcome::Unfinished, _) => {}
+        }
+        Ok(())
+    }
+
+    fn end_truncated(&mut self, generation: &Generation, truncated: &str, rank: usize) {
         // Further backups in this generation would replace the only copy of the lost records.
         let id = &generation.id;
         warn!(
@@ -385,7 +423,6 @@ impl<H: Host> Schedule<H> {
             self.neighbors().new_generation(Origin::Truncated, Some(id)),
             rank,
         );
-        Ok(())
     }
 
     /// Finds the time of the last backup that has the parts of all brokers.

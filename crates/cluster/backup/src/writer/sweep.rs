@@ -5,32 +5,33 @@
 //! forever, so this module lists them every few backups and passes them to `cleanup.rs`.
 
 use milena_base::{Offset, Timestamp, TopicIdPartition};
-use milena_metadata::Image;
 
 use super::cleanup::Outdated;
-use super::{Host, INSPECTION_INTERVALS, Progress, Round, is_backed_up};
+use super::{Host, INSPECTION_INTERVALS, Kinds, Progress, Round};
 use crate::Error;
 use crate::blobs::{self, Positions};
 use crate::deletions::Deletion;
 use crate::layout::list;
-use crate::topic_configs::has_log_backup;
+use crate::topic_configs::{Exclusion, has_log_backup};
+use crate::topic_description::LogKind;
 
 /// Whether this broker leads a log that needs no copy of its records below `end`.
 pub(super) fn needs_no_copy(
     host: &impl Host,
-    image: &Image,
+    kinds: &Kinds<'_>,
     id: TopicIdPartition,
     end: Offset,
 ) -> bool {
-    let found = image.topics.get(id.topic_id).zip(host.leader_partition(id));
-    found.is_some_and(|(topic, leader)| {
+    let leader = host.leader_partition(id);
+    let found = leader.and_then(|leader| Some((kinds.of(id.topic_id, &leader)?, leader)));
+    found.is_some_and(|(kind, leader)| {
         // A log that ends below its copy has lost records.
         end <= leader.reader.log_start()
-            || !is_backed_up(&topic.name, &leader) && end <= leader.high_watermark
+            || kind != LogKind::Compacted && end <= leader.high_watermark
     })
 }
 
-impl<H: Host> Round<'_, H> {
+impl<H: Host + 'static> Round<'_, H> {
     /// `stored` are the positions that this backup has written.
     pub(super) async fn sweep(
         &self,
@@ -45,6 +46,7 @@ impl<H: Host> Round<'_, H> {
         *swept_at = now.mono;
         let copies = self.needless_copies(stored).await?.into_iter();
         let mut found = Vec::from_iter(copies.map(|(id, end)| (Outdated::Log(id, end), now.wall)));
+        found.extend(self.outdated_streams(stored).await?);
         if self.writer.rank(self.image) == Some(0) {
             for deletion in
                 Deletion::list(self.storage, &self.writer.identity.cluster_id, None).await?
@@ -75,7 +77,7 @@ impl<H: Host> Round<'_, H> {
                 .fold(Offset::ZERO, Offset::max);
             match stored
                 .get(&id)
-                .filter(|_| needs_no_copy(self.host, self.image, id, end))
+                .filter(|_| needs_no_copy(self.host, &self.kinds, id, end))
             {
                 Some(position) if end <= position.log_start => emptied.push((id, end)),
                 Some(_) => uncompacted.push((id, end)),
@@ -87,9 +89,10 @@ impl<H: Host> Round<'_, H> {
             && let Some(newest) = list(self.storage, &self.layout.metadata_dir()).await?.pop()
         {
             let image = blobs::read_metadata(self.storage, &newest.key).await?;
+            let exclusion = Exclusion::read(&image);
             emptied.extend(uncompacted.into_iter().filter(|(id, _)| {
                 let topic = image.topics.get(id.topic_id);
-                topic.is_some_and(|it| !has_log_backup(&image, &it.name))
+                topic.is_some_and(|it| !has_log_backup(&image, &exclusion, &it.name))
             }));
         }
         Ok(emptied)

@@ -1,22 +1,34 @@
 //! Reads the backups of this broker's logs back, to find damage that a listing cannot show.
 //!
 //! The backup of an idle log is not rewritten, so a corrupted or archived object would otherwise be noticed only in a
-//! restore, when the log is gone. This task only records the damage. The next backup then copies the log again.
+//! restore, when the log is gone. This task only records the damage. The next backup then copies a compacted log
+//! again, or the piece of an ordinary one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use milena_base::{Instant, TopicIdPartition};
+use milena_base::{Instant, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
+use milena_tiered::RemoteStorage;
 
-use super::{Host, INSPECTION_INTERVALS, Task, Writer, is_backed_up, leader_partitions};
+use super::{Host, INSPECTION_INTERVALS, Kinds, Settings, Task, Writer, leader_partitions};
 use crate::Error;
 use crate::blobs::Input;
-use crate::layout::{Chain, current_chain};
+use crate::layout::{Chain, Layout, current_chain};
+use crate::proof::ControlObjectProof;
+use crate::streams::VERIFIED;
+use crate::topic_description::LogKind;
 
-/// Everything is read once in this many backup intervals, which is a day if an interval has five minutes.
+/// Each chain is read once in this many backup intervals, which is a day if an interval has five minutes.
 const VERIFICATION_INTERVALS: u32 = 288;
+/// Streams are much larger. With the daily check, each of their pieces is read within 30 days.
+const STREAM_INTERVALS: u32 = 29 * VERIFICATION_INTERVALS;
+const STREAM_PERIOD_MAX: Duration = Duration::from_hours(29 * 24);
+/// A restart repeats at most this many pieces.
+const PIECES_PER_MARKER: usize = 32;
+const MARKER_BYTES_MAX: u64 = 64;
 
 /// The chains that cannot be read, until a backup has replaced them.
 #[derive(Debug, Default)]
@@ -39,7 +51,7 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
         if now.since(*last.get_or_insert(now)) < settings.intervals(intervals) {
             continue;
         }
-        let result = verify(&writer, &image).await;
+        let result = verify(&writer, &image, settings).await;
         intervals = match result {
             Ok(()) => VERIFICATION_INTERVALS,
             Err(_) => 1,
@@ -49,27 +61,108 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     }
 }
 
-async fn verify<H: Host>(writer: &Writer<H>, image: &Image) -> Result<(), Error> {
+async fn verify<H: Host>(
+    writer: &Writer<H>,
+    image: &Image,
+    settings: Settings,
+) -> Result<(), Error> {
     let Some(generation) = Generation::from_image(image) else {
         return Ok(());
     };
     let storage = &*writer.storage;
     let layout = writer.layout(&generation);
-    for (id, topic) in leader_partitions(image, writer.identity.node) {
+    let kinds = Kinds::new(image);
+    for (id, _) in leader_partitions(image, writer.identity.node) {
         let leader = writer.host.leader_partition(id);
-        if !leader.is_some_and(|leader| is_backed_up(topic, &leader)) {
-            continue;
-        }
-        for piece in current_chain(&layout.pieces_of(storage, id).await?) {
-            let key = layout.piece(id, &piece);
-            match async { Input::open(storage, &key).await?.verify(drop).await }.await {
-                Err(error) if error.needs_new_copy() => {
-                    writer.damaged.lock().insert(id, piece.chain);
-                    break;
+        match leader.and_then(|leader| kinds.of(id.topic_id, &leader)) {
+            Some(LogKind::Compacted) => {
+                for piece in current_chain(&layout.pieces_of(storage, id).await?) {
+                    if !is_intact(storage, &layout.piece(id, &piece)).await? {
+                        writer.damaged.lock().insert(id, piece.chain);
+                        break;
+                    }
                 }
-                result => result?,
             }
+            Some(LogKind::Ordinary) => verify_stream(writer, &layout, id, settings).await?,
+            _ => {}
         }
     }
     Ok(())
+}
+
+async fn is_intact(storage: &RemoteStorage, key: &str) -> Result<bool, Error> {
+    match async { Input::open(storage, key).await?.verify(drop).await }.await {
+        Err(error) if error.needs_new_copy() => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Reads the pieces that have reached another multiple of the period since the time that is stored beside them.
+async fn verify_stream<H: Host>(
+    writer: &Writer<H>,
+    layout: &Layout,
+    id: TopicIdPartition,
+    settings: Settings,
+) -> Result<(), Error> {
+    let storage = &*writer.storage;
+    let now = storage.runtime().now().wall;
+    let period_ms = settings
+        .intervals(STREAM_INTERVALS)
+        .min(STREAM_PERIOD_MAX)
+        .as_millis() as i64;
+    let pieces = layout.stream_of(storage, id).await?;
+    let mut due = Vec::from_iter(
+        pieces
+            .iter()
+            .filter_map(|it| Some((last_due(it.time, period_ms, now)?, it))),
+    );
+    if due.is_empty() {
+        return Ok(());
+    }
+
+    let marker = layout.stream_dir(id) + VERIFIED;
+    let verified_to = match storage
+        .store()
+        .get(&marker, MARKER_BYTES_MAX)
+        .await
+        .map_err(Error::from)
+    {
+        Err(error) if error.is_damage() => None,
+        read => str::from_utf8(&read?)
+            .ok()
+            .and_then(|it| it.trim().parse().ok()),
+    };
+    due.retain(|(time, _)| verified_to.is_none_or(|it: i64| time.0 > it || it > now.0));
+    due.sort_by_key(|(time, _)| *time);
+    for chunk in due.chunks(PIECES_PER_MARKER) {
+        for (_, piece) in chunk {
+            let key = layout.piece(id, piece);
+            if !is_intact(storage, &key).await? {
+                writer.streams.add_damaged(id, key);
+            }
+        }
+        let (time, _) = chunk[chunk.len() - 1];
+        ControlObjectProof::of(layout)
+            .write(storage, &marker, format!("{}\n", time.0))
+            .await?;
+    }
+    Ok(())
+}
+
+/// The last time at which the age of a piece was a multiple of the period, if there was one.
+fn last_due(written_at: Timestamp, period_ms: i64, now: Timestamp) -> Option<Timestamp> {
+    let age_ms = now.0.saturating_sub(written_at.0);
+    (age_ms >= period_ms).then(|| Timestamp(now.0 - age_ms % period_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_piece_is_due_once_in_each_period() {
+        let due = [129, 130, 159, 175]
+            .map(|now| last_due(Timestamp(100), 30, Timestamp(now)).map(|it| it.0));
+        assert_eq!(due, [None, Some(130), Some(130), Some(160)]);
+    }
 }

@@ -68,6 +68,7 @@ pub(super) fn handle(
         memory: super::memory_use::describe(&broker.view),
         memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
+        backup_backlog: backup.as_ref().map_or(0, |it| it.backlog),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })

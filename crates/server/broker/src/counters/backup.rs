@@ -11,6 +11,8 @@ pub(crate) struct BackupState {
     /// The age of the last complete backup. Without one, how long one has been expected.
     pub age: Duration,
     pub measured_at: Instant,
+    /// The offsets that this broker has yet to copy for its last backup.
+    pub backlog: i64,
     pub second_writer: Option<String>,
 }
 

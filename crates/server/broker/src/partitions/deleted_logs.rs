@@ -16,7 +16,7 @@ impl Partitions {
         let config = layers.current();
         let has_backups = config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0
             && !config.get(keys::REMOTE_STORAGE_READ_ONLY);
-        let delay = config.millis(keys::REMOTE_STORAGE_DELETION_DELAY_MS);
+        let delay = Duration::from_millis(config.deletion_delay_ms() as u64);
         (config.has_remote_storage() && has_backups && !delay.is_zero()).then_some(delay)
     }
 

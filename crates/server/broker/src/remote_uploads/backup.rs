@@ -66,7 +66,9 @@ impl Host for BackupHost {
         (!config.get(keys::REMOTE_STORAGE_READ_ONLY)).then(|| Settings {
             interval: Duration::from_millis(interval),
             may_delete: config.get(keys::REMOTE_STORAGE_DELETION_ENABLE),
-            deletion_delay: config.millis(keys::REMOTE_STORAGE_DELETION_DELAY_MS),
+            deletion_delay: Duration::from_millis(config.deletion_delay_ms() as u64),
+            copy_bytes_per_second: config.get(keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND)
+                as u64,
         })
     }
 
@@ -150,6 +152,7 @@ impl Host for BackupHost {
                 interval: status.interval,
                 age: status.age,
                 measured_at: status.measured_at,
+                backlog: status.backlog,
                 second_writer: status.second_writer,
             }));
     }

@@ -173,7 +173,7 @@ impl TieringOptions {
             custom_metadata_bytes_max: count(keys::REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES),
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
             may_upload: !config.get(keys::REMOTE_STORAGE_READ_ONLY),
-            deletion_delay_ms: config.get(keys::REMOTE_STORAGE_DELETION_DELAY_MS),
+            deletion_delay_ms: config.deletion_delay_ms(),
             retry: RetryPolicy {
                 initial_backoff: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
                 max_backoff: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),

@@ -168,7 +168,7 @@ fn lost_records(deleted: &DeletedTopic, plan: &Plan, outstanding: Outstanding) -
             " The last leaders may still be uploading them, so run this command again later. A leader logs a warning if \
              it gives up."
         } else if is_empty && !deleted.is_tiered() {
-            " Only tiered and compacted topics keep their records there."
+            " The topic may have been excluded from backups."
         } else {
             ""
         };

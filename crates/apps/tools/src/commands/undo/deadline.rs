@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_cli::output;
 use milena_client::configs::{self, BROKER, Detail};
 use milena_client::{Client, Target, now_millis};
-use milena_config::keys::REMOTE_STORAGE_DELETION_DELAY_MS;
+use milena_config::keys::{REMOTE_STORAGE_BACKUP_INTERVAL_MS, REMOTE_STORAGE_DELETION_DELAY_MS};
 
 use super::contents::Contents;
 use super::flags::Command;
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Deadline {
     began_ms: i64,
     delay_ms: i64,
-    /// The temporary copy has all records of a compacted topic, so only a tiered one depends on the bucket.
+    /// The temporary copy has all records of any other topic, so only a tiered one depends on the bucket.
     limits_copying: bool,
 }
 
@@ -29,7 +29,7 @@ impl Deadline {
         let began = deleted.deleted_at().filter(|_| is_exact);
         let mut deadline = Deadline {
             began_ms: began.unwrap_or(deleted.seen_at()).0,
-            delay_ms: command.node.get(REMOTE_STORAGE_DELETION_DELAY_MS),
+            delay_ms: command.node.deletion_delay_ms(),
             limits_copying: deleted.is_tiered() && contents.bytes > 0,
         };
         deadline.refresh(client).await;
@@ -66,20 +66,28 @@ impl Deadline {
 
 async fn read_delay(client: &mut Client) -> Option<i64> {
     client.metadata("listBrokers", Some(&[])).await.ok()?;
-    let keys = [REMOTE_STORAGE_DELETION_DELAY_MS.name()];
+    let keys = [
+        REMOTE_STORAGE_DELETION_DELAY_MS.name(),
+        REMOTE_STORAGE_BACKUP_INTERVAL_MS.name(),
+    ];
     for id in client.node_ids() {
         let request =
             configs::describe_request(BROKER, &[id.to_string().into()], Some(&keys), Detail::Value);
         if let Ok(response) = client.call_once(Target::Node(id), &request).await {
-            return response
-                .results
-                .first()?
-                .configs
-                .first()?
-                .value
-                .as_ref()?
-                .parse()
-                .ok();
+            let configs = &response.results.first()?.configs;
+            let value = |key| {
+                configs
+                    .iter()
+                    .find(|it| it.name == key)?
+                    .value
+                    .as_ref()?
+                    .parse()
+                    .ok()
+            };
+            return Some(milena_config::deletion_delay_ms(
+                value(keys[0])?,
+                value(keys[1]).unwrap_or(-1),
+            ));
         }
     }
     None

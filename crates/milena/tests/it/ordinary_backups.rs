@@ -1,0 +1,237 @@
+//! Backups of topics that are neither compacted nor tiered.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use milena_base::list_offsets::EARLIEST;
+
+use crate::cluster::until;
+use crate::node::{Node, NodeDir};
+use crate::restore::{
+    assert_restore_fails, empty_node, files, read, restore_ok, row, run, value, wait_for_backup,
+    with_backups, write,
+};
+use crate::tools::tool;
+use crate::transactional::{Producer, TV2, committed};
+use crate::undo::undo;
+use crate::wire::Wire;
+
+const BROKER: i8 = 4;
+
+/// The deletion delay has its default.
+fn start(bucket: &Path) -> (NodeDir, Node, Wire) {
+    let node_dir = with_backups(
+        NodeDir::new().with("remote.storage.deletion.delay.ms", "-1"),
+        bucket,
+    );
+    let node = node_dir.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("orders", 1, &[]);
+    (node_dir, node, wire)
+}
+
+fn pieces(bucket: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::from_iter(files(&bucket.join("milena-streams/v1")).into_keys());
+    found.retain(|path| {
+        path.file_name()
+            .is_some_and(|it| it.to_string_lossy().split('-').count() == 8)
+    });
+    found.retain(|path| path.extension().is_none());
+    found
+}
+
+/// Writes three pieces of ten records.
+fn fill(wire: &mut Wire, bucket: &Path) {
+    for first in [0, 10, 20] {
+        write(wire, "orders", first..first + 10);
+        wait_for_backup(bucket);
+        wait_for_backup(bucket);
+    }
+}
+
+fn delete_records(node: &Node, node_dir: &NodeDir, offset: i64) {
+    let file = node_dir.path().join("delete.json");
+    let partition = format!(r#"{{"topic": "orders", "partition": 0, "offset": {offset}}}"#);
+    fs::write(
+        &file,
+        format!(r#"{{"version": 1, "partitions": [{partition}]}}"#),
+    )
+    .unwrap();
+    run(
+        node,
+        "kafka-delete-records",
+        &format!("--offset-json-file {}", file.display()),
+    );
+}
+
+#[test]
+fn committed_records_return_from_the_log_start_and_are_not_copied_again() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node, mut wire) = start(bucket.path());
+    fill(&mut wire, bucket.path());
+    let mut producer = Producer::start(&node, "shop", TV2, 60_000);
+    for (text, commits) in [("aborted", false), ("paid", true)] {
+        producer.send_ok("orders", text);
+        assert_eq!(producer.end(commits), 0);
+    }
+    producer.send_ok("orders", "open");
+    delete_records(&node, &node_dir, 28);
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    node.kill();
+
+    let before = pieces(bucket.path());
+    let target = empty_node(bucket.path());
+    restore_ok(&target, &[]);
+    let node = target.start();
+    let mut wire = Wire::connect(&node.address);
+    assert_eq!(wire.list_offset("orders", 0, EARLIEST).2, 28);
+    let flags = "--topic orders --partition 0 --offset earliest --isolation-level read_committed --max-messages 4";
+    write(&mut wire, "orders", 99..100);
+    let expected = [value(28), value(29), "paid".into(), value(99)].join("\n");
+    assert_eq!(run(&node, "kafka-console-consumer", flags).trim(), expected);
+
+    // The new generation adds an anchor, and then only what is new.
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    let mut added = pieces(bucket.path());
+    added.retain(|path| !before.contains(path));
+    let first_offset = |path: &PathBuf| {
+        path.file_name().unwrap().to_string_lossy()[..20]
+            .parse::<i64>()
+            .unwrap()
+    };
+    assert!(
+        !added.is_empty() && added.iter().all(|it| first_offset(it) >= 35),
+        "{added:?}"
+    );
+    let printed = restore_ok(&empty_node(bucket.path()), &["--dry-run"]);
+    assert_eq!(row(&printed, "orders"), Some(("backup".into(), 9, 0)));
+}
+
+#[test]
+fn a_missing_piece_is_written_again_alone_or_is_a_loss() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    fill(&mut wire, bucket.path());
+    let mut before = pieces(bucket.path());
+    fs::remove_file(before.remove(1)).unwrap();
+    let after = until("the piece is written again", || {
+        Some(pieces(bucket.path())).filter(|it| it.len() > before.len())
+    });
+    assert!(after.len() == before.len() + 1 && before.iter().all(|it| after.contains(it)));
+    wait_for_backup(bucket.path());
+    node.kill();
+
+    let target = empty_node(bucket.path());
+    assert_eq!(
+        row(&restore_ok(&target, &["--dry-run"]), "orders")
+            .unwrap()
+            .1,
+        30
+    );
+    fs::remove_file(after.last().unwrap()).unwrap();
+    assert_restore_fails(&target, &[], "orders-0 lacks the offsets");
+    restore_ok(&target, &["--accept-loss"]);
+}
+
+#[test]
+fn pieces_below_the_log_start_are_deleted_after_the_delay() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node, mut wire) = start(bucket.path());
+    fill(&mut wire, bucket.path());
+    let before = pieces(bucket.path());
+    delete_records(&node, &node_dir, 29);
+    (0..15).for_each(|_| wait_for_backup(bucket.path()));
+    assert_eq!(pieces(bucket.path()), before);
+
+    assert_eq!(
+        wire.alter_config(BROKER, "", "remote.storage.deletion.delay.ms", Some("0"))
+            .0,
+        0
+    );
+    until("only the last piece is left", || {
+        (pieces(bucket.path()) == before[before.len() - 1..]).then_some(())
+    });
+}
+
+#[test]
+fn a_deleted_topic_returns_with_its_last_records() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node, mut wire) = start(bucket.path());
+    fill(&mut wire, bucket.path());
+    let interval = "remote.storage.backup.interval.ms";
+    assert_eq!(
+        wire.alter_config(BROKER, "", interval, Some("3600000")).0,
+        0
+    );
+    write(&mut wire, "orders", 30..35);
+    run(&node, "kafka-topics", "--delete --topic orders");
+
+    let (succeeded, printed) = undo(&node_dir, &node, "--topic orders --yes");
+    assert!(succeeded, "{printed}");
+    assert_eq!(
+        read(&mut wire, "orders").0,
+        Vec::from_iter((0..35).map(value))
+    );
+}
+
+// Sees: remote.storage.backup.exclude.pattern
+#[test]
+fn an_excluded_topic_is_listed_and_one_that_a_restore_leaves_out_is_added_later() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    let key = "remote.storage.backup.exclude.pattern";
+    assert_ne!(wire.alter_config(BROKER, "", key, Some("(")).0, 0);
+    assert_eq!(wire.alter_config(BROKER, "", key, Some("click.*")).0, 0);
+    wire.create_topic("clicks", 1, &[]);
+    write(&mut wire, "clicks", 0..5);
+    fill(&mut wire, bucket.path());
+    node.kill();
+
+    let target = empty_node(bucket.path());
+    let printed = restore_ok(&target, &["--exclude", "orders"]);
+    assert!(
+        printed.contains("lack records: clicks. They are excluded"),
+        "{printed}"
+    );
+    let time = printed.split('\'').nth(1).unwrap().replace(' ', "T");
+    let node = target.start();
+    assert!(!run(&node, "kafka-topics", "--list").contains("orders"));
+    let (succeeded, printed) = undo(
+        &target,
+        &node,
+        &format!("--topic orders --as-of {time} --yes"),
+    );
+    assert!(succeeded, "{printed}");
+    assert_eq!(
+        committed(&mut Wire::connect(&node.address), "orders").len(),
+        30
+    );
+}
+
+#[test]
+fn a_throttled_backlog_delays_no_compacted_topic_and_has_to_be_accepted() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    let quota = "remote.log.manager.copy.max.bytes.per.second";
+    assert_eq!(wire.alter_config(BROKER, "", quota, Some("1")).0, 0);
+    wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    fill(&mut wire, bucket.path());
+    write(&mut wire, "table", 0..5);
+    until("the doctor shows the backlog", || {
+        tool(&node, "doctor", &[])
+            .1
+            .contains("A backup is still copying")
+            .then_some(())
+    });
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    node.kill();
+
+    let target = empty_node(bucket.path());
+    assert_restore_fails(&target, &[], "These topics lack records: orders");
+    assert_eq!(
+        row(&restore_ok(&target, &["--accept-loss"]), "table")
+            .unwrap()
+            .1,
+        5
+    );
+}
