@@ -115,6 +115,37 @@ fn zero_second_half(stopped: &Stopped) {
     });
 }
 
+/// Whether a client can read each batch of the second segment.
+fn readable(stopped: &Stopped) -> [bool; 5] {
+    let reader = open_damaged(stopped, 10).reader();
+    [10, 12, 14, 16, 18].map(|offset| {
+        match reader.read_sound(Offset(offset), 1 << 20, Offset::MAX, true) {
+            Err(milena_log::ReadError::Damaged(_)) => false,
+            read => !read.unwrap().is_empty(),
+        }
+    })
+}
+
+#[test]
+fn the_batches_around_a_wrong_offset_and_before_a_cut_stay_readable() {
+    let stopped = Stopped::new();
+    flip(&stopped, 2, 7);
+    assert_eq!(readable(&stopped), [true, false, false, true, true]);
+
+    let stopped = Stopped::new();
+    let mut log = stopped.open();
+    stopped.edit(FileKind::Log, 10, |file| {
+        file.truncate(3 * batch_bytes() + 9)
+    });
+    confirm(&mut log, 10);
+    let read = |offset| {
+        log.reader()
+            .read_sound(Offset(offset), 1 << 20, Offset::MAX, true)
+    };
+    assert!(read(10).is_ok_and(|it| it.len() as usize == 3 * batch_bytes()));
+    assert!(matches!(read(16), Err(milena_log::ReadError::Damaged(_))));
+}
+
 #[test]
 fn a_flipped_bit_in_any_byte_is_repaired() {
     let source = Stopped::new();
