@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::clients::prober::{StreamName, Write};
 use crate::partition_checks::{Check, violation};
-use crate::plan::{MILLI, SECOND, Time};
+use crate::plan::{Kind, MILLI, SECOND, Time};
 use crate::world::World;
 
 /// A partition may be without writes for this much longer.
@@ -38,7 +38,7 @@ fn fates(world: &World) -> BTreeMap<StreamName, Fate> {
 }
 
 /// Both runs must have converged, so that every record is either committed or truncated. Records may be lost within
-/// `onset` of a fault's start.
+/// `onset` of the start of a sickness. An election or a stop loses them in any mode.
 pub fn does_no_harm(act: &World, off: &World, onset: Option<Time>) -> Check {
     let act_fates = fates(act);
     let off_fates = fates(off);
@@ -47,9 +47,13 @@ pub fn does_no_harm(act: &World, off: &World, onset: Option<Time>) -> Check {
     }
     let faults = &act.plan.faults;
     let is_at_onset = |write: &Write| {
-        faults
-            .iter()
-            .any(|it| Some(write.acked_at.abs_diff(it.at)) <= onset)
+        faults.iter().any(|it| {
+            let tolerance = match it.kind {
+                Kind::Sick { .. } => onset,
+                _ => Some(NOTICED_WITHIN),
+            };
+            Some(write.acked_at.abs_diff(it.at)) <= tolerance
+        })
     };
     for ((stream, fate), baseline) in act_fates.iter().zip(off_fates.values()) {
         let (topic, partition, acks) = stream;

@@ -87,7 +87,7 @@ impl NodeDir {
 
     /// Like [`NodeDir::with`], unless the key is set.
     pub fn with_default(self, key: &str, value: &str) -> NodeDir {
-        if self.properties.contains_key(key) {
+        if self.properties.get(key).is_some() {
             self
         } else {
             self.with(key, value)

@@ -115,8 +115,8 @@ async fn cancel_round(
     Ok(true)
 }
 
-/// A cancellation drops the new replicas even if they are in sync. The controller does not check `min.insync.replicas`
-/// for that, and it elects an unclean leader if the topic allows it.
+/// A cancellation drops the new replicas even if they are in sync. Apache Kafka's controller does not check
+/// `min.insync.replicas` for that, and it elects an unclean leader if the topic allows it.
 pub(super) fn check_revert(
     state: &State,
     key: &TopicPartition,

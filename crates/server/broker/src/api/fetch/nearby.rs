@@ -92,15 +92,19 @@ impl Fetch {
         offset: Offset,
     ) -> Result<Option<BrokerId>, ErrorCode> {
         let FetchClient::Consumer {
-            rack: Some(rack),
+            rack,
             listener,
-            ..
+            read_from: ReadFrom::Nearest(_),
         } = &self.client
         else {
             return Ok(None);
         };
-
+        // A consumer without a rack reads from a follower after a redirect past damage.
         let partition = &hosted.partition;
+        if rack.is_none() && partition.role().is_leader {
+            return Ok(None);
+        }
+
         // A follower that is out of the ISR, or is being removed from it, sends its consumers back to the leader.
         if view.is_stale_follower(partition.id, hosted.rules().min_isr) {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -114,7 +118,9 @@ impl Fetch {
         if has_returned {
             return Ok(None);
         }
-        Ok(preferred_replica(view, hosted, rack, *listener, offset))
+        Ok(rack
+            .as_ref()
+            .and_then(|rack| preferred_replica(view, hosted, rack, *listener, offset)))
     }
 
     /// The last redirect, if it was for this consumer and offset.
