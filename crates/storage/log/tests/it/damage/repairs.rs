@@ -128,9 +128,17 @@ fn readable(stopped: &Stopped) -> [bool; 5] {
 
 #[test]
 fn the_batches_around_a_wrong_offset_and_before_a_cut_stay_readable() {
-    let stopped = Stopped::new();
-    flip(&stopped, 2, 7);
-    assert_eq!(readable(&stopped), [true, false, false, true, true]);
+    // The batch at 14 then claims 15 and 16, or 10 and 11.
+    for (bits, expected) in [
+        (1, [true, false, false, false, true]),
+        (4, [true, false, false, true, true]),
+    ] {
+        let stopped = Stopped::new();
+        stopped.edit(FileKind::Log, 10, |file| {
+            file[2 * batch_bytes() + 7] ^= bits
+        });
+        assert_eq!(readable(&stopped), expected);
+    }
 
     let stopped = Stopped::new();
     let mut log = stopped.open();
@@ -504,17 +512,6 @@ fn a_damaged_segment_returns_only_its_sound_batches() {
     );
     repair(&mut log, &Stopped::new()).unwrap();
     assert_eq!(batches_from(14), Some(3));
-}
-
-#[test]
-fn a_segment_with_a_wrong_offset_returns_no_batch() {
-    let stopped = Stopped::new();
-    stopped.edit(FileKind::Log, 10, |file| file[2 * batch_bytes() + 7] ^= 4);
-    let reader = open_damaged(&stopped, 10).reader();
-    for offset in [10, 14] {
-        let read = reader.read_sound(Offset(offset), u32::MAX, Offset::MAX, true);
-        assert!(matches!(read, Err(ReadError::Damaged(_))), "{read:?}");
-    }
 }
 
 /// Applies a change after each number of steps of a repair, and checks the outcome.
