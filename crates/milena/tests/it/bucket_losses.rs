@@ -143,7 +143,7 @@ fn a_shorter_log_continues_without_the_bucket_and_is_reported_when_that_returns(
     node_dir.wait_for_log("The offsets 4 to 9 are lost, and are assigned again");
     until("the log is backed up again", || {
         let printed = restore(&node_dir, &["--dry-run"]).1;
-        row(&printed, "plain").filter(|(_, _, lost)| *lost == 12)
+        row(&printed, "plain").filter(|(_, offsets, _)| *offsets == 12)
     });
 }
 
@@ -429,7 +429,7 @@ fn an_erased_value_leaves_the_bucket() {
 }
 
 #[test]
-fn the_copy_of_a_topic_that_is_no_longer_compacted_is_not_restored_and_is_deleted() {
+fn the_copy_of_a_topic_that_is_no_longer_compacted_is_replaced_by_a_stream() {
     let bucket = tempfile::tempdir().unwrap();
     let (node_dir, node) = with_table(bucket.path());
     let pieces = pieces_of_table(bucket.path(), &node);
@@ -443,6 +443,6 @@ fn the_copy_of_a_topic_that_is_no_longer_compacted_is_not_restored_and_is_delete
     write(&mut wire, "table", 10..20);
     wait_for_backup(bucket.path());
     let printed = restore_ok(&node_dir, &["--dry-run"]);
-    assert_eq!(row(&printed, "table"), Some(("empty".into(), 0, 20)));
+    assert_eq!(row(&printed, "table"), Some(("backup".into(), 20, 0)));
     until("the copy is deleted", || pieces().is_empty().then_some(()));
 }

@@ -311,7 +311,8 @@ fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
     node.kill();
     let partial = path.with_file_name("1-00000009000000000000-partial");
     fs::write(partial, without_partitions).unwrap();
-    let printed = restore_ok(&empty_node(bucket.path()), &["--dry-run"]);
+    fs::remove_dir_all(bucket.path().join("milena-streams")).unwrap();
+    let printed = restore_ok(&empty_node(bucket.path()), &["--dry-run", "--accept-loss"]);
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 10)));
 }
 

@@ -1,6 +1,7 @@
 //! Backups of topics that are neither compacted nor tiered.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use milena_base::list_offsets::EARLIEST;
@@ -80,14 +81,17 @@ fn committed_records_return_from_the_log_start_and_are_not_copied_again() {
     node.kill();
 
     let before = pieces(bucket.path());
+    for path in &before {
+        assert_eq!(path.metadata().unwrap().mode() & 0o007, 0, "{path:?}");
+    }
     let target = empty_node(bucket.path());
     restore_ok(&target, &[]);
     let node = target.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(wire.list_offset("orders", 0, EARLIEST).2, 28);
     let flags = "--topic orders --partition 0 --offset earliest --isolation-level read_committed --max-messages 4";
-    write(&mut wire, "orders", 99..100);
-    let expected = [value(28), value(29), "paid".into(), value(99)].join("\n");
+    write(&mut wire, "orders", 36..37);
+    let expected = [value(28), value(29), "paid".into(), value(36)].join("\n");
     assert_eq!(run(&node, "kafka-console-consumer", flags).trim(), expected);
 
     // The new generation adds an anchor, and then only what is new.

@@ -310,20 +310,20 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
         "{printed}"
     );
     assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
-    assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
+    assert_eq!(row(&printed, "plain"), Some(("backup".into(), 30, 0)));
     assert!(files(&node_dir.data()).is_empty());
     restore_ok(&node_dir, &[]);
     assert_restore_fails(&node_dir, &[], "needs empty, unformatted directories");
 
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    for (topic, numbers) in [("tiered", 0..28), ("table", 0..30), ("plain", 30..30)] {
+    for (topic, numbers) in [("tiered", 0..28), ("table", 0..30), ("plain", 0..30)] {
         assert_eq!(read(&mut wire, topic).0, Vec::from_iter(numbers.map(value)));
         write(&mut wire, topic, 30..40);
     }
     assert_eq!(wire.topic_id("tiered"), topic_id);
     let offsets = commits.map(|(group, topic, _)| committed_offset(&mut wire, group, topic));
-    assert_eq!(offsets, [7, 30, 30, 30]);
+    assert_eq!(offsets, [7, 30, 30, 3]);
     check_restored_settings_and_share_group(&node);
 
     // The restored cluster continues the same bucket, and can be restored in turn.

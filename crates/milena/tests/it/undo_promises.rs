@@ -170,6 +170,8 @@ fn everything_since_the_last_backup_returns() {
 #[test]
 fn lost_records_and_an_unknown_end_have_to_be_accepted() {
     let mut site = Site::start(NodeDir::new());
+    let exclusion = "remote.storage.backup.exclude.pattern";
+    assert_eq!(site.wire.alter_config(4, "", exclusion, Some("plain")).0, 0);
     site.fill("plain", &[], 10);
     site.fill("table", &COMPACTED, 10);
     wait_for_backup(site.bucket.path());

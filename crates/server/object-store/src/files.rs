@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_disk::{Disk, File, OpenMode, OsDisk};
 use milena_tiered::store::{
-    BACKUP_DIRECTORY, ObjectInfo, Selection, Store, StoreError, StoreResult, Upload,
+    ObjectInfo, Selection, Store, StoreError, StoreResult, Upload, is_backup_key,
 };
 
 use crate::runtime::random;
@@ -282,7 +282,7 @@ impl Store for FileStore {
             let store = self.clone();
             let path = self.path(key)?;
             let name = format!("{}{:016x}", staged_prefix(key), random());
-            let is_secret = key.contains(BACKUP_DIRECTORY);
+            let is_secret = is_backup_key(key);
             self.run(move |root| {
                 let has_existed = root.check()?;
                 let staging = root.path.join(STAGING);

@@ -240,7 +240,7 @@ fn leave_out(backup: &mut Backup, pattern: &str) -> Result<(), String> {
     }
     out(format_args!(
         "Left out: {}. Once the cluster has room, add each before a client creates it:\n  \
-         milena undo -c server.properties --topic NAME --as-of '{}'\n\n",
+         milena undo --bootstrap-server HOST:PORT -c server.properties --topic NAME --as-of '{}'\n\n",
         names.join(", "),
         time(backup.last_backup)
     ));

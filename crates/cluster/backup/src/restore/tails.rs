@@ -114,7 +114,11 @@ impl Plan {
                 .saturating_sub(delay_ms)
                 .saturating_sub(UPLOAD_MS_MAX),
         );
-        StoredPositions::read(storage, &self.backup.layout.as_of(Some(time)), RECENT_PARTS).await
+        let layout = self.backup.layout.as_of(Some(time));
+        let mut due = StoredPositions::read(storage, &layout, RECENT_PARTS).await?;
+        // The keys of format version 1 have no time.
+        due.latest.retain(|_, (stored_at, _)| *stored_at <= time);
+        Ok(due)
     }
 
     fn is_upload_overdue(&self, topic: &Topic, due: &StoredPositions) -> bool {

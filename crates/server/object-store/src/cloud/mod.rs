@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_tiered::store::{
-    BACKUP_DIRECTORY, ObjectInfo, Selection, Store, StoreError, StoreResult, Upload,
+    ObjectInfo, Selection, Store, StoreError, StoreResult, Upload, is_backup_key,
 };
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::multipart::MultipartStore;
@@ -196,7 +196,7 @@ impl Bucket {
         let path = path(key)?;
         // The data of a backup is written with uploads. Its other objects, such as heartbeats, are tiny and short-lived,
         // and a colder class bills each write for a minimum size and time.
-        let options = if key.contains(BACKUP_DIRECTORY) {
+        let options = if is_backup_key(key) {
             PutOptions::default()
         } else {
             PutOptions::from(self.attributes.clone())

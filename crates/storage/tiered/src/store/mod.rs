@@ -22,6 +22,12 @@ pub use sim_store::{SimCounts, SimFaults, SimStore};
 
 /// The directory of backups, below the key prefix. Its objects contain secrets.
 pub const BACKUP_DIRECTORY: &str = "milena-backup/";
+/// The directory of the backups of logs that are neither compacted nor tiered.
+pub const STREAMS_DIRECTORY: &str = "milena-streams/";
+
+pub fn is_backup_key(key: &str) -> bool {
+    key.contains(BACKUP_DIRECTORY) || key.contains(STREAMS_DIRECTORY)
+}
 
 /// Why a request to the object store failed. Messages never contain credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
