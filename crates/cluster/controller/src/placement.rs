@@ -2,13 +2,15 @@
 //!
 //! The replicas of a partition should be in different racks, and the leaders should be spread over all brokers. So
 //! placement is round-robin over the racks, and over the brokers within a rack, and each partition starts one rack
-//! later. The first start is random, or all topics with one partition would share a leader.
+//! later. The first start is random, or all topics with one partition would share a leader. Unlike in Kafka, a rack
+//! takes turns separately for leaders and for followers. With one position for both, three racks of three brokers would
+//! always choose the same three leaders (KAFKA-15354).
 //!
 //! The first replica will lead, so its broker must be *live*, which means not fenced. Fenced brokers are each rack's
 //! last choice for the others, so that topics can be created while a broker restarts.
 //!
-//! After as many partitions as there are live brokers, the order is shuffled. Otherwise all partitions of a leader
-//! would have the same followers, and fail over to the same broker.
+//! In a *round*, each live broker leads one partition, whatever the size of its rack. After a round, the order is
+//! shuffled. Otherwise all partitions of a leader would have the same followers, and fail over to the same broker.
 
 use std::collections::BTreeMap;
 
@@ -60,9 +62,9 @@ struct RackList {
     racks: Vec<Rack>,
     /// The number of live brokers in all racks.
     live: usize,
-    /// The number of partitions placed so far. It is never reset, so that each partition starts a new round.
+    /// The number of partitions placed so far. It is never reset, so that each partition has its own epoch.
     epoch: usize,
-    /// Number of partitions since the last shuffle.
+    /// The number of partitions in this round.
     placed: usize,
     /// The index of the rack at which the next partition starts.
     offset: usize,
@@ -74,12 +76,18 @@ struct Rack {
     fenced: Ring,
 }
 
-/// A round-robin list of brokers. An *epoch* is the placement of one partition: it yields each broker at most once, and
-/// starts one broker later than the previous one.
+/// A round-robin list of brokers. An *epoch* is the placement of one partition, and yields each broker at most once.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<BrokerId>,
-    epoch: usize,
+    /// The position of the next leader.
+    next_leader: usize,
+    /// The position after the next follower of another rack's leader. It moves backward, so that a small topic gets
+    /// its followers from the brokers that do not lead.
+    last_follower: usize,
+    /// The number of brokers that have led in this round.
+    leaders: usize,
+    epoch: Option<usize>,
     /// The number of brokers that this epoch has yielded.
     index: usize,
     /// The position at which this epoch starts.
@@ -107,7 +115,8 @@ impl RackList {
         {
             if !ring.brokers.is_empty() {
                 ring.brokers.sort_unstable();
-                ring.offset = prng.below(ring.brokers.len() as u64) as usize;
+                ring.next_leader = prng.below(ring.brokers.len() as u64) as usize;
+                ring.last_follower = ring.next_leader;
             }
         }
         let offset = match racks.len() {
@@ -127,9 +136,8 @@ impl RackList {
     /// Chooses the replicas of one partition. The caller has checked that there are enough brokers, and at least one
     /// live broker.
     fn place(&mut self, replicas: usize, prng: &mut Prng) -> Vec<BrokerId> {
-        if self.placed == self.live && self.live > 1 {
-            self.shuffle(prng);
-            self.placed = 0;
+        if self.placed == self.live {
+            self.start_round(prng);
         }
         let epoch = self.epoch;
         let count = self.racks.len();
@@ -138,7 +146,7 @@ impl RackList {
         let mut placed = Vec::with_capacity(replicas);
         let mut first_rack = self.offset;
         loop {
-            if let Some(broker) = self.racks[first_rack].live.next(epoch) {
+            if let Some(broker) = self.racks[first_rack].live.next_leader(epoch) {
                 placed.push(broker);
                 break;
             }
@@ -163,7 +171,15 @@ impl RackList {
         placed
     }
 
-    fn shuffle(&mut self, prng: &mut Prng) {
+    fn start_round(&mut self, prng: &mut Prng) {
+        self.placed = 0;
+        for rack in &mut self.racks {
+            rack.live.leaders = 0;
+        }
+        if self.live == 1 {
+            return;
+        }
+
         prng.shuffle(&mut self.racks);
         for rack in &mut self.racks {
             prng.shuffle(&mut rack.fenced.brokers);
@@ -179,15 +195,31 @@ impl Rack {
 }
 
 impl Ring {
+    /// Returns `None` if all brokers have led in this round.
+    fn next_leader(&mut self, epoch: usize) -> Option<BrokerId> {
+        if self.leaders == self.brokers.len() {
+            return None;
+        }
+        self.leaders += 1;
+        self.start_epoch(epoch, self.next_leader);
+        self.next_leader = (self.next_leader + 1) % self.brokers.len();
+        self.next(epoch)
+    }
+
+    fn start_epoch(&mut self, epoch: usize, offset: usize) {
+        self.epoch = Some(epoch);
+        self.index = 0;
+        self.offset = offset;
+    }
+
     fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         let count = self.brokers.len();
         if count == 0 {
             return None;
         }
-        if self.epoch != epoch {
-            self.epoch = epoch;
-            self.index = 0;
-            self.offset = (self.offset + 1) % count;
+        if self.epoch != Some(epoch) {
+            self.last_follower = (self.last_follower + count - 1) % count;
+            self.start_epoch(epoch, self.last_follower);
         }
         if self.index >= count {
             return None;
@@ -200,6 +232,8 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn brokers(count: i32, racks: i32, fenced: &[i32]) -> Vec<UsableBroker> {
@@ -234,17 +268,43 @@ mod tests {
         }
     }
 
+    /// The difference between the most and the fewest occurrences of a broker.
+    fn spread<'a>(count: i32, ids: impl Iterator<Item = &'a BrokerId>) -> usize {
+        let mut counts = vec![0; count as usize];
+        ids.for_each(|id| counts[id.0 as usize] += 1);
+        counts.iter().max().unwrap() - counts.iter().min().unwrap()
+    }
+
     #[test]
-    fn leaders_are_balanced_if_the_racks_have_equal_size() {
-        let brokers = brokers(6, 3, &[]);
-        let placed = place(&brokers, 600, 3, &mut Prng::new(1)).unwrap();
-        for broker in 0..6 {
-            assert_eq!(placed.iter().filter(|r| r[0].0 == broker).count(), 100);
+    fn leaders_are_even_for_any_racks() {
+        for seed in 0..1000 {
+            let mut prng = Prng::new(seed);
+            let count = 1 + prng.below(16) as i32;
+            let racks = prng.below(6) as i32;
+            let factor = 1 + prng.below(count.min(4) as u64) as i16;
+            let partitions = 1 + prng.below(40) as usize;
+            let placed = place(&brokers(count, racks, &[]), partitions, factor, &mut prng).unwrap();
+            assert!(
+                spread(count, placed.iter().map(|it| &it[0])) <= 1,
+                "seed {seed}"
+            );
+
+            for replicas in placed.iter().filter(|_| racks > 0) {
+                let used = BTreeSet::from_iter(replicas.iter().map(|id| id.0 % racks));
+                assert_eq!(
+                    used.len(),
+                    replicas.len().min(racks as usize),
+                    "seed {seed}"
+                );
+            }
         }
-        for replicas in placed {
-            let mut racks: Vec<i32> = replicas.iter().map(|id| id.0 % 3).collect();
-            racks.sort_unstable();
-            assert_eq!(racks, [0, 1, 2]);
+    }
+
+    #[test]
+    fn three_racks_of_three_brokers_get_equally_many_replicas() {
+        for partitions in [3, 6, 9, 18, 90] {
+            let placed = place(&brokers(9, 3, &[]), partitions, 3, &mut Prng::new(1)).unwrap();
+            assert_eq!(spread(9, placed.iter().flatten()), 0, "{partitions}");
         }
     }
 
