@@ -20,6 +20,7 @@ use crate::create_topics::{all_fenced, duplicate_names};
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::error_text::error_fields;
 use crate::fixed_partitions::check_fixed_partitions;
+use crate::reassignment::replication_factor;
 
 impl Controller {
     pub(crate) fn create_partitions(
@@ -113,7 +114,8 @@ impl Controller {
         check_fixed_partitions(requested, &self.state.image, self.layers.fixed())?;
 
         let key = TopicIdPartition::new(topic.id, 0);
-        let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
+        let first = self.state.partition(key);
+        let factor = first.map_or(1, |it| replication_factor(it));
         let added = (requested.count - current) as usize;
         let partitions = match &requested.assignments {
             Some(assignments) if assignments.len() != added => {

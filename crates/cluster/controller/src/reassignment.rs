@@ -98,9 +98,15 @@ pub(crate) fn keeps_minimum(
 
 /// Whether a reassignment has copied all that it adds, so that only [`keeps_minimum`] can delay it.
 pub(crate) fn has_caught_up(partition: &Partition) -> bool {
-    let (removing, adding) = (&partition.removing_replicas, &partition.adding_replicas);
+    let removing = &partition.removing_replicas;
+    let adding = &partition.adding_replicas;
     partition.has_leader()
         && complete(removing, adding, &partition.replicas, &partition.isr).is_some()
+}
+
+/// The number of replicas that a partition has once its reassignment, if any, is complete.
+pub(crate) fn replication_factor(partition: &Partition) -> usize {
+    without(&partition.replicas, &partition.removing_replicas).len()
 }
 
 fn without(ids: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
@@ -261,10 +267,7 @@ impl Controller {
         allow_change: bool,
     ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         self.check_manual_assignment(target, None)?;
-        // If a reassignment is running, its target counts as the current replication factor.
-        let current = partition.replicas.iter().chain(&partition.adding_replicas);
-        let current: Vec<BrokerId> = current.copied().collect();
-        let current = without(&current, &partition.removing_replicas).len();
+        let current = replication_factor(partition);
         if !allow_change && current != target.len() {
             let text = format!(
                 "The replication factor is changed from {current} to {}",
@@ -274,15 +277,15 @@ impl Controller {
         }
 
         let removing = without(&partition.replicas, target);
-        let adding = without(target, &partition.replicas);
+        let replicas = Vec::from_iter(target.iter().chain(&removing).copied());
+        // What a replaced reassignment has added is no original replica, and may still be catching up.
+        let original = without(&partition.replicas, &partition.adding_replicas);
+        let adding = without(&replicas, &original);
         let key = TopicIdPartition::new(id, index);
         let record = self.change(key, partition, |change| {
-            change.replicas = target.iter().chain(&removing).copied().collect();
+            change.replicas = replicas;
             change.removing = removing;
-            // If nothing new is added, the list of a running reassignment stays. Its replicas may still be catching up.
-            if !adding.is_empty() {
-                change.adding = adding;
-            }
+            change.adding = adding;
         });
         Ok(record)
     }

@@ -61,8 +61,10 @@ impl Reassigner {
         let live = cluster::brokers(&mut self.client).await?;
         let candidates = candidates(&live, &allowed, rack_aware)?;
         let count = candidates.len().max(1) as u64;
+        let ongoing = reassignments::list(&mut self.client, None).await?;
+        let targets = placement::without_removed_replicas(&current, &ongoing);
         let random = self.client.random();
-        let proposed = placement::propose(&current, &candidates, || Start {
+        let proposed = placement::propose(&targets, &candidates, || Start {
             first: random.below(count) as usize,
             shift: random.below(count) as usize,
         })?;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_admin::reassignments::Reassignments;
 use milena_base::{BrokerId, TopicPartition};
 
 use super::Failure;
@@ -16,6 +17,17 @@ pub type Candidate = (BrokerId, Option<String>);
 pub struct Start {
     pub first: usize,
     pub shift: usize,
+}
+
+/// The replicas that remain after the ongoing moves. Until then, a partition has more than its replication factor.
+pub fn without_removed_replicas(current: &Assignment, ongoing: &Reassignments) -> Assignment {
+    let mut remaining = current.clone();
+    for (partition, reassignment) in ongoing {
+        if let Some(replicas) = remaining.get_mut(partition) {
+            replicas.retain(|id| !reassignment.removing.contains(id));
+        }
+    }
+    remaining
 }
 
 /// Proposes replicas for all partitions. Each topic keeps the replication factor of its first partition.
@@ -107,6 +119,19 @@ mod tests {
         let partitions =
             (0..3).map(|p| (TopicPartition::new("t", p), BrokerId::from_wire(&[9, 8])));
         partitions.collect()
+    }
+
+    #[test]
+    fn a_move_does_not_raise_the_replication_factor() {
+        let moving = milena_admin::reassignments::Reassignment {
+            replicas: BrokerId::from_wire(&[9, 8]),
+            adding: BrokerId::from_wire(&[9]),
+            removing: BrokerId::from_wire(&[8]),
+        };
+        let first = TopicPartition::new("t", 0);
+        let ongoing = Reassignments::from([(first.clone(), moving)]);
+        let remaining = without_removed_replicas(&three_partitions(), &ongoing);
+        assert_eq!(remaining[&first], [BrokerId(9)]);
     }
 
     #[test]
