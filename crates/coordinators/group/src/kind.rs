@@ -21,8 +21,27 @@ pub const LEAVE_STATIC_EPOCH: i32 = -2;
 pub(crate) enum RetentionStart {
     /// At each offset's commit time. This applies if no member subscribes to the topic.
     Commit,
-    /// When the group became empty, in milliseconds since 1970.
+    /// At the later of the commit and this time, at which the group became empty, in milliseconds since 1970.
     Empty(i64),
+}
+
+/// The epochs and the time of the target of a group with member epochs, if the group has no members.
+///
+/// Kafka's records do not store when such a group became empty, but they do store the time of its target. The last
+/// member's removal writes an empty target with the time 0. The next check for expired offsets writes it again with the
+/// current time, from which the retention then counts. That also covers the groups that Apache Kafka has emptied.
+pub(crate) struct EmptyTarget {
+    pub(crate) group_epoch: i32,
+    pub(crate) assignment_epoch: i32,
+    pub(crate) assignment_timestamp: i64,
+}
+
+impl EmptyTarget {
+    /// Returns `None` until the time is stored.
+    pub(crate) fn retention_start(&self) -> Option<RetentionStart> {
+        let is_stored = self.assignment_epoch == self.group_epoch && self.assignment_timestamp != 0;
+        is_stored.then_some(RetentionStart::Empty(self.assignment_timestamp))
+    }
 }
 
 /// First version of OffsetCommit whose generation may be a member epoch.
@@ -60,7 +79,7 @@ impl CommitAttempt<'_> {
     }
 }
 
-/// The operations common to all group types. The defaults are those of consumer and streams groups.
+/// The operations common to all group types. The defaults suit the groups with member epochs.
 pub(crate) trait GroupKind {
     /// The type name used in ListGroups.
     fn type_name(&self) -> &'static str;
@@ -84,6 +103,11 @@ pub(crate) trait GroupKind {
     /// When offset retention starts, or `None` if offsets cannot expire now. Subscribed topics are checked separately.
     fn retention_start(&self) -> Option<RetentionStart> {
         Some(RetentionStart::Commit)
+    }
+
+    /// The record that starts the retention at `wall_ms`, if the group is empty and lacks one ([`EmptyTarget`]).
+    fn retention_start_record(&self, _wall_ms: i64) -> Option<GroupRecord> {
+        None
     }
 
     /// Whether the group may be deleted once it has no offsets.

@@ -647,9 +647,6 @@ impl GroupKind for ClassicGroup {
     }
 
     fn retention_start(&self) -> Option<RetentionStart> {
-        if self.protocol_type.is_none() {
-            return Some(RetentionStart::Commit);
-        }
         match self.state {
             ClassicState::Empty => Some(match self.state_since_ms {
                 Some(since) => RetentionStart::Empty(since),

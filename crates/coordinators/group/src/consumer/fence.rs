@@ -43,7 +43,7 @@ impl ConsumerGroups {
         change.records.push(group.epoch_record(epoch, hash));
         if group.members.len() == members.len() {
             tracing::info!(group = group.id.as_str(), epoch, "group is empty");
-            // The next member to join must not wait for the assignment interval.
+            // The check for expired offsets sets the time (`EmptyTarget`).
             let value = ConsumerGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
                 assignment_timestamp: 0,

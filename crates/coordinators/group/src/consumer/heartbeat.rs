@@ -301,17 +301,17 @@ impl ConsumerGroups {
         memory.fits_target(&group.id, counted, partitions, epoch > group.epoch)
     }
 
-    /// Whether `consumer.assignment.interval.ms` allows a new target assignment now.
+    /// Whether `consumer.assignment.interval.ms` allows a new target assignment now. A first member never waits.
     pub(crate) fn is_assignment_due(
         &self,
         group: &ConsumerGroup,
         context: &ShardContext<'_>,
     ) -> bool {
         let interval_ms = self.settings_of(&group.id).assignment_interval_ms;
-        is_assignment_due(group.assignment_timestamp, interval_ms, context.now)
+        group.is_empty() || is_assignment_due(group.assignment_timestamp, interval_ms, context.now)
     }
 
-    pub(crate) fn reconcile(
+    fn reconcile(
         &self,
         change: &mut PendingGroupChange,
         member: &ConsumerMember,

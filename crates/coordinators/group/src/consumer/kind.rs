@@ -1,13 +1,13 @@
 //! A consumer group as a [`GroupKind`]: its state, and which members may commit and read its offsets.
 
 use milena_base::{ErrorCode, Uuid};
-use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
+use milena_protocol::{ConsumerGroupTargetAssignmentMetadataValue, Str};
 
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::ConsumerMember;
-use crate::kind::{CommitAttempt, GroupKind};
-use crate::record::GroupRecord;
+use crate::kind::{CommitAttempt, EmptyTarget, GroupKind, RetentionStart};
+use crate::record::{ConsumerRecord, GroupRecord};
 
 /// Which partitions a member may commit for.
 enum CommitScope<'a> {
@@ -71,6 +71,30 @@ impl GroupKind for ConsumerGroup {
 
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         self.subscriptions.contains_key(topic)
+    }
+
+    fn retention_start(&self) -> Option<RetentionStart> {
+        if !self.is_empty() {
+            // The subscribed topics are unknown until all regular expressions are resolved.
+            let mut regexes = self.regex_counts.keys();
+            let are_resolved = regexes.all(|regex| self.resolved_regexes.contains_key(regex));
+            return are_resolved.then_some(RetentionStart::Commit);
+        }
+        let target = EmptyTarget {
+            group_epoch: self.epoch,
+            assignment_epoch: self.assignment_epoch,
+            assignment_timestamp: self.assignment_timestamp,
+        };
+        target.retention_start()
+    }
+
+    fn retention_start_record(&self, wall_ms: i64) -> Option<GroupRecord> {
+        let value = ConsumerGroupTargetAssignmentMetadataValue {
+            assignment_epoch: self.epoch,
+            assignment_timestamp: wall_ms,
+        };
+        let is_missing = self.is_empty() && self.retention_start().is_none();
+        is_missing.then(|| self.record(ConsumerRecord::TargetMetadata(Some(value))))
     }
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {

@@ -42,7 +42,7 @@ impl CommittedOffset {
         }
         let start_ms = match since {
             RetentionStart::Commit => self.commit_timestamp,
-            RetentionStart::Empty(since) => since,
+            RetentionStart::Empty(since) => since.max(self.commit_timestamp),
         };
         wall_ms.saturating_sub(start_ms) >= retention_ms
     }

@@ -53,6 +53,8 @@ impl GroupShard {
             if all_expired && group.may_expire() {
                 reached("a group without members and offsets is forgotten");
                 group.tombstones(id, &mut records);
+            } else {
+                records.extend(group.retention_start_record(wall_ms));
             }
         }
         self.schedule_expiry(context);

@@ -88,7 +88,7 @@ impl StreamsGroups {
             soft_state.shutdown_requested_by = None;
             let value = StreamsGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
-                // The next member to join must not wait for the assignment interval.
+                // The check for expired offsets sets the time (`EmptyTarget`).
                 assignment_timestamp: 0,
             };
             let record = StreamsRecord::TargetMetadata(Some(value));

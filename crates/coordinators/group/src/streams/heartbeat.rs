@@ -348,7 +348,8 @@ impl StreamsGroups {
             return current();
         }
         let interval = state.settings.assignment_interval_ms;
-        if !is_assignment_due(group.assignment_timestamp, interval, context.now) {
+        let is_due = is_assignment_due(group.assignment_timestamp, interval, context.now);
+        if !is_due && !group.is_empty() {
             // ASSIGNMENT_DELAYED is not sent here, because it makes a member pause its running tasks (KAFKA-21389).
             return current();
         }

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 
 use milena_base::ErrorCode;
-use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
+use milena_protocol::{Str, StreamsGroupTargetAssignmentMetadataValue};
 
-use crate::kind::{CommitAttempt, GroupKind};
+use crate::kind::{CommitAttempt, EmptyTarget, GroupKind, RetentionStart};
 use crate::record::{GroupRecord, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -52,6 +52,27 @@ impl GroupKind for StreamsGroup {
     fn is_subscribed_to(&self, topic: &Str) -> bool {
         let topology = self.topology.as_ref().filter(|_| !self.is_empty());
         topology.is_some_and(|topology| topology.sources.contains_key(topic))
+    }
+
+    fn retention_start(&self) -> Option<RetentionStart> {
+        if !self.is_empty() {
+            return Some(RetentionStart::Commit);
+        }
+        let target = EmptyTarget {
+            group_epoch: self.epoch(),
+            assignment_epoch: self.assignment_epoch,
+            assignment_timestamp: self.assignment_timestamp,
+        };
+        target.retention_start()
+    }
+
+    fn retention_start_record(&self, wall_ms: i64) -> Option<GroupRecord> {
+        let value = StreamsGroupTargetAssignmentMetadataValue {
+            assignment_epoch: self.epoch(),
+            assignment_timestamp: wall_ms,
+        };
+        let is_missing = self.is_empty() && self.retention_start().is_none();
+        is_missing.then(|| self.record(StreamsRecord::TargetMetadata(Some(value))))
     }
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
