@@ -85,6 +85,11 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     /// The result if the shard is unavailable: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
     fn reject(self, error: ErrorCode) -> Self::Output;
 
+    /// The error that the client gets for the error of an append.
+    fn client_error(error: ErrorCode) -> ErrorCode {
+        client_error_for_append(error)
+    }
+
     /// The result if the records of `response` could not be committed.
     fn failed(response: Self::Output, error: ErrorCode) -> Self::Output {
         response.failed(error)
@@ -173,7 +178,7 @@ pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>(
     let response = response.expect("a ticket is answered with its own type");
     match result {
         Ok(()) => response,
-        Err(error) => Box::new(Q::failed(*response, client_error_for_append(error))),
+        Err(error) => Box::new(Q::failed(*response, Q::client_error(error))),
     }
 }
 

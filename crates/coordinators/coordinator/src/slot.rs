@@ -485,10 +485,9 @@ impl<S: Shard> Slot<S> {
         let split = split_into_batches(&self.shard, write.records, is_divisible, context.options);
         let (mut next_batches, bytes) = match split {
             Ok(batches) => batches,
-            Err(reason) => {
+            Err((error, reason)) => {
                 tracing::error!("failed to serialize a record: {reason}");
-                let error = Err(ErrorCode::UnknownServerError);
-                self.complete_write(write.response, write.post_write_action, error, context);
+                self.complete_write(write.response, write.post_write_action, Err(error), context);
                 return None;
             }
         };
@@ -614,7 +613,7 @@ fn split_into_batches<S: Shard>(
     records: Vec<S::Record>,
     is_divisible: bool,
     options: Options,
-) -> Result<(VecDeque<Vec<S::Record>>, Vec<KeyValue>), String> {
+) -> Result<(VecDeque<Vec<S::Record>>, Vec<KeyValue>), (ErrorCode, String)> {
     let Options {
         batch_bytes_max,
         atomic_batch_bytes_max,
@@ -625,7 +624,8 @@ fn split_into_batches<S: Shard>(
     let mut encoded = Vec::new();
     let mut bytes = 0usize;
     for record in records {
-        let data = shard.encode_for_log(&record)?;
+        let data = shard.encode_for_log(&record);
+        let data = data.map_err(|reason| (ErrorCode::UnknownServerError, reason))?;
         let size = data.key.len() + data.value.as_ref().map_or(0, |v| v.len());
         let size = size + RECORD_OVERHEAD_BYTES_MAX;
         if is_divisible && !batch.is_empty() && bytes.saturating_add(size) > batch_bytes_max {
@@ -633,7 +633,8 @@ fn split_into_batches<S: Shard>(
             bytes = 0;
         }
         if bytes > atomic_batch_bytes_max {
-            return Err(format!("its batch exceeds {atomic_batch_bytes_max} bytes"));
+            let reason = format!("its batch exceeds {atomic_batch_bytes_max} bytes");
+            return Err((ErrorCode::RecordListTooLarge, reason));
         }
         bytes = bytes.saturating_add(size);
         batch.push(record);

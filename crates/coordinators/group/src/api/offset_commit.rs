@@ -2,7 +2,9 @@
 //! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Producer, ReplyHandle, Request, RequestContext, ShardOperation};
+use milena_coordinator::{
+    Producer, ReplyHandle, Request, RequestContext, ShardOperation, client_error_for_append,
+};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -100,6 +102,15 @@ impl ShardOperation<GroupShard> for CommitOffsets {
 
     fn reject(self, error: ErrorCode) -> OffsetCommitResponse {
         self.request.error_response(error)
+    }
+
+    fn client_error(error: ErrorCode) -> ErrorCode {
+        match error {
+            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
+                ErrorCode::InvalidCommitOffsetSize
+            }
+            other => client_error_for_append(other),
+        }
     }
 }
 
