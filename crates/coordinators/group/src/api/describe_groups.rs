@@ -106,7 +106,7 @@ impl DescribeClassicGroup {
     }
 }
 
-/// Describes a classic group. Only a stable one shows its protocol and the members' metadata.
+/// Describes a classic group. Only a stable one shows its protocol, and the members' metadata and assignments.
 fn describe(group_id: Str, group: &ClassicGroup) -> DescribedGroup {
     let protocol = group.protocol_name.as_ref();
     let protocol = protocol.filter(|_| group.state() == ClassicState::Stable);

@@ -113,6 +113,7 @@ impl Member {
         }
     }
 
+    /// `protocol` is `None` during a rebalance, in which the member may have revoked its assignment.
     pub(crate) fn describe(&self, protocol: Option<&Str>) -> DescribedGroupMember {
         let metadata = protocol.and_then(|protocol| self.metadata(protocol));
         DescribedGroupMember {
@@ -121,7 +122,7 @@ impl Member {
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             member_metadata: metadata.cloned().unwrap_or_default(),
-            member_assignment: self.assignment.clone(),
+            member_assignment: protocol.map_or(Bytes::new(), |_| self.assignment.clone()),
         }
     }
 }

@@ -59,7 +59,7 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.state == ClassicState::CompletingRebalance {
-            self.reset_assignment(ErrorCode::RebalanceInProgress, context);
+            self.reject_parked_syncs(ErrorCode::RebalanceInProgress, context);
         }
         self.pending_sync.clear();
         context.cancel(&Timer::Sync(self.id.clone()));
@@ -78,6 +78,21 @@ impl ClassicGroup {
             context,
         );
         None
+    }
+
+    /// Starts the rebalance that a downgraded group needs. Its record has no leader, because no member has assigned its
+    /// partitions, so a coordinator that loads the record rebalances too.
+    pub(crate) fn rebalance_if_leaderless(
+        &mut self,
+        config: &GroupConfig,
+        context: &mut ShardContext<'_>,
+    ) {
+        if self.leader.is_some() || self.members.is_empty() {
+            return;
+        }
+        self.leader = self.members.keys().next().cloned();
+        let write = self.prepare_rebalance(config, context);
+        debug_assert!(write.is_none(), "no member has joined yet");
     }
 
     fn schedule_initial_delay(&mut self, delay: InitialDelay, context: &mut ShardContext<'_>) {

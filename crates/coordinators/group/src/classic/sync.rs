@@ -52,6 +52,10 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
+        // This precedes the fatal error below, because a downgrade selects a protocol without a new generation.
+        if self.state == ClassicState::PreparingRebalance {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
         let differs = |requested: &Option<Str>, actual: &Option<Str>| {
             requested.is_some() && actual.is_some() && requested != actual
         };
@@ -60,10 +64,7 @@ impl ClassicGroup {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        match self.state {
-            ClassicState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     fn mark_synced(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
@@ -122,7 +123,7 @@ impl ClassicGroup {
         if let Err(error) = result {
             self.assignment_memory = None;
             self.report_assignment_write_failure(error, context);
-            self.reset_assignment(client_error_for_append(error), context);
+            self.reject_parked_syncs(client_error_for_append(error), context);
             return self.rebalance_or_complete_join(config, context);
         }
         for member in self.members.values_mut() {
@@ -169,12 +170,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Clears all assignments and fails the parked SyncGroup requests with the error.
-    pub(crate) fn reset_assignment(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
+    /// Fails the parked SyncGroup requests. The last stored assignment stays, because cooperative members go on
+    /// consuming it, and an upgrade of the group must know their partitions.
+    pub(crate) fn reject_parked_syncs(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
-            if let Some(member) = self.members.get_mut(&member_id) {
-                member.assignment = Bytes::new();
-            }
             if self.respond_to_sync(&member_id, context, || sync_error(error)) {
                 self.reschedule_session(&member_id, context);
             }

@@ -108,12 +108,6 @@ pub(crate) fn owned_by_topic(
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }
 
-/// A member's target, for [`write_assignment`].
-pub(crate) fn target_by_topic(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
-    let topics = target.iter();
-    topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))
-}
-
 fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedProtocolError> {
     let version = read_version(bytes)?;
     let mut r = Reader::with_limit(bytes.slice(2..), REQUEST_DECODED_BYTES_MAX);

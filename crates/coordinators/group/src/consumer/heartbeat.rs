@@ -366,10 +366,10 @@ impl ConsumerGroups {
     }
 }
 
-pub(crate) struct MemberTarget<'a> {
-    pub(crate) epoch: i32,
-    pub(crate) partitions: &'a Partitions,
-    pub(crate) subscription_changed: bool,
+struct MemberTarget<'a> {
+    epoch: i32,
+    partitions: &'a Partitions,
+    subscription_changed: bool,
 }
 
 impl ConsumerGroup {

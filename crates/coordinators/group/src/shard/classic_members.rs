@@ -21,8 +21,7 @@ use crate::config::MigrationPolicy;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{
-    MemberChange, MemberTarget, PendingGroupChange, log_if_fenced, resolve_dynamic_member,
-    resolve_static_member,
+    MemberChange, PendingGroupChange, log_if_fenced, resolve_dynamic_member, resolve_static_member,
 };
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::context::{ShardContext, Timer, record_rebalance, schedule_after};
@@ -113,27 +112,12 @@ impl GroupShard {
             self.consumer_manager
                 .record_member_change(&mut change, &member_change, context)?;
         if let Some(replaced) = replaced {
-            let is_target_stale = group.assignment_epoch < epoch_update.epoch;
-            let mut new = member_change.new;
-            if !is_target_stale {
-                let target = MemberTarget {
-                    epoch: group.assignment_epoch,
-                    partitions: &group.target_assignment_of(&new.id, new.instance_id.as_ref()),
-                    subscription_changed: epoch_update.subscription_changed,
-                };
-                new = self.consumer_manager.reconcile(
-                    &mut change,
-                    &new,
-                    &target,
-                    Some(&owned),
-                    context,
-                )?;
-            }
+            // In the classic group's generation, the member's SyncGroup is answered with a request to rejoin.
+            let new = member_change.new.with_epoch(group.epoch);
             let downgrade = Downgrade {
                 group: &group,
                 leaving: &[replaced],
                 joining: Some(&new),
-                needs_rebalance: is_target_stale,
             };
             let write = self.downgrade(&downgrade, change.records, context)?;
             return Ok(write.respond(attempt.reply_handle, join_response(&new)));
@@ -165,15 +149,6 @@ impl GroupShard {
         if request.generation_id != member.epoch {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let protocol = first_protocol(member).ok_or(ErrorCode::UnknownServerError)?;
-        let differs = |requested: &Option<Str>, actual: &str| {
-            requested.as_ref().is_some_and(|a| *a != actual)
-        };
-        if differs(&request.protocol_type, CONSUMER_PROTOCOL_TYPE)
-            || differs(&request.protocol_name, &protocol.name)
-        {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
         // A member that is revoking partitions has already joined, and rejoins when it is done.
         if self.is_behind_target(group, member, context)
             && member.state != MemberState::UnrevokedPartitions
@@ -181,6 +156,8 @@ impl GroupShard {
             schedule_join_timeout(group, member, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
+        let protocol = requested_protocol(member, request);
+        let protocol = protocol.ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let owned = embedded::owned_by_topic(&member.assigned);
         let assignment = embedded::write_assignment(owned, &protocol.metadata, &*self.topics);
         let assignment = assignment.map_err(|_| ErrorCode::UnknownServerError)?;
@@ -352,6 +329,25 @@ fn first_protocol(member: &ConsumerMember) -> Option<&ClassicProtocol> {
         .as_ref()?
         .supported_protocols
         .first()
+}
+
+/// The protocol that a SyncGroup names. It need not be the member's first, if the group has changed its type since the
+/// member's JoinGroup.
+fn requested_protocol<'a>(
+    member: &'a ConsumerMember,
+    request: &SyncGroupRequest,
+) -> Option<&'a ClassicProtocol> {
+    let protocol_type = request.protocol_type.as_deref();
+    if protocol_type.is_some_and(|it| it != CONSUMER_PROTOCOL_TYPE) {
+        return None;
+    }
+    let mut protocols = member.classic_metadata.as_ref()?.supported_protocols.iter();
+    protocols.find(|it| {
+        request
+            .protocol_name
+            .as_ref()
+            .is_none_or(|name| *name == it.name)
+    })
 }
 
 fn classic_member<'a>(

@@ -71,7 +71,6 @@ impl GroupShard {
                 group,
                 leaving: &members,
                 joining: None,
-                needs_rebalance: true,
             };
             match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,

@@ -1,21 +1,22 @@
 //! Online migration between group types (`group.consumer.migration.policy`). A classic group is upgraded when the first
 //! consumer protocol member joins, and a consumer group is downgraded when the last one leaves. All members keep their
-//! partitions.
+//! partitions, and each partition keeps at most one owner.
+//!
+//! An upgrade takes the [ownership](super::classic_owners) of the classic members as the first target, and asks for a
+//! new one unless that covers all subscribed partitions. A downgrade always rebalances: only a leader that has computed
+//! an assignment watches the topics for new partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ApiError, ErrorCode, Uuid, reached};
+use milena_base::{ApiError, ErrorCode, reached};
 use milena_coordinator::client_error_for_append;
 use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;
 use milena_protocol::Str;
-use milena_protocol::consumer_group_member_metadata_value::{
-    ClassicMemberMetadata, ClassicProtocol,
-};
 
 use crate::classic::{ClassicGroup, Member, Protocol};
-use crate::consumer::assignment::{OwnedPartitions, Partitions};
-use crate::consumer::embedded::{self, EmbeddedProtocolError, Subscription};
+use crate::consumer::assignment::Partitions;
+use crate::consumer::embedded::{self, EmbeddedProtocolError};
 use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::PendingGroupChange;
@@ -23,6 +24,7 @@ use crate::consumer::member::ConsumerMember;
 use crate::consumer::reject;
 use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, GroupRecord};
+use crate::shard::classic_owners::{ConvertedMembers, convert_members};
 use crate::shard::{Group, GroupShard, PostWriteAction, Write};
 use crate::topics::Topics;
 
@@ -32,7 +34,6 @@ pub(crate) struct Downgrade<'a> {
     pub(crate) leaving: &'a [Arc<ConsumerMember>],
     /// A static member that takes the place of the one that leaves.
     pub(crate) joining: Option<&'a ConsumerMember>,
-    pub(crate) needs_rebalance: bool,
 }
 
 impl GroupShard {
@@ -100,8 +101,8 @@ impl GroupShard {
         if classic.members.len() > members_max {
             return cannot_upgrade("the group size exceeds the consumer group maximum size");
         }
-        let members = match to_consumer_members(classic, &*self.topics) {
-            Ok(members) => members,
+        let converted = match convert_members(classic, &*self.topics) {
+            Ok(converted) => converted,
             Err(EmbeddedProtocolError::Malformed) => {
                 return cannot_upgrade("the embedded consumer protocol is malformed");
             }
@@ -112,14 +113,18 @@ impl GroupShard {
                 );
             }
         };
-        Ok(self.build_upgrade(classic, members))
+        Ok(self.build_upgrade(classic, converted))
     }
 
     fn build_upgrade(
         &mut self,
         classic: &ClassicGroup,
-        members: Vec<ConsumerMember>,
+        converted: ConvertedMembers,
     ) -> PendingGroupChange {
+        let members = converted.members;
+        // Only a member that joins has the epoch 0.
+        let assignment_epoch = classic.generation.max(1);
+        let epoch = assignment_epoch.saturating_add(i32::from(converted.needs_new_target));
         let mut group = ConsumerGroup::new(classic.id.clone());
         let mut records = vec![GroupRecord::classic_tombstone(&classic.id)];
         let mut apply = |group: &mut ConsumerGroup, record: ConsumerRecord| {
@@ -131,7 +136,7 @@ impl GroupShard {
             apply(&mut group, ConsumerRecord::Member(member.id.clone(), value));
         }
         let hash = self.consumer_manager.metadata_hash(&group.subscriptions);
-        apply(&mut group, ConsumerRecord::epoch(classic.generation, hash));
+        apply(&mut group, ConsumerRecord::epoch(epoch, hash));
         for member in &members {
             let target = Some(target_from_assignment(member));
             apply(
@@ -140,7 +145,7 @@ impl GroupShard {
             );
         }
         let metadata = ConsumerGroupTargetAssignmentMetadataValue {
-            assignment_epoch: classic.generation,
+            assignment_epoch,
             assignment_timestamp: 0,
         };
         apply(&mut group, ConsumerRecord::TargetMetadata(Some(metadata)));
@@ -257,10 +262,7 @@ impl GroupShard {
             for member_id in &members {
                 classic.reschedule_session(member_id, context);
             }
-            if plan.needs_rebalance {
-                let write = classic.prepare_rebalance(&config, context);
-                debug_assert!(write.is_none(), "no member has joined yet");
-            }
+            classic.rebalance_if_leaderless(&config, context);
         }
         let write = Write::new(records).without_replay();
         Ok(write.with_post_write_action(PostWriteAction::Downgraded(group.clone())))
@@ -292,67 +294,6 @@ impl GroupShard {
     }
 }
 
-/// Converts the members of a classic group to consumer group members, each with its last assignment.
-fn to_consumer_members(
-    classic: &ClassicGroup,
-    topics: &dyn Topics,
-) -> Result<Vec<ConsumerMember>, EmbeddedProtocolError> {
-    let mut seen: BTreeSet<(Uuid, i32)> = BTreeSet::new();
-    let mut members = Vec::with_capacity(classic.members.len());
-    for member in classic.members.values() {
-        // During a rebalance, a member need not support the protocol that was selected last (KAFKA-21467).
-        let protocol = member.protocols.first();
-        let protocol = protocol.ok_or(EmbeddedProtocolError::Malformed)?;
-        let subscription = Subscription::read(&protocol.metadata, topics)?;
-        let assigned = embedded::read_assignment(&member.assignment, topics)?;
-        let partitions = assigned
-            .iter()
-            .flat_map(|(id, set)| set.iter().map(|p| (*id, *p)));
-        for partition in partitions {
-            if !seen.insert(partition) {
-                // No server-side assignor assigns a partition to several members.
-                return Err(EmbeddedProtocolError::CustomAssignor);
-            }
-        }
-        members.push(to_consumer_member(classic, member, subscription, &assigned));
-    }
-    Ok(members)
-}
-
-fn to_consumer_member(
-    classic: &ClassicGroup,
-    member: &Member,
-    subscription: Subscription,
-    assigned: &Partitions,
-) -> ConsumerMember {
-    let epoch = classic.generation;
-    let owned = assigned.iter().map(|(id, partitions)| {
-        let partitions = partitions.iter().map(|partition| (*partition, epoch));
-        (*id, partitions.collect())
-    });
-    let protocols = member.protocols.iter().map(|protocol| ClassicProtocol {
-        name: protocol.name.clone(),
-        metadata: protocol.metadata.clone(),
-    });
-    let metadata = ClassicMemberMetadata {
-        session_timeout_ms: member.session_timeout_ms,
-        supported_protocols: protocols.collect(),
-    };
-    ConsumerMember {
-        epoch,
-        previous_epoch: epoch,
-        instance_id: member.instance_id.clone(),
-        rack_id: subscription.rack_id,
-        rebalance_timeout_ms: member.rebalance_timeout_ms,
-        client_id: member.client_id.clone(),
-        client_host: member.client_host.clone(),
-        topics: Arc::new(subscription.topics),
-        assigned: Arc::new(owned.collect::<OwnedPartitions>()),
-        classic_metadata: Some(Arc::new(metadata)),
-        ..ConsumerMember::new(member.id.clone())
-    }
-}
-
 fn target_from_assignment(member: &ConsumerMember) -> Partitions {
     let topics = member.assigned.iter();
     topics
@@ -360,7 +301,8 @@ fn target_from_assignment(member: &ConsumerMember) -> Partitions {
         .collect()
 }
 
-/// Builds the classic group from the remaining members, each with its target as its assignment.
+/// Builds the classic group from the remaining members, without a leader. Each has its current assignment, since its
+/// target may include partitions that another member still owns.
 fn to_classic_group(
     downgrade: &Downgrade<'_>,
     topics: &dyn Topics,
@@ -369,23 +311,18 @@ fn to_classic_group(
     let group = downgrade.group;
     let mut classic = ClassicGroup::new_stable(group.id.clone(), group.epoch, context.now.wall.0);
     let leaving: BTreeSet<&Str> = downgrade.leaving.iter().map(|member| &member.id).collect();
-    for member in group
-        .members()
-        .filter(|member| !leaving.contains(&member.id))
-    {
+    let staying = group.members().filter(|it| !leaving.contains(&it.id));
+    let members = Vec::from_iter(staying.chain(downgrade.joining));
+    for member in &members {
         classic.add_member(to_classic_member(member)?);
     }
-    if let Some(joining) = downgrade.joining {
-        classic.add_member(to_classic_member(joining)?);
-    }
     classic.update_selected_protocol();
-    for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
-        let joining = downgrade.joining.filter(|joining| joining.id == member_id);
-        let replaced = joining.and(downgrade.leaving.first());
-        let target =
-            group.target_assignment_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
-        classic.set_member_assignment(&member_id, |subscription| {
-            embedded::write_assignment(embedded::target_by_topic(&target), subscription, topics)
+    classic.leader = None;
+
+    for member in members {
+        classic.set_member_assignment(&member.id, |subscription| {
+            let owned = embedded::owned_by_topic(&member.assigned);
+            embedded::write_assignment(owned, subscription, topics)
         })?;
     }
     Ok(classic)

@@ -5,6 +5,7 @@
 //! ([`classic_members`]).
 
 mod classic_members;
+mod classic_owners;
 mod cleanup;
 mod leave;
 pub(crate) mod migrate;
@@ -557,6 +558,7 @@ impl Shard for GroupShard {
             for member_id in group.member_ids() {
                 group.reschedule_session(member_id, context);
             }
+            group.rebalance_if_leaderless(&config, context);
             if group.members.len() > members_max {
                 // The maximum was lowered: the members that rejoin first stay.
                 group.record_group_cause(Cause::GroupTooLarge(config.members_max), context);

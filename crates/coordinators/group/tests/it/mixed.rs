@@ -1,6 +1,7 @@
 //! Groups whose members use both protocols and join, leave, crash and switch, while the group migrates between types.
-//! Invariants: no partition has two owners at once; the group's aggregates are correct; and once changes stop, every
-//! partition has an owner.
+//! The members are eager or cooperative, and static or not. The topic gains partitions, and the coordinator moves.
+//! Invariants: no partition has two owners at once; no SyncGroup gets a fatal error; the group's aggregates are correct;
+//! and once changes stop, every partition has an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +9,7 @@ use milena_base::{ErrorCode, Prng};
 use milena_group::{Group, GroupConfig};
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;
+use milena_protocol::consumer_protocol_subscription::TopicPartition as OwnedTopic;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::sync_group_request::SyncGroupRequestAssignment;
@@ -17,14 +19,14 @@ use milena_protocol::{
     LeaveGroupRequest, Str, SyncGroupRequest, SyncGroupResponse, decode_versioned,
     encode_versioned,
 };
-use milena_testkit::for_each_seed;
+use milena_testkit::{for_each_seed, sweep_size};
 
 use crate::world::{GroupResponse, Output, RequestId, World};
 
-const PARTITIONS: i32 = 5;
+const BOTH_PROTOCOLS: &[&str] = &["other", "common"];
 const ROUND_MS: u64 = 400;
-/// The number of rounds with changes, and the maximum number of rounds until the group converges.
-const CHURN_ROUNDS: u64 = 60;
+/// The maximum number of rounds with changes, and of rounds until the group converges.
+const CHURN_ROUNDS_MAX: u64 = 60;
 const CONVERGE_ROUNDS_MAX: u64 = 400;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,18 +41,28 @@ enum NextStep {
 #[derive(Debug)]
 struct Client {
     is_classic: bool,
+    /// Whether it keeps its partitions during a classic rebalance.
+    is_cooperative: bool,
     id: Str,
+    instance_id: Option<Str>,
     /// The generation or the member epoch.
     generation: i32,
     owned: BTreeSet<i32>,
     next_step: NextStep,
-    /// The members that this client assigns as leader.
-    members: Vec<Str>,
+    /// Its assignors, and the one that its last JoinGroup response has named.
+    protocols: &'static [&'static str],
+    protocol: Option<Str>,
+    /// The members that this client assigns as leader, with the partitions that they have reported.
+    members: Vec<(Str, Vec<i32>)>,
+    /// The number of partitions that it has assigned as leader. It rejoins if the topic grows.
+    assigned_count: Option<i32>,
 }
 
 struct MixedGroup {
     world: World,
     prng: Prng,
+    partitions: i32,
+    is_cooperative: bool,
     clients: BTreeMap<u32, Client>,
     created_count: u32,
     in_flight: BTreeMap<RequestId, u32>,
@@ -61,11 +73,11 @@ struct MixedGroup {
 #[test]
 fn members_of_both_protocols_share_a_group() {
     let (mut migration_count, mut requests) = (0, 0);
-    for_each_seed(60, |seed| {
+    let seeds = sweep_size(400, 2000);
+    for_each_seed(seeds, |seed| {
         let mut group = MixedGroup::new(seed);
-        for _ in 0..CHURN_ROUNDS {
-            group.random_membership_change();
-            group.run_round();
+        for _ in 0..group.prng.below(CHURN_ROUNDS_MAX) {
+            group.run_round(true);
         }
         group.converge();
         migration_count += group.migration_count;
@@ -73,7 +85,7 @@ fn members_of_both_protocols_share_a_group() {
     });
     println!("{migration_count} changes of kind in {requests} rounds");
     assert!(
-        migration_count > 60,
+        migration_count > seeds,
         "groups change their kind: {migration_count}"
     );
 }
@@ -87,11 +99,13 @@ impl MixedGroup {
         config.consumer.defaults.assignment_interval_ms = 0;
         config.consumer.defaults.session_timeout_ms = 6_000;
         let mut world = World::new(config, 1, seed);
-        world.topics.create("t", 1, PARTITIONS);
+        world.topics.create("t", 1, 5);
         world.elect(0);
         MixedGroup {
             world,
             prng: Prng::new(seed),
+            partitions: 5,
+            is_cooperative: !seed.is_multiple_of(3),
             clients: BTreeMap::new(),
             created_count: 0,
             in_flight: BTreeMap::new(),
@@ -100,16 +114,40 @@ impl MixedGroup {
         }
     }
 
-    fn random_membership_change(&mut self) {
-        match self.prng.below(8) {
-            0..=1 if self.clients.len() < 7 => self.add_client(),
-            2 => self.leave(),
-            3 => {
+    fn random_change(&mut self) {
+        match self.prng.below(14) {
+            0..=2 if self.clients.len() < 5 => self.add_client(),
+            3..=4 => self.leave(),
+            5 => {
                 _ = self
                     .random_client()
                     .map(|client_id| self.kill_client(client_id))
             }
+            6..=9 => self.switch_protocol(),
+            10 => {
+                self.partitions += 1;
+                let outputs = self.world.topic_changed("t", 1, self.partitions);
+                self.handle_outputs(outputs);
+            }
+            11 => {
+                let mut outputs = self.world.resign(0);
+                outputs.extend(self.world.elect(0));
+                self.handle_outputs(outputs);
+            }
             _ => {}
+        }
+    }
+
+    /// Restarts a static member with the other protocol.
+    fn switch_protocol(&mut self) {
+        let Some(client_id) = self.random_client() else {
+            return;
+        };
+        let client = &self.clients[&client_id];
+        let is_classic = client.is_classic;
+        if let Some(instance_id) = client.instance_id.clone() {
+            self.kill_client(client_id);
+            self.start_client(!is_classic, Some(instance_id));
         }
     }
 
@@ -120,23 +158,36 @@ impl MixedGroup {
     }
 
     fn add_client(&mut self) {
+        let is_classic = self.prng.chance(3, 4);
+        let instance_id = Str::from(format!("i{}", self.created_count));
+        let instance_id = self.prng.chance(1, 2).then_some(instance_id);
+        self.start_client(is_classic, instance_id);
+    }
+
+    fn start_client(&mut self, is_classic: bool, instance_id: Option<Str>) {
         self.created_count += 1;
-        let is_classic = self.prng.chance(1, 2);
-        self.clients.insert(
-            self.created_count,
-            Client {
-                is_classic,
-                id: if is_classic {
-                    Str::EMPTY
-                } else {
-                    Str::from(format!("n{}", self.created_count))
-                },
-                generation: 0,
-                owned: BTreeSet::new(),
-                next_step: NextStep::Join,
-                members: Vec::new(),
+        let client = Client {
+            is_classic,
+            is_cooperative: self.is_cooperative,
+            id: if is_classic {
+                Str::EMPTY
+            } else {
+                Str::from(format!("n{}", self.created_count))
             },
-        );
+            instance_id,
+            generation: 0,
+            owned: BTreeSet::new(),
+            next_step: NextStep::Join,
+            protocols: if self.prng.chance(1, 2) {
+                BOTH_PROTOCOLS
+            } else {
+                &["common"]
+            },
+            protocol: None,
+            members: Vec::new(),
+            assigned_count: None,
+        };
+        self.clients.insert(self.created_count, client);
     }
 
     fn kill_client(&mut self, client_id: u32) {
@@ -158,6 +209,7 @@ impl MixedGroup {
                 group_id: "g".into(),
                 members: vec![MemberIdentity {
                     member_id: id,
+                    group_instance_id: client.instance_id.clone(),
                     ..Default::default()
                 }],
                 ..Default::default()
@@ -167,6 +219,7 @@ impl MixedGroup {
             let request = ConsumerGroupHeartbeatRequest {
                 group_id: "g".into(),
                 member_id: id,
+                instance_id: client.instance_id.clone(),
                 member_epoch: -1,
                 ..Default::default()
             };
@@ -176,12 +229,20 @@ impl MixedGroup {
         self.handle_outputs(outputs);
     }
 
-    /// Every member takes its next step, in random order, and time advances.
-    fn run_round(&mut self) {
+    /// The members take their next steps in random order, and time advances. With `has_changes`, some members are slow,
+    /// and changes happen between any two steps.
+    fn run_round(&mut self, has_changes: bool) {
         let mut order: Vec<u32> = self.clients.keys().copied().collect();
+        if has_changes && order.is_empty() {
+            self.add_client();
+        }
         while !order.is_empty() {
+            if has_changes && self.prng.chance(1, 6) {
+                self.random_change();
+            }
             let client_id = order.swap_remove(self.prng.below(order.len() as u64) as usize);
-            if self.clients.contains_key(&client_id) {
+            let is_slow = has_changes && self.prng.chance(1, 6);
+            if self.clients.contains_key(&client_id) && !is_slow {
                 self.step_client(client_id);
             }
         }
@@ -191,6 +252,10 @@ impl MixedGroup {
 
     fn step_client(&mut self, client_id: u32) {
         let client = self.clients.get_mut(&client_id).expect("it is there");
+        let has_topic_grown = client.assigned_count.is_some_and(|it| it < self.partitions);
+        if has_topic_grown && client.next_step == NextStep::Heartbeat {
+            client.next_step = NextStep::Join;
+        }
         let (request_id, outputs) = match (client.is_classic, client.next_step) {
             (_, NextStep::Wait) => return,
             (false, _) => {
@@ -198,13 +263,15 @@ impl MixedGroup {
                 self.world.request(1, "c", request)
             }
             (true, NextStep::Join) => {
-                // The member revokes all partitions before it joins.
-                client.owned.clear();
+                if !client.is_cooperative {
+                    client.owned.clear();
+                }
                 let request = join_request(client);
                 self.world.request(9, "c", request)
             }
             (true, NextStep::Sync) => {
-                let request = sync_request(client);
+                client.assigned_count = (!client.members.is_empty()).then_some(self.partitions);
+                let request = sync_request(client, self.partitions);
                 self.world.request(5, "c", request)
             }
             (true, NextStep::Heartbeat) => {
@@ -212,6 +279,7 @@ impl MixedGroup {
                     group_id: "g".into(),
                     generation_id: client.generation,
                     member_id: client.id.clone(),
+                    group_instance_id: client.instance_id.clone(),
                     ..Default::default()
                 };
                 self.world.request(4, "c", request)
@@ -287,13 +355,13 @@ impl MixedGroup {
             self.add_client();
         }
         for _ in 0..CONVERGE_ROUNDS_MAX {
-            self.run_round();
+            self.run_round(false);
             let owned: usize = self.clients.values().map(|client| client.owned.len()).sum();
             let all_stable = self
                 .clients
                 .values()
                 .all(|client| client.next_step == NextStep::Heartbeat);
-            if owned == PARTITIONS as usize && all_stable {
+            if owned == self.partitions as usize && all_stable {
                 return;
             }
         }
@@ -304,31 +372,45 @@ impl MixedGroup {
 fn join_request(client: &Client) -> JoinGroupRequest {
     let subscription = ConsumerProtocolSubscription {
         topics: vec!["t".into()],
+        owned_partitions: vec![OwnedTopic {
+            topic: "t".into(),
+            partitions: client.owned.iter().copied().collect(),
+        }],
         ..Default::default()
     };
+    let protocols = client
+        .protocols
+        .iter()
+        .map(|name| JoinGroupRequestProtocol {
+            name: Str::copy(name),
+            metadata: encode_versioned(&subscription, 1).expect("short"),
+        });
     JoinGroupRequest {
         group_id: "g".into(),
         session_timeout_ms: 6_000,
         rebalance_timeout_ms: 6_000,
         member_id: client.id.clone(),
+        group_instance_id: client.instance_id.clone(),
         protocol_type: "consumer".into(),
-        protocols: vec![JoinGroupRequestProtocol {
-            name: "range".into(),
-            metadata: encode_versioned(&subscription, 1).expect("short"),
-        }],
+        protocols: protocols.collect(),
         ..Default::default()
     }
 }
 
-/// No member owns anything while the leader assigns, so it reassigns all partitions.
-fn sync_request(client: &Client) -> SyncGroupRequest {
-    let members = client.members.len().max(1);
-    let assignments = client.members.iter().enumerate().map(|(index, member)| {
-        let partitions = (0..PARTITIONS).filter(|p| *p as usize % members == index);
+/// The leader assigns round-robin. Like a cooperative assignor, it withholds a partition that another member reports.
+fn sync_request(client: &Client, partitions: i32) -> SyncGroupRequest {
+    let members = &client.members;
+    let assignments = members.iter().enumerate().map(|(index, (member, _))| {
+        let is_free = |p: &i32| {
+            members
+                .iter()
+                .all(|(id, owned)| id == member || !owned.contains(p))
+        };
+        let partitions = (0..partitions).filter(|p| *p as usize % members.len() == index);
         let assignment = ConsumerProtocolAssignment {
             assigned_partitions: vec![TopicPartition {
                 topic: "t".into(),
-                partitions: partitions.collect(),
+                partitions: partitions.filter(is_free).collect(),
             }],
             user_data: None,
         };
@@ -341,10 +423,10 @@ fn sync_request(client: &Client) -> SyncGroupRequest {
         group_id: "g".into(),
         generation_id: client.generation,
         member_id: client.id.clone(),
+        group_instance_id: client.instance_id.clone(),
         protocol_type: Some("consumer".into()),
-        protocol_name: Some("range".into()),
+        protocol_name: client.protocol.clone(),
         assignments: assignments.collect(),
-        ..Default::default()
     }
 }
 
@@ -356,6 +438,7 @@ fn heartbeat_request(client: &Client) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: client.id.clone(),
+        instance_id: client.instance_id.clone(),
         member_epoch: client.generation,
         rebalance_timeout_ms: 6_000,
         subscribed_topic_names: Some(vec!["t".into()]),
@@ -369,6 +452,10 @@ fn heartbeat_request(client: &Client) -> ConsumerGroupHeartbeatRequest {
 }
 
 fn on_join(client: &mut Client, response: JoinGroupResponse) {
+    // Kafka's record has only the selected protocol of each member, so a loaded group may refuse all others.
+    if response.error_code == ErrorCode::InconsistentGroupProtocol.code() {
+        client.protocols = BOTH_PROTOCOLS;
+    }
     if response.error_code != 0 {
         if !response.member_id.is_empty() {
             client.id = response.member_id;
@@ -378,11 +465,22 @@ fn on_join(client: &mut Client, response: JoinGroupResponse) {
     }
     client.id = response.member_id;
     client.generation = response.generation_id;
-    client.members = response.members.into_iter().map(|m| m.member_id).collect();
+    client.protocol = response.protocol_name;
+    let members = response.members.into_iter().map(|member| {
+        let read = decode_versioned::<ConsumerProtocolSubscription>(&member.metadata);
+        let (mut subscription, _) = read.expect("a subscription");
+        (
+            member.member_id,
+            subscription.owned_partitions.remove(0).partitions,
+        )
+    });
+    client.members = members.collect();
     client.next_step = NextStep::Sync;
 }
 
 fn on_sync(client: &mut Client, response: &SyncGroupResponse) {
+    let fatal = ErrorCode::InconsistentGroupProtocol.code();
+    assert_ne!(response.error_code, fatal, "{client:?}");
     if response.error_code != 0 {
         client.next_step = on_error(client, response.error_code);
         return;
@@ -390,8 +488,14 @@ fn on_sync(client: &mut Client, response: &SyncGroupResponse) {
     let read = decode_versioned::<ConsumerProtocolAssignment>(&response.assignment);
     let (assignment, _) = read.expect("an assignment");
     let topics = assignment.assigned_partitions.into_iter();
-    client.owned = topics.flat_map(|topic| topic.partitions).collect();
-    client.next_step = NextStep::Heartbeat;
+    let assigned = BTreeSet::from_iter(topics.flat_map(|topic| topic.partitions));
+    // A member that has revoked partitions rejoins, so that others can get them.
+    client.next_step = if client.owned.is_subset(&assigned) {
+        NextStep::Heartbeat
+    } else {
+        NextStep::Join
+    };
+    client.owned = assigned;
 }
 
 fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
@@ -409,11 +513,15 @@ fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
     client.next_step = NextStep::Heartbeat;
 }
 
-/// Handles an error as a classic member does. The member drops its id if the coordinator does not know it.
+/// Handles an error as a classic member does. It loses its partitions with its id or its generation.
 fn on_error(client: &mut Client, code: i16) -> NextStep {
-    client.owned.clear();
-    if code == ErrorCode::UnknownMemberId.code() {
+    // A new coordinator may not have stored the id that a static member got in a rebalance. Its process restarts.
+    let id_errors = [ErrorCode::UnknownMemberId, ErrorCode::FencedInstanceId];
+    if id_errors.map(ErrorCode::code).contains(&code) {
         client.id = Str::EMPTY;
+    }
+    if client.id.is_empty() || code == ErrorCode::IllegalGeneration.code() {
+        client.owned.clear();
     }
     NextStep::Join
 }
