@@ -204,15 +204,13 @@ pub fn producer_properties(options: &Options) -> Result<Properties, String> {
         properties.insert("batch.size".into(), bytes.into());
     }
     connect::set_servers(&mut properties, options)?;
-    let codec = if options.has("compression-codec") {
-        options
-            .value("compression-codec")?
-            .filter(|c| !c.is_empty())
-            .unwrap_or("gzip")
-    } else {
-        "none"
-    };
-    properties.insert("compression.type".into(), codec.into());
+    if options.has("compression-codec") {
+        let codec = options.value("compression-codec")?;
+        let codec = codec.filter(|it| !it.is_empty()).unwrap_or("gzip");
+        properties.insert("compression.type".into(), codec.into());
+    }
+    let codec = properties.entry("compression.type".into());
+    codec.or_insert_with(|| "none".to_string());
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "console-producer".to_string());
     Ok(properties)
@@ -224,4 +222,26 @@ pub fn reader_properties(options: &Options) -> Result<Properties, String> {
     properties.extend(connect::parse_pairs(&options.values("property")));
     properties.extend(connect::parse_pairs(&options.values("reader-property")));
     Ok(properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn codec(flags: &str) -> String {
+        let line = format!("--bootstrap-server localhost:9092 --topic t {flags}");
+        let args = Vec::from_iter(line.split_whitespace().map(String::from));
+        let Ok(options) = SPEC.parse(&args) else {
+            panic!("invalid flags: {flags}");
+        };
+        producer_properties(&options).unwrap()["compression.type"].clone()
+    }
+
+    #[test]
+    fn only_the_flag_overrides_the_property_for_compression() {
+        let property = "--command-property compression.type=zstd";
+        assert_eq!(codec(""), "none");
+        assert_eq!(codec(property), "zstd");
+        assert_eq!(codec(&format!("{property} --compression-codec lz4")), "lz4");
+    }
 }
