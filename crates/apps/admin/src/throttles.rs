@@ -14,6 +14,9 @@ pub const DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 pub const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 pub const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
+/// Kafka's limit for the value of a config.
+const VALUE_BYTES_MAX: usize = i16::MAX as usize;
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Move {
     pub sources: BTreeSet<BrokerId>,
@@ -51,6 +54,7 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
 }
 
 /// The throttled replicas of each topic, as `partition:broker` pairs. `select` selects the sources or the targets.
+/// A list that is too long for a config becomes `*`, which also throttles the topic's other replicas while they lag.
 pub fn throttled(
     moves: &Moves,
     select: fn(&Move) -> &BTreeSet<BrokerId>,
@@ -62,7 +66,10 @@ pub fn throttled(
             .map(|broker| format!("{partition}:{broker}"));
         topics.entry(topic.clone()).or_default().extend(pairs);
     }
-    let text = |pairs: BTreeSet<String>| pairs.into_iter().collect::<Vec<_>>().join(",");
+    let text = |pairs: BTreeSet<String>| match Vec::from_iter(pairs).join(",") {
+        list if list.len() > VALUE_BYTES_MAX => "*".to_owned(),
+        list => list,
+    };
     topics
         .into_iter()
         .map(|(topic, pairs)| (topic, text(pairs)))
@@ -101,5 +108,20 @@ mod tests {
         assert_eq!(leaders["t"], "0:1,0:2,1:1,1:2");
         assert_eq!(throttled(&moves, |m| &m.destinations)["t"], "0:4,1:5");
         assert_eq!(brokers(&moves), [1, 2, 4, 5].map(BrokerId).into());
+    }
+
+    #[test]
+    fn a_list_that_is_too_long_for_a_config_throttles_the_whole_topic() {
+        let assignment = |replicas: &[i32]| {
+            let partitions = (0..2600).map(|index| TopicPartition::new("t", index));
+            Assignment::from_iter(partitions.map(|it| (it, BrokerId::from_wire(replicas))))
+        };
+        let moves = moves(
+            &Reassignments::new(),
+            &assignment(&[1, 3]),
+            &assignment(&[1, 2]),
+        );
+        assert_eq!(throttled(&moves, |m| &m.sources)["t"], "*");
+        assert!(throttled(&moves, |m| &m.destinations)["t"].starts_with("0:3,"));
     }
 }
