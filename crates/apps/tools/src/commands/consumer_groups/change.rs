@@ -6,6 +6,7 @@ use milena_base::ErrorCode;
 use milena_client::Client;
 
 use super::collect;
+use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::offsets::resolve_partitions;
 use crate::shared::reset_offsets::{self, Failure, Plan};
@@ -21,7 +22,10 @@ pub async fn reset(
     for group in groups {
         let state = match collect::describe(client, group).await {
             Ok(described) => described.state,
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".into(),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                Kind::Consumer.check_not_other_kind(client, group).await?;
+                "Dead".into()
+            }
             Err(error) => return Err(error.into()),
         };
         if !reset_offsets::check_inactive(group, &state) {

@@ -32,7 +32,10 @@ pub async fn reset(
     for id in groups {
         let group = match collect::describe(client, id, false).await {
             Ok(group) => Some(group),
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                Kind::Streams.check_not_other_kind(client, id).await?;
+                None
+            }
             Err(error) => return Err(error.into()),
         };
         let state = group.as_ref().map(|group| &group.described.group_state);
@@ -62,7 +65,7 @@ pub async fn reset(
     Ok(succeeded && plans.values().any(|plan| !plan.is_empty()))
 }
 
-/// The selected partitions, among those that the group has offsets for.
+/// The selected partitions. The group must read their topics, or have offsets for them.
 async fn partitions(
     client: &mut Client,
     scope: &Scope<'_>,
@@ -77,7 +80,10 @@ async fn partitions(
         }
         Scope::Topics(topics) => {
             let partitions = resolve_partitions(client, topics).await?;
-            if partitions.iter().all(|tp| committed.contains_key(tp)) {
+            let is_read = |tp: &TopicPartition| {
+                committed.contains_key(tp) || group.is_some_and(|group| group.is_input(&tp.0))
+            };
+            if partitions.iter().all(is_read) {
                 return Ok(partitions);
             }
             out(format_args!(

@@ -94,12 +94,14 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
     at_coordinator(client, id, "describeStreamsGroups", call).await
 }
 
-/// The group's position in the partitions that its members currently read.
+/// The group's position in the partitions that its members currently read, or for which it has committed offsets.
 pub async fn progress(
     client: &mut Client,
     group: &Group,
 ) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
-    let partitions = group.active_partitions();
+    let committed = collect::committed_offsets(client, &group.described.group_id).await?;
+    let mut partitions = group.active_partitions();
+    partitions.extend(committed.keys().cloned());
     let topics = BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
     client
         .metadata("describeTopics", Some(&Vec::from_iter(topics)))
@@ -114,7 +116,6 @@ pub async fn progress(
     let at_time = |time: i64| online.iter().map(|tp| (tp.clone(), time)).collect();
     let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;
     let end_offsets = offsets::look_up(client, &at_time(LATEST)).await?;
-    let committed = collect::committed_offsets(client, &group.described.group_id).await?;
     let progress_of = |tp: TopicPartition| {
         let start = starts.get(&tp).cloned().transpose()?;
         let end = end_offsets.get(&tp).cloned().transpose()?;

@@ -87,26 +87,15 @@ async fn show(
         return Ok(show_topology(group));
     }
     let id = &group.described.group_id;
-    let is_empty = group.described.group_state == "Empty";
-    if view == View::State {
-        if is_empty {
-            out(format_args!(
-                "\nError: Streams group '{id}' has no active members.\n"
-            ));
-        }
-        out(tables::state(group, verbose));
-        return Ok(true);
-    }
-    if is_empty {
+    if group.described.group_state == "Empty" {
         output::err(format_args!(
             "\nStreams group '{id}' has no active members.\n"
         ));
     }
-    out(if view == View::Members {
-        tables::members(group, verbose)
-    } else {
-        let partitions = collect::progress(client, group).await?;
-        tables::offsets(group, &partitions, verbose)
+    out(match view {
+        View::State => tables::state(group, verbose),
+        View::Members => tables::members(group, verbose),
+        _ => tables::offsets(group, &collect::progress(client, group).await?, verbose),
     });
     Ok(true)
 }

@@ -77,14 +77,14 @@ pub fn members(group: &Group, verbose: bool) -> String {
     table.text()
 }
 
-/// `--describe --offsets`; empty if there are no members.
+/// `--describe --offsets`; empty if there are no partitions.
 pub fn offsets(
     group: &Group,
     partitions: &BTreeMap<TopicPartition, Progress>,
     verbose: bool,
 ) -> String {
     let described = &group.described;
-    if described.members.is_empty() {
+    if partitions.is_empty() {
         return String::new();
     }
     let lag = |p: &Progress| {

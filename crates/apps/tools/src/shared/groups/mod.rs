@@ -13,8 +13,8 @@ use milena_cli::output::{self, Stop, out};
 use milena_cli::{connect, progress};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, GroupListing};
-use milena_client::{Client, Error};
-use milena_protocol::Str;
+use milena_client::{Client, Error, Node, Target};
+use milena_protocol::{ListGroupsRequest, Str};
 
 use self::action::Groups;
 use crate::shared::reset_offsets::Failure;
@@ -113,6 +113,35 @@ impl Kind {
         listed.retain(|group| group.group_type == self.name());
         listed.retain(|group| states.is_empty() || states.contains(&group.state));
         Ok(listed)
+    }
+
+    /// Fails if an id that this tool cannot describe belongs to a group of another kind. A reset would otherwise take
+    /// it for a new group, and overwrite its offsets.
+    pub async fn check_not_other_kind(self, client: &mut Client, id: &str) -> Result<(), Failure> {
+        let call = async |client: &mut Client, node: &Node| {
+            let connection = client.connection(Target::Node(node.id)).await?;
+            let response = connection.call(&ListGroupsRequest::default()).await?;
+            Error::check(response.error_code, None)?;
+            let listed = response.groups.iter().find(|group| group.group_id == id);
+            Ok(listed.map(GroupListing::from))
+        };
+        let Some(group) = groups::at_coordinator(client, id, "listGroups", call).await? else {
+            return Ok(());
+        };
+        let kind = match group.group_type.as_str() {
+            "Streams" => Kind::Streams,
+            "Share" => Kind::Share,
+            "Consumer" => Kind::Consumer,
+            // An application may be about to leave the classic protocol, and a first reset creates such a group.
+            _ => self,
+        };
+        if kind == self {
+            return Ok(());
+        }
+        let noun = kind.noun();
+        Err(Failure::Usage(format!(
+            "The group '{id}' is a {noun} group. Use kafka-{noun}-groups to reset its offsets."
+        )))
     }
 
     /// `--list` of share and streams groups.
