@@ -3,20 +3,22 @@
 //! The size of a batch limits each of their records, but a record takes up to 50 times its size in memory, and nothing
 //! limits the number of members. Each group therefore estimates its memory as it replays records, and the shard counts
 //! that against a pool of the node. A replay never fails, so stored groups always load. Only a request that would add
-//! memory is refused. Half of the pool is reserved for small additions, so that large ones do not lock out all others.
+//! memory is refused.
+//!
+//! Newcomers are refused first ([`Standing`]). A member of the group is established, and so is a group that takes less
+//! memory than it once did, so that an application can restart while others fill the pool.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use milena_base::{ApiError, ErrorCode};
+use milena_base::{ApiError, ErrorCode, Standing};
 use milena_protocol::Str;
 
 use crate::assignor::Partitions;
 use crate::config::GroupMemory;
 use crate::kind::reject;
 
-const SMALL_GROWTH_BYTES_MAX: usize = 64 * 1024;
 /// The memory of the maps of a group that has members.
 pub(crate) const GROUP_BYTES: usize = 8 * 1024;
 /// The memory of a member with its timer, besides its strings.
@@ -28,13 +30,8 @@ pub(crate) const ASSIGNED_BYTES: usize = 256;
 
 impl GroupMemory {
     /// Returns the retriable `COORDINATOR_NOT_AVAILABLE` if the groups may not grow by this much.
-    pub(crate) fn check_growth(&self, bytes: usize) -> Result<(), ApiError> {
-        let limit_bytes = match bytes {
-            0 => return Ok(()),
-            1..=SMALL_GROWTH_BYTES_MAX => self.members.limit_bytes(),
-            _ => self.members.limit_bytes() / 2,
-        };
-        if self.members.used_bytes() + bytes as u64 <= limit_bytes {
+    pub(crate) fn check_growth(&self, bytes: usize, standing: Standing) -> Result<(), ApiError> {
+        if self.members.admit(bytes, standing) {
             return Ok(());
         }
         let reason =
@@ -44,34 +41,41 @@ impl GroupMemory {
 
     /// Whether a group may compute a target with `count` partitions or tasks, of which `counted` have their memory
     /// already. A topic's owner can add partitions for all its groups at once, without a request that could be refused.
-    /// The group otherwise keeps its target, and tries again at each heartbeat. Only the heartbeat that begins a new
-    /// group epoch warns about that.
+    /// The group otherwise keeps its target, and tries again at each heartbeat.
     pub(crate) fn fits_target(
         &self,
-        group: &str,
+        group: &impl CountedGroup,
         counted: usize,
         count: usize,
-        is_new_epoch: bool,
     ) -> bool {
-        let growth = count.saturating_sub(counted);
-        let fits = self.check_growth(growth * ASSIGNED_BYTES).is_ok();
-        if !fits && is_new_epoch {
-            tracing::warn!(
-                group,
-                "the group keeps its previous assignment, because the pool group_members has no room for a larger one"
-            );
-        }
-        fits
+        let growth = count.saturating_sub(counted) * ASSIGNED_BYTES;
+        let standing = Standing::established_if(counted > 0 || group.is_returning());
+        self.members.admit(growth, standing)
     }
 
-    /// Checks a member that joins, or takes the place of `old` in `members`.
+    /// Checks a member that joins `group`, or takes the place of `old` in its `members`.
     pub(crate) fn check_member<M: CountedMember>(
         &self,
+        group: &impl CountedGroup,
         members: &OrdMap<Str, Arc<M>>,
         old: Option<&Arc<M>>,
         new: &M,
     ) -> Result<(), ApiError> {
-        self.check_growth(bytes_after(0, members, old.map(Arc::as_ref), Some(new)))
+        let growth = bytes_after(0, members, old.map(Arc::as_ref), Some(new));
+        let standing = Standing::established_if(old.is_some() || group.is_returning());
+        self.check_growth(growth, standing)
+    }
+}
+
+pub(crate) trait CountedGroup {
+    /// An estimate of the group's memory.
+    fn memory_bytes(&self) -> usize;
+
+    /// The largest value of that after any record that this coordinator has replayed.
+    fn peak_bytes(&self) -> usize;
+
+    fn is_returning(&self) -> bool {
+        self.memory_bytes() < self.peak_bytes()
     }
 }
 

@@ -30,7 +30,7 @@ mod uuid;
 pub mod varint;
 
 pub use api_error::ApiError;
-pub use byte_pool::{BytePool, HeldBytes};
+pub use byte_pool::{BytePool, HeldBytes, Standing};
 pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TOPIC_NAME_LENGTH_MAX, TopicIdPartition, TopicPartition};

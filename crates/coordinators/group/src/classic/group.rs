@@ -1,10 +1,9 @@
 //! The state of a classic group, with its queries and bookkeeping.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BytePool, Digest, ErrorCode, HeldBytes, Instant};
+use milena_base::{Digest, ErrorCode, Instant};
 use milena_coordinator::ReplyHandle;
 use milena_protocol::group_metadata_value::MemberMetadata;
 use milena_protocol::join_group_response::JoinGroupResponseMember;
@@ -67,11 +66,11 @@ pub struct ClassicGroup {
     pub(crate) members: BTreeMap<Str, Member>,
     pub(crate) static_members: BTreeMap<Str, Str>,
     pub(crate) pending_join: BTreeMap<Str, MemberMemory>,
-    /// Counts the memory of `members` and `pending_join`, from the first join on.
-    pub(super) member_bytes: Option<BytePool>,
+    /// The most members that a stored assignment has had, as far as this coordinator knows.
+    pub(super) members_peak: usize,
     pub(crate) pending_sync: BTreeSet<Str>,
     /// The size of the latest assignment that a leader has sent, and its part of the pool.
-    pub(super) assignment_memory: Option<Arc<(usize, HeldBytes)>>,
+    pub(super) assignment_memory: Option<(usize, MemberMemory)>,
     /// The sorted digests of the topics' names, because the names take up to 20 times the memory of their metadata. A
     /// collision only protects the offsets of another topic from expiry and deletion.
     subscribed_topics: Option<Vec<u64>>,
@@ -98,7 +97,7 @@ impl ClassicGroup {
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             pending_join: BTreeMap::new(),
-            member_bytes: None,
+            members_peak: 0,
             pending_sync: BTreeSet::new(),
             assignment_memory: None,
             subscribed_topics: None,
@@ -141,6 +140,7 @@ impl ClassicGroup {
             group.state = ClassicState::Stable;
             group.previous_state = ClassicState::CompletingRebalance;
         }
+        group.members_peak = group.members.len();
         group.subscribed_topics = group.compute_subscribed_topics();
         group
     }

@@ -1,13 +1,15 @@
 //! Limits the memory of classic members.
 //!
 //! A member is added before its group's record is written, and that record has only one of its protocols, so the size
-//! of a record limits nothing. Members and pending member ids therefore count against a pool of the node. One group
-//! may take a quarter of it, and the last quarter is reserved for existing members whose metadata grows. A member that
+//! of a record limits nothing. Members and pending member ids therefore count against a pool of the node. A member that
 //! does not grow can always rejoin. One that was loaded from a record counts only after it has rejoined.
+//!
+//! Newcomers are refused first ([`Standing`]). A member of the group is established, and so is a new one while the
+//! group has fewer members than it once had, so that an application can restart while others fill the pool.
 
 use std::sync::Arc;
 
-use milena_base::{BytePool, ErrorCode, HeldBytes};
+use milena_base::{ErrorCode, HeldBytes, Standing};
 use milena_protocol::SyncGroupRequest;
 
 use crate::classic::group::ClassicGroup;
@@ -19,8 +21,8 @@ use crate::join::JoinAttempt;
 pub(super) const MEMBER_OVERHEAD_BYTES: usize = 1024;
 const PROTOCOL_OVERHEAD_BYTES: usize = 256;
 
-/// A member's part of the node's pool, and of its group's count.
-pub(crate) type MemberMemory = Arc<[HeldBytes; 2]>;
+/// A member's part of the node's pool.
+pub(crate) type MemberMemory = Arc<HeldBytes>;
 
 fn protocol_bytes(name: &str, metadata: &[u8]) -> usize {
     PROTOCOL_OVERHEAD_BYTES + name.len() + metadata.len()
@@ -54,54 +56,44 @@ fn growth_bytes(attempt: &JoinAttempt<'_>, member: Option<&Member>) -> usize {
 }
 
 impl ClassicGroup {
+    /// Returns the retriable `COORDINATOR_NOT_AVAILABLE` if the pool has no room for a join.
     pub(super) fn check_memory(&self, attempt: &JoinAttempt<'_>) -> Result<(), ErrorCode> {
         let member = self.rejoining_member(attempt.request);
-        let growth = growth_bytes(attempt, member) as u64;
+        let is_pending = self.pending_join.contains_key(&attempt.request.member_id);
+        let others = self.members.len() + self.pending_join.len() - usize::from(is_pending);
+        let standing = Standing::established_if(member.is_some() || others < self.members_peak);
         let pool = &attempt.config.memory.classic_members;
-        let quarter = pool.limit_bytes() / 4;
-        let reserve = if member.is_some() { 0 } else { quarter };
-        let group_bytes = self.member_bytes.as_ref().map_or(0, BytePool::used_bytes);
-        if growth == 0 {
+        if pool.admit(growth_bytes(attempt, member), standing) {
             Ok(())
-        } else if group_bytes + growth > quarter {
-            Err(ErrorCode::GroupMaxSizeReached)
-        } else if pool.used_bytes() + growth > pool.limit_bytes() - reserve {
-            Err(ErrorCode::CoordinatorNotAvailable)
         } else {
-            Ok(())
+            Err(ErrorCode::CoordinatorNotAvailable)
         }
     }
 
-    pub(super) fn hold_memory(&mut self, bytes: usize, config: &GroupConfig) -> MemberMemory {
-        let own = self
-            .member_bytes
-            .get_or_insert_with(|| BytePool::new(u64::MAX));
-        Arc::new([config.memory.classic_members.hold(bytes), own.hold(bytes)])
+    pub(super) fn hold_memory(&self, bytes: usize, config: &GroupConfig) -> MemberMemory {
+        Arc::new(config.memory.classic_members.hold(bytes).held_by(&self.id))
     }
 
-    /// Counts the leader's assignment in place of the previous one. Only a group that has one may use the reserve.
+    /// Counts the leader's assignment in place of the previous one. A group is a newcomer until it has stored one.
     pub(super) fn count_assignment(
         &mut self,
         request: &SyncGroupRequest,
         config: &GroupConfig,
     ) -> Result<(), ErrorCode> {
-        let pool = &config.memory.classic_members;
-        let bytes: usize = request
-            .assignments
-            .iter()
-            .map(|it| it.assignment.len())
-            .sum();
-        let (previous_bytes, reserve) = match self.assignment_memory.as_deref() {
-            Some((bytes, _)) => (*bytes, 0),
-            None => (0, pool.limit_bytes() / 4),
-        };
+        let assignments = request.assignments.iter();
+        let bytes: usize = assignments.map(|it| it.assignment.len()).sum();
+        let previous_bytes = self
+            .assignment_memory
+            .as_ref()
+            .map_or(0, |(bytes, _)| *bytes);
+        let standing = Standing::established_if(self.members_peak > 0);
         // A small assignment always fits, because the pool has admitted its members.
         let is_small = bytes <= self.members.len() * MEMBER_OVERHEAD_BYTES;
-        let growth = bytes.saturating_sub(previous_bytes) as u64;
-        if !is_small && growth > 0 && pool.used_bytes() + growth > pool.limit_bytes() - reserve {
+        let pool = &config.memory.classic_members;
+        if !is_small && !pool.admit(bytes.saturating_sub(previous_bytes), standing) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        self.assignment_memory = Some(Arc::new((bytes, pool.hold(bytes))));
+        self.assignment_memory = Some((bytes, self.hold_memory(bytes, config)));
         Ok(())
     }
 

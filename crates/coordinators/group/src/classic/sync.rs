@@ -136,6 +136,7 @@ impl ClassicGroup {
                 self.reschedule_session(&member_id, context);
             }
         }
+        self.members_peak = self.members_peak.max(self.members.len());
         self.transition_to(ClassicState::Stable, context);
         None
     }

@@ -12,7 +12,7 @@ use crate::assignor::java;
 use crate::consumer::assignment::{OwnedPartitions, Partitions};
 use crate::consumer::member::ConsumerMember;
 use crate::kind::{CountsByName, update_count};
-use crate::memory::{ASSIGNED_BYTES, GROUP_BYTES, NAME_BYTES, bytes_after};
+use crate::memory::{ASSIGNED_BYTES, CountedGroup, GROUP_BYTES, NAME_BYTES, bytes_after};
 use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The state of a consumer group. A deleted group has no state here.
@@ -77,8 +77,9 @@ pub struct ConsumerGroup {
     target_owners: OrdMap<(Uuid, i32), Str>,
     /// The epoch of each partition's current owner.
     partition_epochs: OrdMap<(Uuid, i32), i32>,
-    /// The part of [`ConsumerGroup::memory_bytes`] that each record updates.
+    /// The part of [`CountedGroup::memory_bytes`] that each record updates.
     counted_bytes: usize,
+    peak_bytes: usize,
     /// The size of the target when it was computed.
     last_target_partitions: usize,
 }
@@ -93,6 +94,7 @@ impl ConsumerGroup {
             assignment_timestamp: 0,
             members: OrdMap::new(),
             counted_bytes: 0,
+            peak_bytes: 0,
             last_target_partitions: 0,
             targets: OrdMap::new(),
             resolved_regexes: OrdMap::new(),
@@ -126,14 +128,6 @@ impl ConsumerGroup {
 
     pub fn member(&self, id: &str) -> Option<&Arc<ConsumerMember>> {
         self.members.get(id)
-    }
-
-    /// An estimate (`memory.rs`).
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.counted_bytes
-            + usize::from(!self.is_empty()) * GROUP_BYTES
-            + self.subscriptions.len() * NAME_BYTES
-            + self.counted_partitions() * ASSIGNED_BYTES
     }
 
     /// The partitions of a member that has left count until the next target, so the others can always take them over.
@@ -380,6 +374,7 @@ impl ConsumerGroup {
             ConsumerRecord::TargetAssignment(id, value) => self.put_target(id, value),
             ConsumerRecord::Regex(regex, value) => self.put_resolved_regex(regex, value),
         }
+        self.peak_bytes = self.peak_bytes.max(self.memory_bytes());
         true
     }
 
@@ -582,6 +577,19 @@ impl ConsumerGroup {
             self.target_owners.len(),
             "a partition is in one target"
         );
+    }
+}
+
+impl CountedGroup for ConsumerGroup {
+    fn memory_bytes(&self) -> usize {
+        self.counted_bytes
+            + usize::from(!self.is_empty()) * GROUP_BYTES
+            + self.subscriptions.len() * NAME_BYTES
+            + self.counted_partitions() * ASSIGNED_BYTES
+    }
+
+    fn peak_bytes(&self) -> usize {
+        self.peak_bytes
     }
 }
 

@@ -157,7 +157,7 @@ impl ConsumerGroups {
             let stored = group.member(&new.id).or(replaced);
             self.config
                 .memory
-                .check_member(&group.members, stored, new)?;
+                .check_member(&*group, &group.members, stored, new)?;
             self.check_regex_memory(&group, new)?;
             let value = Box::new(new.to_metadata_record());
             let record = ConsumerRecord::Member(new.id.clone(), Some(value));
@@ -269,7 +269,7 @@ impl ConsumerGroups {
         let epoch = epoch_update.epoch;
         if group.assignment_epoch >= epoch
             || !self.is_assignment_due(&group, context)
-            || !self.fits_target(&group, member_change, epoch)
+            || !self.fits_target(&group, member_change)
         {
             let target = group.target_assignment_of(&new.id, new.instance_id.as_ref());
             return (group.assignment_epoch, target);
@@ -288,8 +288,8 @@ impl ConsumerGroups {
         (epoch, target)
     }
 
-    /// Whether there is memory to assign all subscribed partitions. Warns once for each epoch.
-    fn fits_target(&self, group: &ConsumerGroup, change: &MemberChange<'_>, epoch: i32) -> bool {
+    /// Whether there is memory to assign all subscribed partitions.
+    fn fits_target(&self, group: &ConsumerGroup, change: &MemberChange<'_>) -> bool {
         let subscriptions = group.subscriptions_after(change.old, &change.new);
         let counts = subscriptions
             .keys()
@@ -298,7 +298,7 @@ impl ConsumerGroups {
 
         let counted = group.counted_partitions();
         let memory = &self.config.memory;
-        memory.fits_target(&group.id, counted, partitions, epoch > group.epoch)
+        memory.fits_target(group, counted, partitions)
     }
 
     /// Whether `consumer.assignment.interval.ms` allows a new target assignment now. A first member never waits.

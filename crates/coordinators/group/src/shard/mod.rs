@@ -28,6 +28,7 @@ use crate::consumer::{self, ConsumerGroup, ConsumerGroups};
 use crate::context::{ShardContext, StateTask, Timer};
 use crate::join::{join_error, sync_error};
 use crate::kind::GroupKind;
+use crate::memory::CountedGroup;
 use crate::offsets::{OffsetTable, Offsets};
 use crate::rebalances::{Cause, RebalanceHistory};
 use crate::record::{ConsumerRecord, GroupRecord, SeenVersions, ShareGroupRecord, StreamsRecord};
@@ -171,7 +172,7 @@ impl GroupShard {
         }
         if let bytes @ 1.. = group.memory_bytes() {
             let held = self.config.memory.members.hold(id.len() + bytes);
-            self.held_bytes.insert(id.clone(), held);
+            self.held_bytes.insert(id.clone(), held.held_by(&id));
         }
         self.groups.insert(id, group);
     }

@@ -10,7 +10,7 @@ use milena_protocol::{ShareGroupMetadataValue, Str};
 
 use crate::assignor::{Partitions, java, simple};
 use crate::kind::{CountsByName, update_count};
-use crate::memory::{GROUP_BYTES, NAME_BYTES, bytes_after, share_target_bytes};
+use crate::memory::{CountedGroup, GROUP_BYTES, NAME_BYTES, bytes_after, share_target_bytes};
 use crate::record::{GroupRecord, ShareGroupRecord, ShareTopics};
 use crate::share::member::ShareMember;
 use crate::topics::Topics;
@@ -37,8 +37,9 @@ pub struct ShareGroup {
     /// The result of [`ShareGroup::has_unassigned_partitions`], cached until the next record so that a heartbeat does not scan all
     /// members.
     has_unassigned_partitions: OnceLock<bool>,
-    /// The part of [`ShareGroup::memory_bytes`] that each record updates.
+    /// The part of [`CountedGroup::memory_bytes`] that each record updates.
     counted_bytes: usize,
+    peak_bytes: usize,
     /// The memory of the target, now and when it was computed.
     target_bytes: usize,
     last_target_bytes: usize,
@@ -56,6 +57,7 @@ impl ShareGroup {
             assignment_timestamp: 0,
             members: OrdMap::new(),
             counted_bytes: 0,
+            peak_bytes: 0,
             target_bytes: 0,
             last_target_bytes: 0,
             last_target_partitions: 0,
@@ -81,16 +83,6 @@ impl ShareGroup {
         self.member_order
             .iter()
             .filter_map(|id| self.members.get(id))
-    }
-
-    /// An estimate (`memory.rs`).
-    pub(crate) fn memory_bytes(&self) -> usize {
-        // A departed member's partitions count until the next target, so the others can always take them over.
-        let reserved_bytes = usize::from(!self.is_empty()) * self.last_target_bytes;
-        self.counted_bytes
-            + usize::from(!self.is_empty()) * GROUP_BYTES
-            + self.subscriptions.len() * NAME_BYTES
-            + self.target_bytes.max(reserved_bytes)
     }
 
     /// The size of a target whose memory is counted already.
@@ -224,6 +216,7 @@ impl ShareGroup {
                 self.topics = topics.map_or_else(Arc::default, |topics| Arc::new(*topics));
             }
         }
+        self.peak_bytes = self.peak_bytes.max(self.memory_bytes());
         true
     }
 
@@ -270,5 +263,20 @@ impl ShareGroup {
             self.counted_bytes = bytes_after(self.counted_bytes, &self.members, Some(&*old), None);
             self.subscriptions = self.subscriptions_after(Some(&old), None);
         }
+    }
+}
+
+impl CountedGroup for ShareGroup {
+    fn memory_bytes(&self) -> usize {
+        // A departed member's partitions count until the next target, so the others can always take them over.
+        let reserved_bytes = usize::from(!self.is_empty()) * self.last_target_bytes;
+        self.counted_bytes
+            + usize::from(!self.is_empty()) * GROUP_BYTES
+            + self.subscriptions.len() * NAME_BYTES
+            + self.target_bytes.max(reserved_bytes)
+    }
+
+    fn peak_bytes(&self) -> usize {
+        self.peak_bytes
     }
 }

@@ -40,7 +40,7 @@ impl ShareGroups {
             let stored = group.members.get(&new.id);
             self.config
                 .memory
-                .check_member(&group.members, stored, &new)?;
+                .check_member(&**group, &group.members, stored, &new)?;
             let value = Some(Box::new(new.to_metadata_record()));
             records.push(group.record(ShareGroupRecord::Member(new.id.clone(), value)));
         }
@@ -48,12 +48,12 @@ impl ShareGroups {
         let settings = self.settings_of(&group.id);
         let assignment_interval_ms = settings.assignment_interval_ms;
         let should_assign = group.assignment_epoch < epoch
-            && self.fits_target(group, &new, &subscriptions, epoch)
             && is_assignment_due(
                 group.assignment_timestamp,
                 assignment_interval_ms,
                 context.now,
-            );
+            )
+            && self.fits_target(group, &new, &subscriptions);
         let (target_epoch, target) = if should_assign {
             let changed = (&new, &subscriptions);
             let topics = &*self.topics;
@@ -130,19 +130,18 @@ impl ShareGroups {
         check_group_size("share", group.members.len(), max, is_member)
     }
 
-    /// Whether there is memory to assign all initialized partitions. Warns once for each epoch.
+    /// Whether there is memory to assign all initialized partitions.
     fn fits_target(
         &self,
         group: &ShareGroup,
         member: &ShareMember,
         subscriptions: &Subscriptions,
-        epoch: i32,
     ) -> bool {
         let members = group.members.len() + usize::from(!group.members.contains_key(&member.id));
         let partitions = group.target_partitions(subscriptions, members);
         let counted = group.counted_partitions();
         let memory = &self.config.memory;
-        memory.fits_target(&group.id, counted, partitions, epoch > group.epoch)
+        memory.fits_target(group, counted, partitions)
     }
 
     /// Bumps the group epoch when subscriptions or topics change, or when new partitions have been initialized.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{ApiError, ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now, Standing};
 use milena_protocol::streams_group_describe_response as response;
 use milena_protocol::streams_group_topology_description_update_request as request;
 use milena_protocol::{
@@ -89,9 +89,10 @@ impl StreamsGroups {
             encode_versioned(&description_only, VERSION).map_err(|_| too_large_error())?;
         let previous_bytes = topology.record.description.as_ref().map_or(0, Bytes::len);
         let growth = description.len().saturating_sub(previous_bytes);
+        // An application runs without its description.
         self.config
             .memory
-            .check_growth(growth)
+            .check_growth(growth, Standing::Newcomer)
             .map_err(|_| too_large_error())?;
         let record = RecordedTopology {
             description: Some(description),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use milena_protocol::{Str, StreamsGroupMetadataValue};
 
-use crate::memory::{ASSIGNED_BYTES, GROUP_BYTES, bytes_after};
+use crate::memory::{ASSIGNED_BYTES, CountedGroup, GROUP_BYTES, bytes_after};
 use crate::record::{GroupRecord, MemberTasks, StreamsRecord, TargetTasks, Task};
 use crate::streams::member::StreamsMember;
 use crate::streams::topology::Topology;
@@ -33,8 +33,9 @@ pub struct StreamsGroup {
     active_task_owners: OrdMap<Task, Str>,
     standby_task_owners: OrdSet<TaskAndProcess>,
     warmup_task_owners: OrdSet<TaskAndProcess>,
-    /// The part of [`StreamsGroup::memory_bytes`] that each record updates.
+    /// The part of [`CountedGroup::memory_bytes`] that each record updates.
     counted_bytes: usize,
+    peak_bytes: usize,
     /// The size of the target, now and when it was computed.
     target_tasks: usize,
     last_target_tasks: usize,
@@ -56,6 +57,7 @@ impl StreamsGroup {
             topology: None,
             members: OrdMap::new(),
             counted_bytes: 0,
+            peak_bytes: 0,
             target_tasks: 0,
             last_target_tasks: 0,
             targets: OrdMap::new(),
@@ -70,14 +72,6 @@ impl StreamsGroup {
 
     pub fn epoch(&self) -> i32 {
         self.metadata.epoch
-    }
-
-    /// An estimate (`memory.rs`).
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.counted_bytes
-            + usize::from(!self.is_empty()) * GROUP_BYTES
-            + self.topology.as_ref().map_or(0, |it| it.memory_bytes)
-            + self.counted_tasks() * ASSIGNED_BYTES
     }
 
     /// The tasks of a member that has left count until the next target, so the others can always take them over.
@@ -195,6 +189,7 @@ impl StreamsGroup {
             }
             StreamsRecord::TargetAssignment(id, target) => self.put_target(id, target),
         }
+        self.peak_bytes = self.peak_bytes.max(self.memory_bytes());
         true
     }
 
@@ -268,6 +263,19 @@ impl StreamsGroup {
             self.warmup_task_owners
                 .remove(&(task.clone(), process.clone()));
         }
+    }
+}
+
+impl CountedGroup for StreamsGroup {
+    fn memory_bytes(&self) -> usize {
+        self.counted_bytes
+            + usize::from(!self.is_empty()) * GROUP_BYTES
+            + self.topology.as_ref().map_or(0, |it| it.memory_bytes)
+            + self.counted_tasks() * ASSIGNED_BYTES
+    }
+
+    fn peak_bytes(&self) -> usize {
+        self.peak_bytes
     }
 }
 

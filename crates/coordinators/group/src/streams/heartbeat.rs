@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use milena_base::{ApiError, ErrorCode, reached};
+use milena_base::{ApiError, ErrorCode, Standing, reached};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::{TaskIds, TaskOffset};
@@ -22,7 +22,7 @@ use crate::kind::{
     check_group_size, check_instance_id, fenced_epoch_error, instance_in_use_error,
     instance_mismatch_error, reject, unknown_member_error,
 };
-use crate::memory::ASSIGNED_BYTES;
+use crate::memory::{ASSIGNED_BYTES, CountedGroup};
 use crate::rebalances::{Cause, Participant};
 use crate::record::{StreamsRecord, TargetTasks, Task, group_by_subtopology};
 use crate::streams::configure::{ConfiguredTopology, configure};
@@ -162,10 +162,11 @@ impl StreamsGroups {
         let group = &state.change.group;
         let memory = &self.config.memory;
         if group.topology.is_none() {
-            memory.check_growth(topology.memory_bytes)?;
+            memory.check_growth(topology.memory_bytes, Standing::Newcomer)?;
         }
         let stored_id = state.replaced_id.as_ref().unwrap_or(&state.new_member.id);
         memory.check_member(
+            &**group,
             &group.members,
             group.members.get(stored_id),
             &state.new_member,
@@ -182,18 +183,14 @@ impl StreamsGroups {
         let memory = &self.config.memory;
         let tasks = configured.check_task_count(standby_count, memory.assignment_bytes_max)?;
         if group.targets.values().all(|target| target.count() == 0) {
-            memory.check_growth(tasks * ASSIGNED_BYTES)?;
+            let standing = Standing::established_if(group.is_returning());
+            memory.check_growth(tasks * ASSIGNED_BYTES, standing)?;
         }
         Ok(())
     }
 
-    /// Whether there is memory for the next target. Warns once for each epoch.
-    fn fits_target(
-        &self,
-        state: &HeartbeatState<'_>,
-        configured: &ConfiguredTopology,
-        epoch: i32,
-    ) -> bool {
+    /// Whether there is memory for the next target.
+    fn fits_target(&self, state: &HeartbeatState<'_>, configured: &ConfiguredTopology) -> bool {
         let group = &state.change.group;
         let new = &state.new_member;
         let stored_id = state.replaced_id.as_ref().unwrap_or(&new.id);
@@ -211,7 +208,7 @@ impl StreamsGroups {
 
         let counted = group.counted_tasks();
         let memory = &self.config.memory;
-        memory.fits_target(&group.id, counted, tasks, epoch > group.epoch())
+        memory.fits_target(&**group, counted, tasks)
     }
 
     /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.
@@ -272,7 +269,9 @@ impl StreamsGroups {
             if let Some(reported) = reported {
                 let by_task = parse_offsets(reported, configured)?;
                 stored.remove(&state.new_member.id);
-                if let Some(offsets) = ReportedOffsets::new(by_task, &config.memory.task_offsets) {
+                let pool = &config.memory.task_offsets;
+                if let Some(offsets) = ReportedOffsets::new(by_task, pool, &state.request.group_id)
+                {
                     stored.insert(state.new_member.id.clone(), offsets);
                 }
             }
@@ -353,7 +352,7 @@ impl StreamsGroups {
             // ASSIGNMENT_DELAYED is not sent here, because it makes a member pause its running tasks (KAFKA-21389).
             return current();
         }
-        if !self.fits_target(state, configured, epoch) {
+        if !self.fits_target(state, configured) {
             return current();
         }
         let builder = TargetAssignmentBuilder {

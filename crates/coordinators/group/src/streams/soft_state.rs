@@ -42,12 +42,16 @@ pub(crate) struct ReportedOffsets {
 
 impl ReportedOffsets {
     /// Returns `None` if they do not fit. The assignor then knows only the member's current tasks.
-    pub(crate) fn new(by_task: BTreeMap<Task, i64>, pool: &BytePool) -> Option<ReportedOffsets> {
+    pub(crate) fn new(
+        by_task: BTreeMap<Task, i64>,
+        pool: &BytePool,
+        group: &str,
+    ) -> Option<ReportedOffsets> {
         // The nodes of a map can be half empty.
         let held = pool.try_hold(2 * by_task.len() * size_of::<(Task, i64)>())?;
         Some(ReportedOffsets {
             by_task,
-            _held: held,
+            _held: held.held_by(group),
         })
     }
 }

@@ -1,12 +1,13 @@
-//! Groups whose topic gains partitions while the pool for members is full.
+//! Groups that grow or restart while the pool for members is full.
 
-use milena_base::BytePool;
+use milena_base::{BytePool, ErrorCode};
 use milena_group::{GroupConfig, StateTaskResults};
 use milena_protocol::streams_group_heartbeat_request::{Subtopology, Topology};
 use milena_protocol::{
     ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
 };
 
+use crate::transcripts::TranscriptRunner;
 use crate::world::{GroupResponse, Output, World};
 
 const POOL_BYTES: usize = 4 << 20;
@@ -140,6 +141,86 @@ fn check(heartbeat: Heartbeat) {
     let previous_epoch = *epoch;
     next_assignment(world, heartbeat, epoch);
     assert_eq!(*epoch, previous_epoch + 2);
+}
+
+/// An application stops, others take all that newcomers may, and it starts again.
+fn check_restart(heartbeat: Heartbeat) {
+    let pool = BytePool::new(POOL_BYTES as u64);
+    let mut config = GroupConfig::default();
+    config.memory.members = pool.clone();
+    let world = &mut World::new(config, 1, 1);
+    world.topic_changed("t", 1, 1000);
+    world.elect(0);
+    let start = |world: &mut World| {
+        let epoch = &mut 0;
+        let sizes = [(); 3].map(|()| next_assignment(world, heartbeat, epoch));
+        sizes.into_iter().max()
+    };
+
+    let _first_groups = pool.hold(POOL_BYTES / 4 * 3);
+    assert_eq!(start(world), Some(1000));
+    assert_eq!(
+        pool.largest_holder().map(|(name, _)| name),
+        Some("g".into())
+    );
+    heartbeat(world, "a", -1);
+    let _later_groups = pool.hold(POOL_BYTES / 8);
+    assert_eq!(start(world), Some(1000));
+    assert_eq!(pool.refusals(), 0);
+
+    let newcomer = ConsumerGroupHeartbeatRequest {
+        group_id: "new".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(Vec::new()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let (_, mut outputs) = world.request(1, "c", newcomer);
+    let Some(Output::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response))) = outputs.pop()
+    else {
+        panic!("there is no response");
+    };
+    assert_eq!(
+        response.error_code,
+        ErrorCode::CoordinatorNotAvailable.code()
+    );
+    assert_eq!(pool.refusals(), 1);
+}
+
+#[test]
+fn a_group_returns_while_newcomers_are_refused() {
+    for heartbeat in [consumer_heartbeat, streams_heartbeat, share_heartbeat] {
+        check_restart(heartbeat);
+    }
+}
+
+#[test]
+fn a_classic_group_may_fill_the_pool_and_return() {
+    let pool = BytePool::new(80_000);
+    let mut config = GroupConfig::default();
+    config.memory.classic_members = pool.clone();
+    let runner = &mut TranscriptRunner::with_world(World::new(config, 1, 1));
+    runner.run_line("elect");
+    let is_refused = |runner: &mut TranscriptRunner, line: &str| {
+        runner.run_line(line).contains("COORDINATOR_NOT_AVAILABLE")
+    };
+    let join = "join v=3 session=60000";
+    let members = (0..100).take_while(|_| !is_refused(runner, join)).count();
+    assert!((68_000..=70_000).contains(&pool.used_bytes()));
+    assert_eq!(pool.largest_holder(), Some(("g".into(), pool.used_bytes())));
+
+    let joined = runner.run_line("tick 10s");
+    let (_, leader) = joined.split_once("leader=").expect("the join is complete");
+    let leader = leader.split(' ').next().unwrap();
+    runner.run_line(&format!("sync member={leader} generation=1"));
+    runner.run_line("tick 200s");
+    assert_eq!(pool.used_bytes(), 0);
+
+    let _other_groups = pool.hold(5000);
+    assert!((0..members).all(|_| !is_refused(runner, join)));
+    assert!(is_refused(runner, join) && is_refused(runner, "join v=3 group=new"));
+    assert_eq!(pool.refusals(), 3);
 }
 
 #[test]
