@@ -116,6 +116,13 @@ groups:
             {{ range printf "milena_memory_transactional_ids{instance=%q}" $labels.instance | query }}Transactional ids: {{ humanize .Value }}.{{ end }}
             {{ range printf "kafka_server_replicamanager_produceridcount{instance=%q}" $labels.instance | query }}Producer ids: {{ humanize .Value }}.{{ end }}
             {{ range printf "milena_schema_registry_versions{instance=%q}" $labels.instance | query }}Schemas: {{ humanize .Value }}.{{ end }}
+      - alert: MemoryPoolRefusing
+        expr: increase(milena_memory_pool_refusals_total[2m]) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: The memory pool {{ $labels.pool }} refuses clients. Give the node more memory, or stop the application that the doctor names.
       - alert: AuditLogFailing
         expr: milena_audit_log_failing > 0 or increase(milena_audit_events_dropped_total[15m]) > 0
         for: 0m

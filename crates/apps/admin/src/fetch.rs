@@ -234,6 +234,9 @@ async fn broker(
         client_problems: log_dirs
             .as_ref()
             .map_or(Vec::new(), |it| it.client_problems.clone()),
+        refusing_pools: log_dirs
+            .as_ref()
+            .map_or(Vec::new(), |it| it.refusing_pools.clone()),
         memory_wait_ms: log_dirs.as_ref().map_or(0, |it| it.memory_wait_ms),
         memory: log_dirs
             .as_ref()

@@ -45,6 +45,7 @@ pub fn broker(id: i32) -> Broker {
         remote_segments: 0,
         client_problems: Vec::new(),
         memory_wait_ms: 0,
+        refusing_pools: Vec::new(),
         memory: Default::default(),
         exporter_problems: Vec::new(),
         ignored_configs: Vec::new(),

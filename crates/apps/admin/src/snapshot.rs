@@ -9,7 +9,7 @@ use milena_base::{BrokerId, TopicPartition};
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_cluster_response::DemotedBroker;
 use milena_protocol::describe_log_dirs_response::{
-    ClientProblem, ExporterProblem, IgnoredConfig, MemoryUse,
+    ClientProblem, ExporterProblem, IgnoredConfig, MemoryUse, RefusingPool,
 };
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
@@ -87,6 +87,8 @@ pub struct Broker {
     pub memory_wait_ms: i64,
     /// What fills the broker's memory. Apache Kafka never reports that.
     pub memory: MemoryUse,
+    /// The memory pools that have recently refused clients. Apache Kafka has none.
+    pub refusing_pools: Vec<RefusingPool>,
     /// Recently rejected writes and old request versions. Apache Kafka never reports them.
     pub client_problems: Vec<ClientProblem>,
     /// The remote segments whose metadata it keeps in memory. It is 0 for Apache Kafka.

@@ -1,4 +1,7 @@
-//! A broker's memory: its use of the budget, the requests that wait for it, and the metrics of very many groups.
+//! A broker's memory: its use of the budget, the clients that wait for it or are refused, and the metrics of very many
+//! groups.
+
+use milena_base::one_line;
 
 use super::{Report, pluralize};
 use crate::Snapshot;
@@ -10,6 +13,11 @@ const CHECK: &str = "memory";
 const PROBLEM_WAIT_MS: i64 = 10_000;
 const WAIT_REMEDY: &str = "Check for slow disks, busy cores and clients that send slowly. Otherwise, give the broker \
                            more memory, or raise queued.max.request.bytes. Its log names the pool.";
+
+/// A client that one of these refuses reads nothing. The other pools delay a client, or omit something optional.
+const BLOCKING_POOLS: [&str; 3] = ["classic_members", "group_members", "share_sessions"];
+const REFUSAL_REMEDY: &str = "Give the broker more memory, because the pool is a part of its budget, or stop the \
+                              application that fills the pool. `milena clients` lists the busiest ones.";
 
 const PROBLEM_BUDGET_PERCENT: i64 = 90;
 const BUDGET_REMEDY: &str = "Give the broker more memory, because a restart frees none of these. If a count keeps \
@@ -30,6 +38,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     for broker in snapshot.live_brokers() {
         check_budget(broker, report);
         check_waits(broker, report);
+        check_refusals(broker, report);
         check_group_series(broker, report);
     }
 }
@@ -72,6 +81,31 @@ fn check_waits(broker: &Broker, report: &mut Report) {
         report.problem(CHECK, message, WAIT_REMEDY);
     } else {
         report.advice(CHECK, message, WAIT_REMEDY);
+    }
+}
+
+fn check_refusals(broker: &Broker, report: &mut Report) {
+    for pool in &broker.refusing_pools {
+        let mut message = format!(
+            "Broker {} has recently refused {}, because its memory pool {} held {} of {} MiB.",
+            broker.id,
+            counted(pool.refusals, "request"),
+            one_line(&pool.name),
+            pool.used_bytes >> 20,
+            pool.limit_bytes >> 20,
+        );
+        if let Some(group) = &pool.largest_group {
+            let kib = pool.largest_group_bytes >> 10;
+            message += &format!(
+                " Its largest holder was the group '{}' with {kib} KiB.",
+                one_line(group)
+            );
+        }
+        if BLOCKING_POOLS.contains(&pool.name.as_str()) {
+            report.problem(CHECK, message, REFUSAL_REMEDY);
+        } else {
+            report.advice(CHECK, message, REFUSAL_REMEDY);
+        }
     }
 }
 

@@ -582,6 +582,32 @@ fn a_wait_for_memory_is_a_problem_if_it_is_long() {
 }
 
 #[test]
+fn a_pool_that_refuses_members_is_a_problem() {
+    use milena_protocol::describe_log_dirs_response::RefusingPool;
+    let pool = |name: &'static str, group: Option<&'static str>| RefusingPool {
+        name: name.into(),
+        refusals: 3,
+        used_bytes: 56 << 20,
+        limit_bytes: 64 << 20,
+        largest_group: group.map(Into::into),
+        largest_group_bytes: 2 << 20,
+    };
+    let mut snapshot = cluster(3);
+    broker(&mut snapshot, 2).refusing_pools = vec![
+        pool("client_metrics", None),
+        pool("classic_members", Some("sink")),
+    ];
+    let findings = run_checks(&snapshot).findings;
+    let levels = Vec::from_iter(findings.iter().map(|it| it.level));
+    assert_eq!(levels, [Level::Advice, Level::Problem]);
+    assert_eq!(
+        findings[1].message,
+        "Broker 2 has recently refused 3 requests, because its memory pool classic_members held 56 of 64 MiB. Its \
+         largest holder was the group 'sink' with 2048 KiB."
+    );
+}
+
+#[test]
 fn held_tombstones_are_reported_with_the_replica_that_they_wait_for() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, &[1, 2], "2");

@@ -66,6 +66,7 @@ pub(super) fn handle(
         remote_segments: remote_segments as i64,
         client_problems: broker.view.counts.client_problems.describe(caller.now.mono),
         memory: super::memory_use::describe(&broker.view),
+        refusing_pools: broker.view.counts.refusing_pools.describe(caller.now.mono),
         memory_wait_ms: memory_wait.map_or(0, |seconds| (seconds * 1000.0) as i64),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         backup_backlog: backup.as_ref().map_or(0, |it| it.backlog),

@@ -35,6 +35,8 @@ pub struct PoolUsage {
     pub used_bytes: u64,
     /// The connections in its queue, if it has one.
     pub waiting: Option<u64>,
+    /// How often it has had no room for a client, if it refuses instead of queueing or evicting.
+    pub refusals: Option<u64>,
 }
 
 /// A listener's traffic, including that of closed connections.

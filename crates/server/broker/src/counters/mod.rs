@@ -19,6 +19,7 @@ pub(crate) mod machine;
 pub(crate) mod mailboxes;
 pub(crate) mod memory;
 pub(crate) mod quorum;
+pub(crate) mod refusals;
 pub(crate) mod requests;
 pub(crate) mod shares;
 pub(crate) mod tiering;
@@ -65,6 +66,7 @@ pub struct Counts {
     pub client_problems: client_problems::ClientProblems,
     pub(crate) deprecated_requests: deprecated_requests::DeprecatedRequestCounts,
     pub memory: MemoryCounts,
+    pub(crate) refusing_pools: refusals::RefusingPools,
     pub activities: Activities,
     /// The long waits of requests for memory, which `node` samples.
     pub memory_wait_seconds: WindowedStat,

@@ -181,7 +181,7 @@ impl Sessions {
                     partitions: Vec::new(),
                     turns: 0,
                     connection,
-                    held_bytes,
+                    held_bytes: held_bytes.held_by(&member.group),
                 };
                 table.sessions.insert(member.clone(), session);
             }

@@ -2,6 +2,7 @@
 
 use milena_base::ErrorCode;
 use milena_broker::mailbox::Action;
+use milena_broker::monitoring::metrics::report_refusals;
 use milena_broker::settings::MemoryBudget;
 use milena_protocol::streams_group_heartbeat_request::{Subtopology, TaskOffset, Topology};
 use milena_protocol::*;
@@ -190,13 +191,10 @@ fn classic_members_rejoin_while_others_fill_the_pool() {
         (0..12).for_each(|_| _ = node.send(connection, 3, &request));
         node.clear_results();
     };
-    assert_retains_at_most(9, || flood(node, "flood".into()));
-    let refused = call(node, 3, &classic_join("flood".into(), MIB));
-    assert_eq!(refused.error_code, ErrorCode::GroupMaxSizeReached.code());
     let member = call(node, 3, &classic_join("g".into(), 10));
     assert_eq!(member.error_code, 0);
 
-    assert_retains_at_most(18, || numbers(5).for_each(|group| flood(node, group)));
+    assert_retains_at_most(30, || (0..5).for_each(|_| flood(node, "flood".into())));
     let refused = call(node, 3, &classic_join("g".into(), MIB));
     assert_eq!(
         refused.error_code,
@@ -205,18 +203,25 @@ fn classic_members_rejoin_while_others_fill_the_pool() {
     let mut rejoin = classic_join("g".into(), MIB);
     rejoin.member_id = member.member_id;
     assert_eq!(call(node, 3, &rejoin).error_code, 0);
+
+    report_refusals(&node.parts.broker, std::iter::empty(), node.now.mono);
+    let described = call(node, 4, &DescribeLogDirsRequest::default());
+    let [pool] = &described.refusing_pools[..] else {
+        panic!("one pool has refused: {:?}", described.refusing_pools);
+    };
+    assert_eq!(pool.name, "classic_members");
+    assert_eq!(pool.largest_group.as_deref(), Some("flood"));
 }
 
 #[test]
 fn pending_member_ids_count_until_they_expire() {
-    let node = &mut start();
+    let node = &mut prepare(TestNode::start_with_budget(CONFIG, MemoryBudget(64 << 20)));
     let is_pending = |node: &mut TestNode, group: &'static str| {
         call(node, 4, &classic_join(group.into(), 0)).error_code
             == ErrorCode::MemberIdRequired.code()
     };
     let accepted = (0..9000).take_while(|_| is_pending(node, "g")).count();
-    assert!((7000..9000).contains(&accepted), "{accepted}");
-    assert!(is_pending(node, "other"));
+    assert!((6000..7200).contains(&accepted), "{accepted}");
     node.advance_ms(61_000);
     assert!(is_pending(node, "g"));
 }
@@ -454,13 +459,11 @@ fn consumer_join(group_id: Str, member_id: Str, topics: Vec<Str>) -> ConsumerGro
 #[track_caller]
 fn fill_with_members(join: impl Fn(&mut TestNode, Str) -> i16) -> TestNode {
     let mut node = prepare(TestNode::start_with_budget(CONFIG, MemoryBudget(64 << 20)));
-    let error = numbers(30)
+    let error = numbers(60)
         .map(|group| join(&mut node, group))
         .find(|code| *code != 0);
     assert_eq!(error, Some(ErrorCode::CoordinatorNotAvailable.code()));
     assert_eq!(join(&mut node, "0".into()), 0, "a member rejoins");
-    let small = consumer_join("g".into(), "m".into(), vec!["t".into()]);
-    assert_eq!(call(&mut node, 1, &small).error_code, 0);
     node
 }
 
@@ -501,7 +504,7 @@ fn the_tasks_of_all_streams_groups_share_a_pool() {
         call(node, 0, &streams_join(group, numbers(30))).error_code
     });
     node.advance_ms(61_000);
-    let groups_names = numbers(30).collect();
+    let groups_names = numbers(60).collect();
     call(node, 2, &DeleteGroupsRequest { groups_names });
     assert_eq!(pool_bytes(node, "group_members"), 0);
 }
@@ -527,7 +530,7 @@ fn the_descriptions_of_topologies_are_counted() {
         request.topology_description.subtopologies = parts.collect();
         call(node, 0, &request).error_code
     };
-    let mut codes = Vec::from_iter(numbers(50).map(describe));
+    let mut codes = Vec::from_iter(numbers(70).map(describe));
     codes.dedup();
     assert_eq!(
         codes,

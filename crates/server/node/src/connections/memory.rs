@@ -17,6 +17,7 @@ use bytes::Bytes;
 use milena_broker::monitoring::PoolUsage;
 use milena_broker::settings::MemoryBudget;
 use milena_config::{NodeConfig, keys};
+use milena_metrics::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::send_queues::LongSendQueues;
@@ -155,6 +156,7 @@ impl RequestPool {
             limit_bytes: self.limit_bytes,
             used_bytes: self.used_bytes.get(),
             waiting: Some(self.waiting.count()),
+            refusals: None,
         }
     }
 }
@@ -234,6 +236,8 @@ pub struct MemoryPools {
     /// The bytes of responses that wait for room in their sockets. File slices take no memory and are not counted.
     pub response_bytes: Total,
     response_bytes_max: u64,
+    /// The connections that were closed because their responses did not fit.
+    pub refused_responses: Counter,
     /// The number of responses that wait for a socket or a disk.
     pub queued_responses: Total,
     pub long_send_queues: LongSendQueues,
@@ -257,6 +261,7 @@ impl MemoryPools {
             ),
             logins: RequestPool::new("logins", LOGIN_BYTES.into(), false),
             response_bytes: Total::default(),
+            refused_responses: Counter::default(),
             queued_responses: Total::default(),
             response_bytes_max: budget.response_bytes(),
             long_send_queues: LongSendQueues::new(config, budget),
@@ -317,6 +322,7 @@ impl MemoryPools {
             limit_bytes: self.response_bytes_max,
             used_bytes: self.response_bytes.get(),
             waiting: None,
+            refusals: Some(self.refused_responses.get()),
         };
         requests.map(|pool| pool.usage()).chain([responses])
     }

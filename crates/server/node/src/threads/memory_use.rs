@@ -1,4 +1,4 @@
-//! Warns when the resident memory nears the budget.
+//! Warns when the resident memory nears the budget, and samples the refusals of the pools.
 //!
 //! Groups, transactional ids, producer ids and schemas stay in memory, and an application that keeps creating them
 //! eventually gets the node killed. Refusing new ones would let that application lock out all others, so the node only
@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::monitoring::metrics::{broker_pools, producer_id_count};
+use milena_broker::monitoring::metrics::{broker_pools, producer_id_count, report_refusals};
 use milena_metrics::{Family, Label, Sink};
 use tracing::warn;
 
@@ -33,6 +33,7 @@ impl MemoryUse {
             return;
         }
         self.next_sample_at = now + SAMPLE_INTERVAL;
+        report_refusals(&node.broker, node.memory.usage(), now);
         let Some(resident_bytes) = platform::resident_bytes() else {
             return;
         };

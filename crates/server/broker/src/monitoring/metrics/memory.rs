@@ -1,5 +1,6 @@
 //! The memory budget, the limit and use of each pool of buffers, and the entries of coordinators, which no pool limits.
 
+use milena_base::Instant;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
@@ -25,6 +26,11 @@ static WAITING: Family<'static> = Family::without_bean(
     "milena_memory_pool_waiting_connections",
     "The connections that wait for memory of a pool.",
 );
+static REFUSALS: Family<'static> = Family::without_bean(
+    Kind::Counter,
+    "milena_memory_pool_refusals_total",
+    "How often a pool has had no room for a client.",
+);
 static GROUPS: Family<'static> = Family::without_bean(
     Kind::Gauge,
     "milena_memory_groups",
@@ -46,26 +52,59 @@ pub fn broker_pools(broker: &Broker) -> Vec<PoolUsage> {
         limit_bytes: pool.limit_bytes(),
         used_bytes: pool.used_bytes(),
         waiting: None,
+        refusals: Some(pool.refusals()),
     }));
+    let sessions = broker.waiting.sessions.stats();
     pools.push(PoolUsage {
         name: "fetch_sessions",
         limit_bytes: budget.fetch_session_bytes(),
-        used_bytes: broker.waiting.sessions.stats().bytes,
+        used_bytes: sessions.bytes,
         waiting: None,
+        refusals: Some(sessions.refused_for_memory),
     });
     pools.push(PoolUsage {
         name: "cleaner",
         limit_bytes: budget.dedupe_bytes(layers.current()),
         used_bytes: broker.view.counts.cleaner.dedupe_bytes.get().max(0) as u64,
         waiting: None,
+        refusals: None,
     });
     pools.extend(broker.remote.storage.as_ref().map(|storage| PoolUsage {
         name: "remote_cache",
         limit_bytes: budget.remote_cache_bytes(layers.current()),
         used_bytes: storage.cache_usage().bytes as u64,
         waiting: None,
+        refusals: None,
     }));
     pools
+}
+
+/// Samples the refusals of the broker's pools and of `node_pools`, for the doctor, and warns about new ones.
+pub fn report_refusals(broker: &Broker, node_pools: impl Iterator<Item = PoolUsage>, now: Instant) {
+    let view = &broker.view;
+    for usage in node_pools.chain(broker_pools(broker)) {
+        let largest_group = || {
+            let mut pools = view.pools.named().into_iter();
+            let (_, pool) = pools.find(|(name, _)| *name == usage.name)?;
+            pool.largest_holder()
+        };
+        let refusing_pools = &view.counts.refusing_pools;
+        if let Some(report) = refusing_pools.observe(&usage, largest_group, now) {
+            tracing::warn!(
+                pool = usage.name,
+                refusals = report.refusals,
+                used_bytes = usage.used_bytes,
+                limit_bytes = usage.limit_bytes,
+                largest_group = report.largest_group.as_deref(),
+                largest_group_bytes = report
+                    .largest_group
+                    .as_ref()
+                    .map(|_| report.largest_group_bytes),
+                "a memory pool is nearly full, and has refused clients: give the node more memory, or stop the \
+                 application that fills the pool (docs/reference/memory.md)"
+            );
+        }
+    }
 }
 
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
@@ -82,6 +121,7 @@ pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink)
     emit(&LIMIT, |pool| Some(pool.limit_bytes));
     emit(&USED, |pool| Some(pool.used_bytes));
     emit(&WAITING, |pool| pool.waiting);
+    emit(&REFUSALS, |pool| pool.refusals);
 
     let counts = &broker.view.counts.memory;
     sink.single(&GROUPS, counts.groups.get() as f64);

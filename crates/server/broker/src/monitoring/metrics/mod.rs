@@ -37,7 +37,7 @@ use milena_metrics::Sink;
 
 use crate::broker::Broker;
 pub use groups::needs_lag_sample;
-pub use memory::broker_pools;
+pub use memory::{broker_pools, report_refusals};
 pub use replica_manager::producer_id_count;
 pub use status::{LivenessReport, liveness, readiness};
 

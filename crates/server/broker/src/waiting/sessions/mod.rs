@@ -259,6 +259,8 @@ pub struct SessionStats {
     pub bytes: u64,
     /// Sessions evicted since startup.
     pub evicted: u64,
+    /// How often a session did not fit into the memory for sessions.
+    pub refused_for_memory: u64,
 }
 
 /// All sessions of this node.

@@ -79,6 +79,7 @@ pub(super) struct SessionCache {
     total: SessionSize,
     bytes_max: u64,
     evicted: u64,
+    refused_for_memory: u64,
     prng: Prng,
 }
 
@@ -98,6 +99,7 @@ impl SessionCache {
             total: SessionSize::default(),
             bytes_max,
             evicted: 0,
+            refused_for_memory: 0,
             prng,
         }
     }
@@ -108,6 +110,7 @@ impl SessionCache {
             partitions: self.total.partitions,
             bytes: self.total.bytes,
             evicted: self.evicted,
+            refused_for_memory: self.refused_for_memory,
         }
     }
 
@@ -188,12 +191,14 @@ impl SessionCache {
     /// Evicts sessions until one with this usage fits, and returns whether it does.
     fn evict_until_fits(&mut self, usage: SessionUsage) -> bool {
         if usage.size.bytes > self.bytes_max {
+            self.refused_for_memory += 1;
             return false;
         }
 
         loop {
+            let lacks_memory = self.total.bytes + usage.size.bytes > self.bytes_max;
             // The largest session frees the most memory.
-            let consumer = if self.total.bytes + usage.size.bytes > self.bytes_max {
+            let consumer = if lacks_memory {
                 self.consumer_sessions.last()
             } else if self.are_slots_full(usage.is_follower) {
                 None
@@ -206,6 +211,7 @@ impl SessionCache {
                 .oldest_idle_session(EVICTABLE_AFTER, usage.used_at)
                 .or(consumer)
             else {
+                self.refused_for_memory += u64::from(lacks_memory);
                 return false;
             };
             self.evicted += 1;

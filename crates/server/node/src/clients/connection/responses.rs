@@ -116,6 +116,7 @@ impl ConnectionTask {
 
         let pools = &self.peer.node.memory;
         if self.memory.cannot_hold_responses(pools, unread_bytes) && !self.is_broker() {
+            pools.refused_responses.increment();
             let reason =
                 "there is no memory for a large response, because too many others are unread";
             self.log_protocol_error(&ProtocolError::Request(reason.into()));
