@@ -1,7 +1,7 @@
 //! Groups whose members use both protocols and join, leave, crash and switch, while the group migrates between types.
 //! The members are eager or cooperative, and static or not. The topic gains partitions, and the coordinator moves.
-//! Invariants: no partition has two owners at once; no SyncGroup gets a fatal error; the group's aggregates are correct;
-//! and once changes stop, every partition has an owner.
+//! Invariants: no partition has two owners at once; no SyncGroup gets a fatal error; the group's aggregates are
+//! correct; and once changes stop, every partition has an owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -116,14 +116,14 @@ impl MixedGroup {
 
     fn random_change(&mut self) {
         match self.prng.below(14) {
-            0..=2 if self.clients.len() < 5 => self.add_client(),
-            3..=4 => self.leave(),
+            0..=3 if self.clients.len() < 5 => self.add_client(),
+            4 => self.leave(),
             5 => {
                 _ = self
                     .random_client()
                     .map(|client_id| self.kill_client(client_id))
             }
-            6..=9 => self.switch_protocol(),
+            6..=9 | 12..=13 => self.switch_protocol(),
             10 => {
                 self.partitions += 1;
                 let outputs = self.world.topic_changed("t", 1, self.partitions);
@@ -140,7 +140,9 @@ impl MixedGroup {
 
     /// Restarts a static member with the other protocol.
     fn switch_protocol(&mut self) {
-        let Some(client_id) = self.random_client() else {
+        let modern = self.clients.iter().find(|(_, client)| !client.is_classic);
+        let modern = modern.map(|(id, _)| *id).filter(|_| self.prng.chance(3, 4));
+        let Some(client_id) = modern.or_else(|| self.random_client()) else {
             return;
         };
         let client = &self.clients[&client_id];
@@ -158,9 +160,11 @@ impl MixedGroup {
     }
 
     fn add_client(&mut self) {
-        let is_classic = self.prng.chance(3, 4);
+        let is_classic = self.prng.chance(5, 6);
         let instance_id = Str::from(format!("i{}", self.created_count));
-        let instance_id = self.prng.chance(1, 2).then_some(instance_id);
+        // A static member can switch back, so that the group changes its type often.
+        let is_static = !is_classic || self.prng.chance(1, 2);
+        let instance_id = is_static.then_some(instance_id);
         self.start_client(is_classic, instance_id);
     }
 
@@ -188,6 +192,7 @@ impl MixedGroup {
             assigned_count: None,
         };
         self.clients.insert(self.created_count, client);
+        self.step_client(self.created_count);
     }
 
     fn kill_client(&mut self, client_id: u32) {
@@ -237,11 +242,11 @@ impl MixedGroup {
             self.add_client();
         }
         while !order.is_empty() {
-            if has_changes && self.prng.chance(1, 6) {
+            if has_changes && self.prng.chance(1, 5) {
                 self.random_change();
             }
             let client_id = order.swap_remove(self.prng.below(order.len() as u64) as usize);
-            let is_slow = has_changes && self.prng.chance(1, 6);
+            let is_slow = has_changes && self.prng.chance(1, 3);
             if self.clients.contains_key(&client_id) && !is_slow {
                 self.step_client(client_id);
             }
@@ -280,7 +285,6 @@ impl MixedGroup {
                     generation_id: client.generation,
                     member_id: client.id.clone(),
                     group_instance_id: client.instance_id.clone(),
-                    ..Default::default()
                 };
                 self.world.request(4, "c", request)
             }
