@@ -89,6 +89,9 @@ fn assign_heterogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<P
         .iter()
         .map(|spec| Partitions::clone(&spec.target))
         .collect();
+    for target in &mut targets {
+        target.retain(|id, _| subscribers.contains_key(id));
+    }
     for (id, subscribers) in subscribers {
         let partitions = (group.assignable_partitions)(id);
         let to_partition = move |partition| (id, partition);
@@ -228,5 +231,28 @@ impl<K: JavaHashKey, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_without_subscribers_leaves_the_target() {
+        let [first, second, abandoned] = [1, 2, 3].map(|id| Uuid::from_parts(0, id));
+        let member = |id: &'static str, topic| MemberSpec {
+            id: id.into(),
+            instance_id: None,
+            topics: [topic].into(),
+            target: Arc::new([(abandoned, [0].into())].into()),
+        };
+        let targets = assign(&ShareSpec {
+            members: vec![member("a", first), member("b", second)],
+            is_homogeneous: false,
+            assignable_partitions: &|_| vec![0],
+        });
+        let topics = Vec::from_iter(targets.iter().flat_map(|it| it.keys().copied()));
+        assert_eq!(topics, [first, second]);
     }
 }
