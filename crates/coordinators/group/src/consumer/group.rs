@@ -353,7 +353,11 @@ impl ConsumerGroup {
                     .with_metadata_record(*value);
                 self.put_member(member);
             }
-            ConsumerRecord::Member(id, None) => self.remove_member(&id),
+            ConsumerRecord::Member(id, None) => {
+                self.remove_member(&id);
+                // Compaction can remove the tombstone of the target while a load is between it and the target's record.
+                self.put_target(id, None);
+            }
             ConsumerRecord::CurrentAssignment(id, Some(value)) => {
                 let member = self
                     .existing_or_new_member(&id)
@@ -654,4 +658,19 @@ fn update_subscribers(
     } else {
         topics.insert(name.clone(), subscribers)
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tombstone_of_a_member_frees_its_target() {
+        let mut group = ConsumerGroup::new("g".into());
+        let target = Partitions::from([(Uuid::ONE, [0].into())]);
+        group.replay(ConsumerRecord::Member("m".into(), Some(Box::default())));
+        group.replay(ConsumerRecord::TargetAssignment("m".into(), Some(target)));
+        group.replay(ConsumerRecord::Member("m".into(), None));
+        assert!(!group.is_in_target(Uuid::ONE, 0));
+    }
 }

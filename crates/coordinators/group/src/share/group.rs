@@ -193,7 +193,11 @@ impl ShareGroup {
                     .with_metadata_record(*value);
                 self.put_member(member);
             }
-            ShareGroupRecord::Member(id, None) => self.remove_member(&id),
+            ShareGroupRecord::Member(id, None) => {
+                self.remove_member(&id);
+                // Compaction can remove the tombstone of the target while a load is between it and the target's record.
+                self.put_target(id, None);
+            }
             ShareGroupRecord::CurrentAssignment(id, Some(assigned)) => {
                 let member = self.existing_or_new_member(&id);
                 self.put_member(ShareMember { assigned, ..member });

@@ -169,6 +169,8 @@ impl StreamsGroup {
                 if let Some(old) = self.members.remove(&id) {
                     self.unindex_member(&old);
                 }
+                // Compaction can remove the tombstone of the target while a load is between it and the target's record.
+                self.put_target(id, None);
             }
             StreamsRecord::CurrentAssignment(id, Some(value)) => {
                 let member = self
