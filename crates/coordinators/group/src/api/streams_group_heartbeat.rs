@@ -121,6 +121,9 @@ fn missing_field_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'stati
             Some("ActiveTasks, StandbyTasks and WarmupTasks must be empty when (re-)joining.")
         }
         _ if request.topology.is_none() => Some("Topology must be non-null when (re-)joining."),
+        _ if request.topology.as_ref().is_some_and(|it| it.epoch < 0) => {
+            Some("The topology epoch is negative.")
+        }
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Describes a streams group for StreamsGroupDescribe.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::Str;
 use milena_protocol::streams_group_describe_response::{
@@ -108,7 +108,8 @@ fn describe_member(
     soft_state: Option<&SoftState>,
 ) -> Member {
     let target = group.targets.get(&member.id).cloned().unwrap_or_default();
-    let assigned = &member.assigned;
+    // A member owns a task until it has confirmed the revocation.
+    let owned = [&member.assigned, &member.pending_revocation];
     let tags = member.client_tags.iter().map(|(key, value)| KeyValue {
         key: key.clone(),
         value: value.clone(),
@@ -143,9 +144,9 @@ fn describe_member(
         task_offsets: reported_offsets(|soft_state| &soft_state.offsets),
         task_end_offsets: reported_offsets(|soft_state| &soft_state.end_offsets),
         assignment: Assignment {
-            active_tasks: to_task_ids(assigned.active.keys()),
-            standby_tasks: to_task_ids(&assigned.standby),
-            warmup_tasks: to_task_ids(&assigned.warmup),
+            active_tasks: to_task_ids(owned.iter().flat_map(|it| it.active.keys())),
+            standby_tasks: to_task_ids(owned.iter().flat_map(|it| &it.standby)),
+            warmup_tasks: to_task_ids(owned.iter().flat_map(|it| &it.warmup)),
         },
         target_assignment: Assignment {
             active_tasks: to_task_ids(&target.active),
@@ -157,8 +158,10 @@ fn describe_member(
 }
 
 fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
-    group_by_subtopology(tasks, |subtopology_id, partitions| TaskIds {
-        subtopology_id,
-        partitions,
+    group_by_subtopology(BTreeSet::from_iter(tasks), |subtopology_id, partitions| {
+        TaskIds {
+            subtopology_id,
+            partitions,
+        }
     })
 }

@@ -74,7 +74,7 @@ impl StreamsGroups {
                 "Topology epoch {} does not match the group's current topology epoch {current}.",
                 request.topology_epoch
             );
-            return reject(ErrorCode::InvalidRequest, reason);
+            return reject(ErrorCode::StreamsInvalidTopologyEpoch, reason);
         };
         validate(&request.topology_description)?;
         let description_only = StreamsGroupTopologyDescriptionUpdateRequest {

@@ -517,6 +517,10 @@ impl HeartbeatState<'_> {
             (Some(existing), Some(provided)) if existing.is_equivalent_to(&provided) => {
                 existing.clone()
             }
+            (Some(existing), Some(provided)) if existing.epoch() == provided.epoch => {
+                let reason = "The topology differs from the one that the group has in this epoch.";
+                return reject(ErrorCode::StreamsInvalidTopologyEpoch, reason);
+            }
             (Some(_), Some(_)) => {
                 let reason = "Topology updates are not supported yet.";
                 return reject(ErrorCode::InvalidRequest, reason);

@@ -112,7 +112,10 @@ impl StreamsMember {
         let topology_epoch = request.topology.as_ref().map(|topology| topology.epoch);
         StreamsMember {
             instance_id: new_or_previous(&request.instance_id, &self.instance_id),
-            rack_id: new_or_previous(&request.rack_id, &self.rack_id),
+            rack_id: match request.member_epoch {
+                JOIN_EPOCH => request.rack_id.as_ref().map(Str::detached),
+                _ => new_or_previous(&request.rack_id, &self.rack_id),
+            },
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
                 -1 => self.rebalance_timeout_ms,
                 timeout => timeout,

@@ -533,6 +533,9 @@ fn describe_lines(g: &described::DescribedGroup) -> String {
             lists!(m.target_assignment.active_tasks),
             lists!(m.target_assignment.standby_tasks)
         );
+        if let Some(rack) = &m.rack_id {
+            let _ = write!(line, " rack={rack}");
+        }
     }
     if g.topology_description_status != 0 {
         let subtopologies = g.topology_description.iter().flat_map(|d| &d.subtopologies);
