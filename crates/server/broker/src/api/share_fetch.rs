@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use milena_auth::TopicAccess;
 use milena_base::{ErrorCode, HeldBytes, Now, TopicIdPartition, Uuid};
-use milena_protocol::share_fetch_request::FetchTopic;
 use milena_protocol::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
@@ -41,17 +40,7 @@ pub(super) fn handle(
         Ok(member) => member,
         Err((code, reason)) => return reject(caller, code, reason),
     };
-    if request.is_renew_ack && requests_records(&request) {
-        let reason = "A request that renews locks must not fetch records.";
-        return reject(caller, ErrorCode::InvalidRequest, Some(reason));
-    }
-    let has_acknowledgements = |topic: &FetchTopic| {
-        let mut partitions = topic.partitions.iter();
-        partitions.any(|partition| !partition.acknowledgement_batches.is_empty())
-    };
-    let has_acks = request.topics.iter().any(has_acknowledgements);
-    if has_acks && request.share_session_epoch == INITIAL_EPOCH {
-        let reason = "A request that opens a session must not contain acknowledgements.";
+    if let Some(reason) = validation_error(&request) {
         return reject(caller, ErrorCode::InvalidRequest, Some(reason));
     }
     let session_change = SessionUpdate {
@@ -72,7 +61,7 @@ pub(super) fn handle(
         Err(code) => return reject(caller, code, None),
     };
     let fetch = Fetch::new(broker, caller, &request, member, partitions);
-    if !has_acks {
+    if !has_acknowledgements(&request) {
         fetch.fetch_records(Vec::new(), caller.now, out);
         return Reply::Parked;
     }
@@ -96,6 +85,23 @@ pub(super) fn handle(
     let shares = &broker.shares;
     shares.acknowledge(&member, acks, errors, callback, caller.now, out);
     Reply::Parked
+}
+
+fn has_acknowledgements(request: &ShareFetchRequest) -> bool {
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| !partition.acknowledgement_batches.is_empty())
+}
+
+fn validation_error(request: &ShareFetchRequest) -> Option<&'static str> {
+    if request.is_renew_ack && requests_records(request) {
+        Some("A request that renews locks must not fetch records.")
+    } else if request.max_records < 0 || !matches!(request.share_acquire_mode, 0 | 1) {
+        Some("MaxRecords is negative, or ShareAcquireMode is unknown.")
+    } else if request.share_session_epoch == INITIAL_EPOCH && has_acknowledgements(request) {
+        Some("A request that opens a session must not contain acknowledgements.")
+    } else {
+        None
+    }
 }
 
 fn requests_records(request: &ShareFetchRequest) -> bool {

@@ -104,6 +104,21 @@ fn a_group_may_forbid_to_renew_locks() {
     }
 }
 
+#[test]
+fn a_fetch_with_invalid_limits_is_rejected() {
+    let mut node = start();
+    let mut member = connect_member(&mut node, &[]);
+    for limits in [(-1, 0), (5, 2)] {
+        let mut request = member.request(&[], 0);
+        (request.max_records, request.share_acquire_mode) = limits;
+        let response = node.request(member.connection, 2, &request);
+        assert_eq!(
+            response.error_code,
+            milena_base::ErrorCode::InvalidRequest.code()
+        );
+    }
+}
+
 // Sees: group:share.isolation.level
 #[test]
 fn read_committed_hides_open_transactions() {
