@@ -385,6 +385,7 @@ fn topics() -> Vec<Topic> {
         Topic {
             name: "plain".to_string(),
             partitions: vec![partition(0, 1, &[1], &[1])],
+            configs: vec![config("min.insync.replicas", "2", true)],
             ..Topic::default()
         },
     ]

@@ -188,13 +188,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let has_timed_out = found
         .values()
         .any(|offset| matches!(offset, Err(Error::TimedOut { .. })));
-    let mut lines = BTreeMap::new();
+    let mut lines = String::new();
     for ((topic, partition), offset) in found {
         match offset {
-            Ok(offset) if offset >= 0 => {
-                let line = format!("{topic}:{partition}:{offset}\n");
-                lines.insert(format!("{topic}-{partition}"), line);
-            }
+            Ok(offset) if offset >= 0 => lines += &format!("{topic}:{partition}:{offset}\n"),
             Ok(_) => {}
             Err(error) => output::err(format_args!(
                 "Skip getting offsets for topic-partition {topic}-{partition} due to error: {}\n",
@@ -202,7 +199,6 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             )),
         }
     }
-    let lines: String = lines.into_values().collect();
     out(lines);
     Ok(i32::from(has_timed_out))
 }

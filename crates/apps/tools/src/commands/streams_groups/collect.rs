@@ -24,7 +24,7 @@ pub struct Group {
 pub struct Progress {
     /// The committed offset and its leader epoch (−1: none).
     pub committed: Option<(i64, i32)>,
-    /// The log start and end offsets, or `None` if the partition has no leader.
+    /// The log start and end offsets, or `None` if the partition has no leader or does not exist.
     pub log: Option<(i64, i64)>,
 }
 
@@ -106,12 +106,13 @@ pub async fn progress(
     client
         .metadata("describeTopics", Some(&Vec::from_iter(topics)))
         .await?;
-    let is_offline = |(topic, index): &TopicPartition| {
+    // A running group can still have the tasks of a deleted topic.
+    let is_online = |(topic, index): &TopicPartition| {
         let leader = client.topic(topic).and_then(|it| it.partitions.get(index));
-        leader.is_some_and(|leader| !leader.exists())
+        leader.is_some_and(|leader| leader.exists())
     };
     let mut online = partitions.clone();
-    online.retain(|tp| !is_offline(tp));
+    online.retain(is_online);
 
     let at_time = |time: i64| online.iter().map(|tp| (tp.clone(), time)).collect();
     let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;

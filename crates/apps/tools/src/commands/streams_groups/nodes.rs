@@ -19,8 +19,14 @@ pub fn text(topology: &TopologyDescription) -> String {
         let nodes: Vec<&Node> = sub.nodes.iter().collect();
         write_nodes(&mut text, &nodes);
     }
-    for (at, store) in topology.global_stores.iter().enumerate() {
-        let id = topology.subtopologies.len() + at;
+    // Kafka Streams numbers sub-topologies and global stores together.
+    let parsed_ids = topology
+        .subtopologies
+        .iter()
+        .map(|it| it.subtopology_id.parse());
+    let used_ids = BTreeSet::<usize>::from_iter(parsed_ids.flatten());
+    let free_ids = (0..).filter(|id| !used_ids.contains(id));
+    for (store, id) in topology.global_stores.iter().zip(free_ids) {
         let _ = writeln!(
             text,
             "   Sub-topology: {id} for global store (will not generate tasks)"

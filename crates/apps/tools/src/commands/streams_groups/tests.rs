@@ -144,3 +144,10 @@ fn streams_group_tables() {
         text.lines().map(|line| format!("|{line}|\n")).collect()
     });
 }
+
+#[test]
+fn a_global_store_takes_the_lowest_free_id() {
+    let mut topology = topology();
+    topology.subtopologies[0].subtopology_id = "1".into();
+    assert!(nodes::text(&topology).contains("Sub-topology: 0 for global store"));
+}

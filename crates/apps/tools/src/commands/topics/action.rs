@@ -117,13 +117,14 @@ fn creatable(options: &Options) -> Result<CreatableTopic, String> {
     })
 }
 
-/// Parses `--config key=value`. Spaces around `=` are removed. The last value of a key wins.
+/// Parses `--config key=value`. Spaces around `=` are removed. The value may be empty, and the last one
+/// of a key wins.
 fn configs(options: &Options) -> Result<Vec<CreatableTopicConfig>, String> {
     let mut configs = BTreeMap::new();
     for text in options.values("config") {
         let parts: Vec<&str> = text.split('=').map(str::trim).collect();
         match parts[..] {
-            [key, value] if !value.is_empty() => configs.insert(key, value),
+            [key, value] => configs.insert(key, value),
             _ => {
                 return Err(
                     "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\"."
@@ -171,4 +172,17 @@ fn assignment(options: &Options) -> Result<Assignment, String> {
         assignment.insert(partition as i32, brokers);
     }
     Ok(assignment)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_config_may_be_empty() {
+        let args = ["--config", "cleanup.policy="].map(String::from);
+        let Ok(options) = super::super::flags::SPEC.parse(&args) else {
+            panic!("the flag is valid");
+        };
+        let configs = super::configs(&options).unwrap();
+        assert_eq!(configs[0].value.as_deref(), Some(""));
+    }
 }

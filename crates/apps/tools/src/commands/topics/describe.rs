@@ -269,6 +269,8 @@ impl Report {
 
     fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<BrokerId>) -> bool {
         let isr = partition.isr.len();
+        // A broker never requires more replicas than a partition has.
+        let min_isr = min_isr.min(partition.replicas.len());
         let leaderless = partition.leader.0 < 0;
         !self.selects_partitions()
             || self.under_replicated && partition.replication_factor() > isr
