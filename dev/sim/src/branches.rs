@@ -6,9 +6,7 @@ use std::{fs, io};
 
 /// Branches that no plan reaches, each with its reason.
 pub const NEVER: &[(&str, &str)] = &[
-    ("a classic group becomes a consumer group", GROUPS),
     ("a committed offset expires", "it takes a week"),
-    ("a consumer group becomes a classic group", GROUPS),
     (
         "a consumer group stays one because the change can't be recorded",
         GROUPS,
@@ -74,7 +72,7 @@ pub const NEVER: &[(&str, &str)] = &[
     ),
 ];
 
-const GROUPS: &str = "the members of a group all speak the same protocol";
+const GROUPS: &str = "the write of that one batch never fails in a plan";
 const STATIC: &str = "no member of a group is static";
 const FEW: &str = "there are only a few partitions";
 const OLDER: &str =

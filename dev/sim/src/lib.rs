@@ -255,7 +255,8 @@ fn clients(plan: &Plan) -> Vec<Client> {
         ("classic", plan.shape.classic_members, true),
     ];
     for (kind, members, is_classic) in groups {
-        let ledger = Rc::new(RefCell::new(Ledger::default()));
+        let changes_protocol = is_classic && plan.shape.changes_protocol;
+        let ledger = Rc::new(RefCell::new(Ledger::new(changes_protocol)));
         for at in 0..members {
             let targets = (brokers.clone(), topics.clone());
             let subscription = Subscription::new(&plan.shape);

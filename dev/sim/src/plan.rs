@@ -107,6 +107,8 @@ pub struct Shape {
     pub members: usize,
     /// The size of the classic group.
     pub classic_members: usize,
+    /// The members of the classic group keep changing between its protocol and the consumer protocol.
+    pub changes_protocol: bool,
     /// The size of the share group.
     pub share_members: usize,
     /// The share group has delayed records, dead letters, and little room for its snapshots.
@@ -587,6 +589,7 @@ fn shape(prng: &mut Prng) -> Shape {
         has_fast_transactions: false,
         members: prng.below(4) as usize,
         classic_members: 0,
+        changes_protocol: false,
         share_members: 0,
         delays_jobs: false,
         second_dirs: 0,

@@ -74,6 +74,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
     with(&|p| p.shape.transactors = 0);
     with(&|p| p.shape.members = 0);
     with(&|p| p.shape.classic_members = 0);
+    with(&|p| p.shape.changes_protocol = false);
     with(&|p| (p.shape.share_members, p.shape.delays_jobs) = (0, false));
     with(&|p| p.shape.compacts = false);
     with(&|p| p.shape.has_transient_topic = false);

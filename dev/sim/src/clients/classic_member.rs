@@ -67,6 +67,11 @@ impl ClassicMember {
         }
     }
 
+    /// Makes the next request one that leaves the group.
+    pub fn leave(&mut self) {
+        self.step = Step::Leave;
+    }
+
     /// Handles the loss of its membership or generation.
     pub fn on_membership_lost(&mut self, code: ErrorCode) {
         self.step = Step::Join;

@@ -27,6 +27,8 @@ const NOTHING: Committed = Committed {
 /// The combined knowledge of one group's members.
 #[derive(Debug, Default)]
 pub struct Ledger {
+    /// The members change their protocol, so the epochs restart whenever the group is empty.
+    pub changes_protocol: bool,
     committed: BTreeMap<TopicIdPartition, Committed>,
     owners: BTreeMap<TopicIdPartition, (MemberAssignment, Time)>,
     /// The owner of each partition, and since when, per classic generation and per coordinator. As in Apache Kafka, a
@@ -44,6 +46,13 @@ pub struct MemberAssignment {
 }
 
 impl Ledger {
+    pub fn new(changes_protocol: bool) -> Ledger {
+        Ledger {
+            changes_protocol,
+            ..Ledger::default()
+        }
+    }
+
     fn state(&self, id: TopicIdPartition) -> Committed {
         self.committed.get(&id).copied().unwrap_or(NOTHING)
     }
@@ -113,6 +122,10 @@ impl Ledger {
         id: TopicIdPartition,
         now: Time,
     ) -> Check {
+        if self.changes_protocol {
+            self.on_assigned(assignment, id, now);
+            return Ok(());
+        }
         let entry = self
             .classic_owners
             .entry((id, assignment.epoch, assignment.coordinator));
@@ -141,8 +154,8 @@ impl Ledger {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());
         };
-        let is_current =
-            assignment.coordinator == owner.coordinator || assignment.epoch >= owner.epoch;
+        let is_current = assignment.coordinator == owner.coordinator
+            || !self.changes_protocol && assignment.epoch >= owner.epoch;
         if owner.member != assignment.member && *since <= sent_at && is_current {
             violation(
                 "one-owner",

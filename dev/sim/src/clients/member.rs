@@ -1,5 +1,5 @@
 //! A member of a consumer group (KIP-848) or a classic group ([`ClassicMember`]). It sends heartbeats, reads its
-//! assignment from the committed offsets, and commits.
+//! assignment from the committed offsets, and commits. In some groups, it keeps changing between the two protocols.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ use crate::plan::{MILLI, Time};
 
 const HEARTBEAT_EVERY: Time = 900 * MILLI;
 const COMMIT_EVERY: Time = 400 * MILLI;
+/// One in this many heartbeats is replaced by a change of the protocol.
+const CHANGE_ONE_IN: u64 = 6;
 
 /// The request in flight.
 #[derive(Clone, Debug)]
@@ -40,6 +42,8 @@ enum MemberRequest {
     OffsetFetch(Vec<(TopicIdPartition, i64)>),
     Commit(Vec<(TopicIdPartition, i64)>),
     Fetch,
+    /// It leaves before a change of the protocol. The response does not matter.
+    Leave,
 }
 
 /// A member of a consumer group or a classic one.
@@ -53,6 +57,7 @@ pub struct Member {
     coordinators: Coordinators,
     ledger: Rc<RefCell<Ledger>>,
     classic: Option<ClassicMember>,
+    changes_protocol: bool,
     /// Zero if it must join.
     epoch: i32,
     /// The assigned partitions with their last committed offsets. `None` if the offset must be fetched first.
@@ -76,7 +81,9 @@ impl Member {
         is_classic: bool,
     ) -> Member {
         let group = Str::from(if is_classic { "classic" } else { "readers" });
+        let changes_protocol = ledger.borrow().changes_protocol;
         Member {
+            changes_protocol,
             classic: is_classic.then(|| ClassicMember::new(group.clone(), topics.clone())),
             group,
             name: Str::from(format!("member{at}")),
@@ -150,6 +157,10 @@ impl Member {
         tag: u64,
         cx: &mut Cx<'_>,
     ) -> MemberRequest {
+        if self.changes_protocol && self.epoch != 0 && cx.prng.chance(1, CHANGE_ONE_IN) {
+            self.change_protocol(coordinator, tag, cx);
+            return MemberRequest::Leave;
+        }
         if let Some(classic) = &mut self.classic {
             classic.send_next(coordinator, tag, &self.view, cx);
             return MemberRequest::ClassicMember(coordinator);
@@ -158,6 +169,22 @@ impl Member {
         let request = self.heartbeat(&owned, cx);
         cx.send(coordinator, request, 1, tag);
         MemberRequest::Heartbeat(coordinator, owned)
+    }
+
+    /// Leaves the group, to join it as a new member with the other protocol, as in a rolling restart.
+    fn change_protocol(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) {
+        if let Some(mut classic) = self.classic.take() {
+            classic.leave();
+            classic.send_next(coordinator, tag, &self.view, cx);
+            self.name = Str::from(format!("member-{:x}", cx.prng.next_u64()));
+        } else {
+            self.epoch = -1;
+            let request = self.heartbeat(&[], cx);
+            cx.send(coordinator, request, 1, tag);
+            self.classic = Some(ClassicMember::new(self.group.clone(), self.topics.clone()));
+        }
+        self.epoch = 0;
+        self.owned.clear();
     }
 
     /// The leader of one of its partitions.
@@ -299,6 +326,7 @@ impl Member {
         &mut self,
         coordinator: usize,
         response: RawResponse,
+        sent_at: Time,
         now: Time,
     ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let classic = self.classic.as_mut().expect("it was asked for it");
@@ -313,6 +341,13 @@ impl Member {
         };
         if self.epoch == 0 {
             self.owned.clear();
+        }
+        if code.is_none() && assigned.is_none() {
+            for id in self.owned.keys() {
+                self.ledger
+                    .borrow()
+                    .check_retained(&granted, *id, sent_at)?;
+            }
         }
         for id in assigned.into_iter().flatten() {
             self.ledger
@@ -421,8 +456,9 @@ impl Member {
                 code
             }
             MemberRequest::ClassicMember(coordinator) => {
-                self.on_classic_response(*coordinator, response, cx.now)?
+                self.on_classic_response(*coordinator, response, sent_at, cx.now)?
             }
+            MemberRequest::Leave => ErrorCode::None,
             MemberRequest::OffsetFetch(offset_min) => {
                 let decoded = response.decode::<OffsetFetchRequest>();
                 self.on_offsets_fetched(offset_min, decoded.unwrap_or_default())?
@@ -492,6 +528,7 @@ impl Actor for Member {
 
     fn heal(&mut self) {
         self.subscription.settle();
+        self.changes_protocol = false;
     }
 
     fn wakes_at(&self) -> Time {

@@ -158,9 +158,10 @@ fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     }
 }
 
-/// A classic group consumes alongside the consumer group.
+/// A classic group consumes alongside the consumer group. If it has several members, they change their protocol.
 fn classic(shape: &mut Shape, _: &mut Vec<Fault>, prng: &mut Prng) {
     shape.classic_members = 1 + prng.below(3) as usize;
+    shape.changes_protocol = shape.classic_members > 1;
 }
 
 /// A share group consumes the same topics. Leaders change, so that delivery state moves between brokers.
