@@ -74,7 +74,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         "sim",
         &["histories plants", "clients", "partition_checks", "plan"],
     ),
-    ("controller", &["log_comparison", "partition_change"]),
+    (
+        "controller",
+        &["demotions log_comparison", "partition_change"],
+    ),
     ("node-dirs", &["recovery", "format", "metadata_log"]),
     (
         "record-tools",

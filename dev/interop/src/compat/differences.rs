@@ -124,6 +124,8 @@ operators see during a failure.
 
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
+| Replicas are placed on several brokers in each rack | can give all leaders of a new topic to a few brokers | lets each broker lead once in a round |
+| Partitions are added, or a move is replaced, during a reassignment | can raise the replication factor | keeps it |
 | A CreateTopics request larger than a metadata batch | the active controller resigns | returns POLICY_VIOLATION |
 | A broker restarts after a topic was deleted, and the topic is recreated | can give it the configs of the deleted topic | gives it only its own |
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
@@ -191,6 +193,8 @@ operators see during a failure.
 |---|---|---|
 | OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
 | The file of `--reset-offsets --from-file` has semicolons, tabs or a header | refuses it | [reads it](docs/reference/offsets-file.md) |
+| A consumer or streams group becomes empty | expires its offsets by the time of their commit | keeps them for the retention time from then on |
+| A running group changes between the classic and the consumer protocol | can leave a partition without an owner, or with two | keeps one owner, and always rebalances after a downgrade |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
 | Another client replaces a static member of a classic group | DescribeGroups returns the previous client and host | returns the current ones |
 | A static member of a consumer or streams group repeats its join | returns UNRELEASED_INSTANCE_ID, which ends the client | returns its assignment |
