@@ -44,11 +44,11 @@ pub async fn reset(
             succeeded = false;
             continue;
         }
-        let internal = topics_to_delete(internal_topics, id, group.as_ref())?;
         let committed = reset_offsets::committed(client, id).await?;
         let partitions =
             partitions(client, reset.scope()?, (id, group.as_ref()), &committed).await?;
         let plan = strategy.plan(client, id, &partitions, &committed).await?;
+        let internal = topics_to_delete(internal_topics, id, group.as_ref(), &plan)?;
         if reset.executes && !plan.is_empty() {
             commit(client, id, &plan).await?;
         }
@@ -202,7 +202,13 @@ fn topics_to_delete(
     selection: &Topics<'_>,
     id: &str,
     group: Option<&Group>,
+    plan: &Plan,
 ) -> Result<Vec<Str>, Failure> {
+    // Without a reset, as after a mistyped input topic, the application could not rebuild its state (KAFKA-21594).
+    if plan.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let Topics::Named(names) = selection else {
         return Ok(group.map_or(Vec::new(), |group| internal_topics_of(id, group)));
     };
@@ -214,5 +220,20 @@ fn topics_to_delete(
             "The topic {name} is not an internal topic of the group '{id}'"
         ))),
         None => Ok(names.iter().copied().map(Str::copy).collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn internal_topics_are_deleted_only_with_a_reset() {
+        let selection = Topics::Named(vec!["g-store-changelog"]);
+        let deleted = |plan: &Plan| topics_to_delete(&selection, "g", None, plan).ok();
+        assert_eq!(deleted(&Plan::new()), Some(Vec::new()));
+
+        let plan = Plan::from([(("input".into(), 0), 0)]);
+        assert_eq!(deleted(&plan), Some(vec!["g-store-changelog".into()]));
     }
 }
