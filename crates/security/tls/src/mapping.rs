@@ -10,8 +10,8 @@ enum Rule {
     /// Uses the subject unchanged.
     Default,
     Rewrite {
+        /// The rule's pattern, anchored at both ends.
         whole: Regex,
-        pattern: Regex,
         replacement: String,
         case: Case,
     },
@@ -57,21 +57,19 @@ impl Mapping {
 
 impl Rule {
     fn apply(&self, subject: &str) -> Option<String> {
-        let (whole, pattern, replacement, case) = match self {
+        let (whole, replacement, case) = match self {
             Rule::Default => return Some(subject.to_owned()),
             Rule::Rewrite {
                 whole,
-                pattern,
                 replacement,
                 case,
-            } => (whole, pattern, replacement, case),
+            } => (whole, replacement, case),
         };
-        if !whole.is_match(subject) {
-            return None;
-        }
-        let name = pattern.replace_all(subject, |found: &Captures<'_>| expand(replacement, found));
+        // Kafka 4.4.0 searches the subject a second time. That can find a shorter match or several, and the name then
+        // contains parts of the subject that the rule does not select.
+        let name = expand(replacement, &whole.captures(subject)?);
         Some(match case {
-            Case::Unchanged => name.into_owned(),
+            Case::Unchanged => name,
             Case::Lower => name.to_lowercase(),
             Case::Upper => name.to_uppercase(),
         })
@@ -97,9 +95,10 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), Error> {
             reason: error.to_string(),
         })
     };
+    // The anchoring group would make a pattern such as `a)|(b` valid.
+    regex(pattern)?;
     let rule = Rule::Rewrite {
         whole: regex(&format!("^(?:{pattern})$"))?,
-        pattern: regex(pattern)?,
         replacement: replacement.to_owned(),
         case,
     };
@@ -148,6 +147,18 @@ mod tests {
             Mapping::parse("").unwrap().name("CN=a").as_deref(),
             Ok("CN=a")
         );
+    }
+
+    #[test]
+    fn the_name_comes_from_the_match_of_the_whole_subject() {
+        for (rule, subject, name) in [
+            ("RULE:CN=(.*?),OU=(a|ab)/$1/", "CN=x,OU=ab", "x"),
+            ("RULE:(.*)/user-$1/", "CN=x", "user-CN=x"),
+            ("RULE:CN=(.*?)/<$1>/", "CN=x", "<x>"),
+        ] {
+            let mapping = Mapping::parse(rule).expect("a valid rule");
+            assert_eq!(mapping.name(subject).as_deref(), Ok(name));
+        }
     }
 
     #[test]
