@@ -254,11 +254,19 @@ fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(
 }
 
 pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), ApiError> {
-    let configs = resource.configs.iter();
-    check_entries(configs.map(|c| {
+    check_entries(incremental_entries(resource))
+}
+
+/// The part of that check which also applies at a controller: keys may repeat there (KAFKA-21785).
+pub(super) fn check_incremental_values(resource: &Altered) -> Result<(), ApiError> {
+    check_entries(incremental_entries(resource).filter(|(_, is_value_missing)| *is_value_missing))
+}
+
+fn incremental_entries(resource: &Altered) -> impl Iterator<Item = (&str, bool)> {
+    resource.configs.iter().map(|c| {
         let is_delete = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
         (c.name.as_str(), c.value.is_none() && !is_delete)
-    }))
+    })
 }
 
 /// Resolves a broker resource, which must name either this broker or the cluster-wide default.

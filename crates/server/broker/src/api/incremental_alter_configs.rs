@@ -11,7 +11,7 @@ use milena_tiered::storage::MARKER_ID;
 
 use super::config_changes::{
     AlterConfigsApi, LocalResult, alter_loggers, alter_resource_configs, check_incremental,
-    check_incremental_entries, common_parts, operations,
+    check_incremental_entries, check_incremental_values, common_parts, operations,
 };
 use super::{Broker, Caller, Outbox, Reply, ResponseFilters, milena_keys};
 use crate::view::settings::ListenerKind;
@@ -80,8 +80,8 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
         let is_logger = resource.resource_type == ConfigResource::BROKER_LOGGER;
         let checked = match listener {
             ListenerKind::Broker => check_incremental_entries(resource),
-            // Controllers do not validate the entries here.
-            ListenerKind::Controller => Ok(()),
+            ListenerKind::Controller if is_logger => Ok(()),
+            ListenerKind::Controller => check_incremental_values(resource),
         };
         match (checked, listener) {
             (Err(error), _) => Some(Err(error)),

@@ -126,6 +126,33 @@ pub fn set_config(
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
+#[test]
+fn a_controller_does_not_take_a_null_value_for_a_deletion() {
+    let node = &mut TestNode::start("");
+    create_topic_on(node, TOPIC, 1, &[1]);
+    let config = incremental_alter_configs_request::AlterableConfig {
+        name: "retention.ms".into(),
+        value: None,
+        ..Default::default()
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![incremental_alter_configs_request::AlterConfigsResource {
+            resource_type: 2,
+            resource_name: TOPIC.into(),
+            configs: vec![config],
+        }],
+        ..Default::default()
+    };
+
+    node.listener = CONTROLLER_LISTENER;
+    let connection = node.connect();
+    let response = node.request(connection, 1, &request);
+    assert_eq!(
+        response.responses[0].error_code,
+        ErrorCode::InvalidRequest.code()
+    );
+}
+
 /// Sends a request, and returns the response and its latency in milliseconds.
 pub fn timed_request<R: Request>(
     node: &mut TestNode,

@@ -139,7 +139,7 @@ fn store_milena_configs(
             let key = ExtensionKey::find(Owner::Topic, &config.name)?;
             Some(AlterableConfig {
                 name: key.stored(&topic.topic_id.to_string()).into(),
-                value: config.value,
+                value: Some(config.value?),
                 ..AlterableConfig::default()
             })
         }));
