@@ -156,13 +156,15 @@ impl ShareShard {
     }
 
     /// Rewrites old snapshots, which would otherwise prevent the deletion of the records after them. Once all
-    /// snapshots are such rewrites, another round gains nothing.
+    /// snapshots are such rewrites and none has updates, another round gains nothing (KAFKA-21228).
     fn snapshot_cold(
         &self,
         from: Option<SharePartition>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let is_cold = |state: &ShareState| state.current.created_ms != state.current.written_ms;
+        let is_cold = |state: &ShareState| {
+            state.updates == 0 && state.current.created_ms != state.current.written_ms
+        };
         let (part, next) = if from.is_none() && self.states.values().all(is_cold) {
             (Vec::new(), None)
         } else {
