@@ -237,9 +237,7 @@ impl StickyAssignor {
                 .is_none()
         });
         tasks.retain(|task| {
-            let member = self.best_member_with_state(task, false);
-            let member =
-                member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
+            let member = self.best_member_with_state(task, &self.active_quota);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
@@ -293,7 +291,7 @@ impl StickyAssignor {
         let owner = owner.filter(|member| !self.process_owns_task(*member, task));
         let fits = |member: &usize| self.task_counts[*member] < self.total_quota.per_member;
         let member = owner.filter(fits);
-        let member = member.or_else(|| self.best_member_with_state(task, true).filter(fits));
+        let member = member.or_else(|| self.best_member_with_state(task, &self.total_quota));
         member
             .inspect(|member| self.assign_task(*member, task.clone(), false))
             .is_some()
@@ -305,10 +303,12 @@ impl StickyAssignor {
     }
 
     /// Picks a member that has a task's state: the first, or a later one if both it and its process are less loaded.
-    fn best_member_with_state(&self, task: &Task, on_new_process: bool) -> Option<usize> {
+    /// Members that have reached the quota do not compete, so that they hide no other one (KAFKA-21167).
+    fn best_member_with_state(&self, task: &Task, quota: &Quota) -> Option<usize> {
         let mut best: Option<usize> = None;
         for &member in self.members_with_state.get(task).into_iter().flatten() {
-            if on_new_process && self.process_owns_task(member, task) {
+            if self.task_counts[member] >= quota.per_member || self.process_owns_task(member, task)
+            {
                 continue;
             }
             let load = |member: usize| self.process_load(self.process_of[member]);
@@ -364,4 +364,46 @@ fn rank_members_with_state(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, 
         )
     });
     ranked.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_at_its_quota_hides_no_other_one_with_the_state() {
+        let task = |partition| (Str::from("s"), partition);
+        let with_standby = |active: &[i32]| MemberTasks {
+            active: active.iter().map(|it| (task(*it), 1)).collect(),
+            standby: [task(2)].into(),
+            ..MemberTasks::default()
+        };
+        // The first member is full. The third shares its process, and the fourth is idle but has no state.
+        let tasks = [
+            with_standby(&[0]),
+            MemberTasks {
+                standby: [].into(),
+                ..with_standby(&[1])
+            },
+            with_standby(&[]),
+            MemberTasks::default(),
+        ];
+        let process_ids = ["a", "b", "a", "c"].map(Str::from);
+        let offsets = BTreeMap::new();
+        let members = Vec::from_iter(process_ids.iter().zip(&tasks).map(|(process_id, tasks)| {
+            StreamsMemberSpec {
+                process_id,
+                tasks,
+                offsets: &offsets,
+            }
+        }));
+        let subtopology = SubtopologySpec {
+            id: "s".into(),
+            tasks: 3,
+            is_stateful: true,
+        };
+
+        let targets = assign(&members, &[subtopology], 0);
+        assert_eq!(targets[2].active, [task(2)].into());
+    }
 }
