@@ -109,10 +109,14 @@ impl Controller {
 }
 
 fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), ApiError> {
+    /// Every node keeps the salt in memory, and sends it to any client that names the user.
+    const SALT_BYTES_MAX: usize = 1024;
+
     validate_user(&upsertion.name, upsertion.mechanism)?;
     let text = match upsertion.iterations {
         few if few < ScramMechanism::ITERATIONS_MIN => "Too few iterations",
         many if many > ScramMechanism::ITERATIONS_MAX => "Too many iterations",
+        _ if upsertion.salt.len() > SALT_BYTES_MAX => "The salt is longer than 1024 bytes",
         _ => return Ok(()),
     };
     Err(ApiError::new(ErrorCode::UnacceptableCredential, text))

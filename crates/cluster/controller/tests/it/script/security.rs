@@ -78,7 +78,9 @@ impl Script {
                     name,
                     mechanism,
                     iterations: parts[2].parse().unwrap(),
-                    salt: b"salt"[..].into(),
+                    salt: b"salt"
+                        .repeat(parts.get(3).map_or(1, |it| it.parse().unwrap()))
+                        .into(),
                     salted_password: b"salted"[..].into(),
                 }),
             }
