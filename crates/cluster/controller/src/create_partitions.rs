@@ -112,6 +112,7 @@ impl Controller {
         }
         // Some internal topics locate their records by the number of partitions, which must therefore stay.
         check_fixed_partitions(requested, &self.state.image, self.layers.fixed())?;
+        check_directory_name(&requested.name, requested.count - 1).map_err(invalid)?;
 
         let key = TopicIdPartition::new(topic.id, 0);
         let first = self.state.partition(key);
@@ -159,5 +160,30 @@ impl Controller {
                 .ok_or_else(|| all_fenced(index))
         };
         (first..).zip(assignments).map(partition).collect()
+    }
+}
+
+/// A broker could never create the directory of a partition with a longer name than file systems allow. The longest
+/// topic name leaves room for 100,000 partitions, which is more than CreateTopics accepts.
+fn check_directory_name(topic: &str, partition: i32) -> Result<(), String> {
+    const FILE_NAME_BYTES_MAX: usize = 255;
+
+    if format!("{topic}-{partition}").len() <= FILE_NAME_BYTES_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "The directory of partition {partition} would have a name of more than {FILE_NAME_BYTES_MAX} bytes."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_topic_name_allows_five_digits() {
+        let topic = "t".repeat(249);
+        assert!(check_directory_name(&topic, 99_999).is_ok());
+        assert!(check_directory_name(&topic, 100_000).is_err());
     }
 }
