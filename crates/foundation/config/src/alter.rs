@@ -326,7 +326,8 @@ pub fn check(
         ResourceType::ClientMetrics => client_metrics::check(name, &new),
         ResourceType::Group => {
             check_group_name(name)?;
-            group::check(context.config, &new)
+            group::check(context.config, &new)?;
+            group::check_new_dead_letter_topic(changes)
         }
         ResourceType::Unknown | ResourceType::BrokerLogger => Err(AlterError::request(format!(
             "Unknown resource type {}",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::alter::AlterError;
+use crate::alter::{AlterError, check_topic_name};
 use crate::java;
 use crate::key::Scope;
 use crate::keys;
@@ -241,6 +241,22 @@ pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Resu
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         )),
         _ => Ok(()),
+    }
+}
+
+/// Rejects a dead-letter topic that can never exist. A stored name is not checked, so it blocks no other change.
+pub(crate) fn check_new_dead_letter_topic(
+    changes: &[(String, Option<String>)],
+) -> Result<(), AlterError> {
+    let key = keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name();
+    let change = changes.iter().find(|(name, _)| name == key);
+    match change
+        .and_then(|(_, value)| value.as_deref())
+        .map(str::trim)
+    {
+        None | Some("") => Ok(()),
+        Some(topic) => check_topic_name(topic)
+            .map_err(|error| AlterError::config(format!("{key}: {}", error.message))),
     }
 }
 
