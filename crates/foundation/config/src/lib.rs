@@ -68,7 +68,7 @@ pub use mirror::{
     MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_PROMOTED, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED,
     MirrorMark, MirrorSource, PartitionSet,
 };
-pub use node::{ConfigError, NodeConfig, Problem, Role, Warning};
+pub use node::{ConfigError, NodeConfig, Problem, Role, Warning, names_log_dir};
 pub use offset_reset::OffsetReset;
 pub use properties::{Properties, PropertiesError};
 pub use providers::{LookupError, ProviderError, SecretData, Sources};

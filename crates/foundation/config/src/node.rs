@@ -469,6 +469,13 @@ impl NodeConfig {
     }
 }
 
+/// Whether an entry of `cordoned.log.dirs` names a directory of `log.dirs`. DescribeLogDirs returns the absolute path
+/// of a relative directory, so that is accepted too (KAFKA-20901).
+pub fn names_log_dir(entry: &str, dir: &Path) -> bool {
+    let is_absolute_form = || std::path::absolute(dir).is_ok_and(|it| it.as_os_str() == entry);
+    dir.as_os_str() == entry || (dir.is_relative() && is_absolute_form())
+}
+
 /// Trims all values, as Kafka's `ConfigDef` does. Keys with a listener's prefix are read as text, so they would otherwise
 /// keep a trailing space or the newline of a password file. If only one of `node.id` and `broker.id` is set, the other
 /// one gets the same value.
@@ -634,4 +641,18 @@ fn unknown_keys(originals: &BTreeMap<String, String>) -> Vec<Warning> {
             ))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relative_log_dir_has_two_names() {
+        let dir = Path::new("data/1");
+        let absolute = std::env::current_dir().unwrap().join(dir);
+        assert!(names_log_dir("data/1", dir));
+        assert!(names_log_dir(absolute.to_str().unwrap(), dir));
+        assert!(!names_log_dir("/elsewhere/data/1", dir));
+    }
 }

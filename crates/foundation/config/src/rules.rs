@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use crate::authorizer;
 use crate::java::split_map;
 use crate::keys;
-use crate::node::{NodeConfig, Problem, Role, Warning};
+use crate::node::{NodeConfig, Problem, Role, Warning, names_log_dir};
 use crate::persister;
 use crate::typed_key::BrokerKey;
 use crate::{reporters, sasl, topic};
@@ -384,10 +384,7 @@ impl RuleCheck<'_> {
             return;
         }
         for dir in cordoned {
-            let known = config
-                .log_dirs()
-                .iter()
-                .any(|known| known.as_os_str() == dir.as_str());
+            let known = config.log_dirs().iter().any(|it| names_log_dir(dir, it));
             self.require(
                 known,
                 keys::CORDONED_LOG_DIRS,

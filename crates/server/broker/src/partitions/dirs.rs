@@ -478,10 +478,10 @@ impl Partitions {
         let layers = self.view.layers();
         let cordoned = layers.current().get(keys::CORDONED_LOG_DIRS);
         for dir in self.dirs.all() {
-            let path = dir.log_dir.path().as_os_str();
+            let path = dir.log_dir.path();
             let is_cordoned = cordoned
                 .iter()
-                .any(|name| name == "*" || path == name.as_str());
+                .any(|name| name == "*" || milena_config::names_log_dir(name, path));
             dir.cordoned.store(is_cordoned, Ordering::Release);
         }
     }
