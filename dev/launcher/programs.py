@@ -13,7 +13,7 @@ from pathlib import Path
 PROJECT = Path(__file__).resolve().parents[2]
 APACHE_KAFKA = PROJECT / "dev" / "interop" / "apache-kafka"
 # The release of Apache Kafka that Milena follows.
-KAFKA_RELEASE = (PROJECT / "dev" / "kafka-release").read_text().strip()
+KAFKA_RELEASE = (PROJECT / "dev" / "kafka-release").read_text().splitlines()[0].strip()
 # A JVM with these flags starts fast and needs little memory.
 SMALL_JVM = ("-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
 # With this prefix, a process is killed when the test exits, even if the test crashes.

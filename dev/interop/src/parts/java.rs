@@ -12,9 +12,17 @@ use super::server::with_options;
 use crate::parts::retriable;
 
 /// The Kafka release that Milena is compatible with.
-pub const KAFKA: &str = include_str!("../../../kafka-release").trim_ascii_end();
+pub const KAFKA: &str = first_line(include_str!("../../../kafka-release"));
 /// The classes whose compiler warnings are errors. Add each new one.
 const LINTED: &[&str] = &["MetadataBarrier", "ReleaseFacts"];
+
+const fn first_line(text: &str) -> &str {
+    let mut end = 0;
+    while end < text.len() && text.as_bytes()[end] != b'\n' {
+        end += 1;
+    }
+    text.split_at(end).0.trim_ascii_end()
+}
 
 /// The project's root directory.
 pub fn root() -> PathBuf {
