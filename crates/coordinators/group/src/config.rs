@@ -5,6 +5,7 @@ use milena_coordinator::Options;
 use milena_protocol::Str;
 
 use crate::assignor::Assignor;
+use crate::memory::GroupRefusals;
 
 /// Defaults are Kafka's.
 #[derive(Clone, Debug)]
@@ -49,6 +50,8 @@ pub struct GroupMemory {
     pub task_offsets: BytePool,
     /// The memory for computing the assignment of one group.
     pub assignment_bytes_max: usize,
+    /// The members that were refused because their group's subscriptions with a regular expression exceed that.
+    pub regex_refusals: GroupRefusals,
     /// The size of the encoded records of one request.
     pub write_bytes_max: usize,
 }
@@ -60,6 +63,7 @@ impl Default for GroupMemory {
             members: BytePool::new(u64::MAX),
             task_offsets: BytePool::new(u64::MAX),
             assignment_bytes_max: usize::MAX,
+            regex_refusals: GroupRefusals::default(),
             write_bytes_max: Options::default().atomic_batch_bytes_max,
         }
     }

@@ -33,6 +33,7 @@ pub use config::{
 };
 pub use context::{StateOperation, StateTask, StateTaskId};
 /// The types that the owner of a [`GroupCoordinator`] uses.
+pub use memory::{GroupRefusals, LatestRefusal};
 pub use milena_coordinator::{
     Batch, Effect, Event, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer, Request,
     RequestContext, Response, build_batch, partition_for, read_batches,

@@ -9,7 +9,7 @@
 //! memory than it once did, so that an application can restart while others fill the pool.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use imbl::OrdMap;
 use milena_base::{ApiError, ErrorCode, Standing};
@@ -27,6 +27,38 @@ const MEMBER_BYTES: usize = 1024;
 pub(crate) const NAME_BYTES: usize = 96;
 /// The memory of a partition or a task in the target assignment, the current assignment and their indexes.
 pub(crate) const ASSIGNED_BYTES: usize = 256;
+
+/// Counts the refusals of a limit that applies to each group separately, and so has no pool. Its clones share the count.
+#[derive(Clone, Debug, Default)]
+pub struct GroupRefusals(Arc<Mutex<Option<LatestRefusal>>>);
+
+#[derive(Clone, Debug)]
+pub struct LatestRefusal {
+    /// The number of refusals since the start of the node, including this one.
+    pub total: u64,
+    /// The group's id, which is shortened if it is very long.
+    pub group: Arc<str>,
+    /// The memory that the group takes, as the limit counts it.
+    pub bytes: u64,
+}
+
+impl GroupRefusals {
+    pub fn latest(&self) -> Option<LatestRefusal> {
+        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        latest.clone()
+    }
+
+    pub(crate) fn count(&self, group: &str, bytes: usize) {
+        const GROUP_ID_BYTES_MAX: usize = 200;
+
+        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *latest = Some(LatestRefusal {
+            total: latest.as_ref().map_or(0, |it| it.total) + 1,
+            group: group[..group.floor_char_boundary(GROUP_ID_BYTES_MAX)].into(),
+            bytes: bytes as u64,
+        });
+    }
+}
 
 impl GroupMemory {
     /// Returns the retriable `COORDINATOR_NOT_AVAILABLE` if the groups may not grow by this much.

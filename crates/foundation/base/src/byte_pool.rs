@@ -113,10 +113,15 @@ impl BytePool {
         has_room.then(|| self.hold(bytes))
     }
 
+    /// Counts a refusal, for an owner that has its own rule for when the pool is full.
+    pub fn count_refusal(&self) {
+        self.0.refusals.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Every decision passes through here, so that no refusal is silent.
     fn count_decision(&self, has_room: bool) -> bool {
         if !has_room {
-            self.0.refusals.fetch_add(1, Ordering::Relaxed);
+            self.count_refusal();
         }
         has_room
     }
@@ -137,6 +142,17 @@ impl HeldBytes {
         self.holder = Some(name.into());
         self.update_holder(0, self.bytes);
         self
+    }
+
+    /// Like [`HeldBytes::held_by`], but only if more than half of the pool is used. This suits what every request may
+    /// hold for a moment: it costs no lock in normal operation, and most bytes have a holder when the pool is full.
+    #[must_use]
+    pub fn held_by_if_scarce(self, holder: &str) -> HeldBytes {
+        if self.bytes > 0 && self.pool.used_bytes() > self.pool.limit_bytes() / 2 {
+            self.held_by(holder)
+        } else {
+            self
+        }
     }
 
     /// Returns false and changes nothing if the growth does not fit. Shrinking always succeeds.
@@ -205,6 +221,16 @@ mod tests {
         assert!(pool.admit(100, Standing::Newcomer) && !pool.admit(101, Standing::Newcomer));
         assert!(pool.admit(200, Standing::Established) && !pool.admit(201, Standing::Established));
         assert_eq!(pool.refusals(), 2);
+    }
+
+    #[test]
+    fn brief_holders_are_named_only_above_half_of_the_pool() {
+        let pool = BytePool::new(100);
+        let _early = pool.hold(50).held_by_if_scarce("a");
+        assert_eq!(pool.largest_holder(), None);
+
+        let _late = pool.hold(10).held_by_if_scarce("b");
+        assert_eq!(pool.largest_holder(), Some(("b".into(), 10)));
     }
 
     #[test]

@@ -15,7 +15,12 @@ const WAIT_REMEDY: &str = "Check for slow disks, busy cores and clients that sen
                            more memory, or raise queued.max.request.bytes. Its log names the pool.";
 
 /// A client that one of these refuses reads nothing. The other pools delay a client, or omit something optional.
-const BLOCKING_POOLS: [&str; 3] = ["classic_members", "group_members", "share_sessions"];
+const BLOCKING_POOLS: [&str; 4] = [
+    "classic_members",
+    "group_members",
+    "regex_subscriptions",
+    "share_sessions",
+];
 const REFUSAL_REMEDY: &str = "Give the broker more memory, because the pool is a part of its budget, or stop the \
                               application that fills the pool. `milena clients` lists the busiest ones.";
 
@@ -94,11 +99,12 @@ fn check_refusals(broker: &Broker, report: &mut Report) {
             pool.used_bytes >> 20,
             pool.limit_bytes >> 20,
         );
-        if let Some(group) = &pool.largest_group {
-            let kib = pool.largest_group_bytes >> 10;
+        if let Some(holder) = &pool.largest_holder {
+            let kib = pool.largest_holder_bytes >> 10;
             message += &format!(
-                " Its largest holder was the group '{}' with {kib} KiB.",
-                one_line(group)
+                " Its largest holder was the {} '{}' with {kib} KiB.",
+                one_line(&pool.holder_kind),
+                one_line(holder)
             );
         }
         if BLOCKING_POOLS.contains(&pool.name.as_str()) {

@@ -589,8 +589,9 @@ fn a_pool_that_refuses_members_is_a_problem() {
         refusals: 3,
         used_bytes: 56 << 20,
         limit_bytes: 64 << 20,
-        largest_group: group.map(Into::into),
-        largest_group_bytes: 2 << 20,
+        holder_kind: "group".into(),
+        largest_holder: group.map(Into::into),
+        largest_holder_bytes: 2 << 20,
     };
     let mut snapshot = cluster(3);
     broker(&mut snapshot, 2).refusing_pools = vec![

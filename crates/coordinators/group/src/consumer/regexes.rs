@@ -90,9 +90,12 @@ impl ConsumerGroups {
             let resolved = group.resolved_regexes.get(*regex);
             resolved.map_or(all_topics, |it| it.topics.len())
         });
-        if topic_counts.sum::<usize>() * NAME_BYTES <= self.config.memory.assignment_bytes_max {
+        let bytes = topic_counts.sum::<usize>() * NAME_BYTES;
+        if bytes <= self.config.memory.assignment_bytes_max {
             return Ok(());
         }
+
+        self.config.memory.regex_refusals.count(&group.id, bytes);
         let reason =
             "The group has too many different subscriptions for the broker's memory budget.";
         reject(ErrorCode::CoordinatorNotAvailable, reason)

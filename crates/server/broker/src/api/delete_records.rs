@@ -97,7 +97,7 @@ pub(super) fn handle(
         .request_log_start_checkpoints(pending.iter().map(|it| it.id), out);
     let deadline = caller.now.mono + Duration::from_millis(request.timeout_ms.max(0) as u64);
     let parked = ParkedDeletion::new(caller.to, response, pending, deadline);
-    parked.respond_or_park(&broker.waiting, caller.now, out)
+    parked.respond_or_park(caller.client_id(), &broker.waiting, caller.now, out)
 }
 
 /// Lets the followers receive the new log start offsets. A parked fetch reads all changed partitions whenever it is

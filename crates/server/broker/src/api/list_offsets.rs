@@ -170,7 +170,7 @@ fn park(
         topic.partitions.shrink_to_fit();
         bytes += topic_surplus_bytes(&topic.name, &topic.partitions, has_failed);
     }
-    let Ok(held_bytes) = broker.view.pools.hold_surplus(bytes) else {
+    let Ok(held_bytes) = broker.view.pools.hold_surplus(bytes, caller.client_id()) else {
         return caller.respond(&response);
     };
 

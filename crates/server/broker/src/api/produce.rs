@@ -329,7 +329,8 @@ impl<'a> ProduceHandler<'a> {
             topic.name = topic.name.detached();
         }
         let pools = &self.broker.view.pools;
-        let Ok(held_bytes) = pools.hold_surplus(parked::surplus_bytes(&response)) else {
+        let surplus_bytes = parked::surplus_bytes(&response);
+        let Ok(held_bytes) = pools.hold_surplus(surplus_bytes, self.caller.client_id()) else {
             parked::time_out(&mut response, &self.pending_appends);
             return self.caller.respond(&response);
         };
@@ -368,6 +369,7 @@ impl<'a> ProduceHandler<'a> {
             0..=READ_AHEAD_BYTES => Some(pool.hold(0)),
             bytes => pool.hold_unless_full(bytes),
         };
+        let held_bytes = held_bytes.map(|it| it.held_by_if_scarce(&transactional_id));
         let may_wait = held_bytes.is_some();
 
         let verification = VerificationRequest {

@@ -168,6 +168,7 @@ impl Fetch {
     ) -> Fetch {
         let bytes = partitions.len() * PARTITION_BYTES;
         let held_bytes = broker.view.pools.parked_fetches.try_hold(bytes);
+        let held_bytes = held_bytes.map(|it| it.held_by_if_scarce(caller.client_id()));
         let mut wait = max_wait(request);
         if held_bytes.is_none() && bytes > SMALL_FETCH_BYTES_MAX {
             wait = wait.min(POLL_INTERVAL);

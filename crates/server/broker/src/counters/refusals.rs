@@ -18,6 +18,26 @@ use super::machine::PoolUsage;
 const REPORTED_FOR: Duration = Duration::from_secs(300);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the names of a pool's holders are.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum HolderKind {
+    Group,
+    ClientId,
+    TransactionalId,
+    Principal,
+}
+
+impl HolderKind {
+    fn name(self) -> &'static str {
+        match self {
+            HolderKind::Group => "group",
+            HolderKind::ClientId => "client id",
+            HolderKind::TransactionalId => "transactional id",
+            HolderKind::Principal => "principal",
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct RefusingPools(Mutex<BTreeMap<&'static str, PoolHistory>>);
 
@@ -36,7 +56,8 @@ impl RefusingPools {
     pub(crate) fn observe(
         &self,
         pool: &PoolUsage,
-        largest_group: impl FnOnce() -> Option<(Arc<str>, u64)>,
+        holder_kind: HolderKind,
+        largest_holder: impl FnOnce() -> Option<(Arc<str>, u64)>,
         now: Instant,
     ) -> Option<RefusingPool> {
         let total = pool.refusals?;
@@ -50,7 +71,7 @@ impl RefusingPools {
         } else {
             0
         };
-        let largest_group = largest_group();
+        let holder = largest_holder();
         history.total = total;
         history.reported_until = now + REPORTED_FOR;
         history.report = RefusingPool {
@@ -58,8 +79,9 @@ impl RefusingPools {
             refusals: earlier + new as i64,
             used_bytes: pool.used_bytes as i64,
             limit_bytes: i64::try_from(pool.limit_bytes).unwrap_or(i64::MAX),
-            largest_group: largest_group.as_ref().map(|(name, _)| Str::copy(name)),
-            largest_group_bytes: largest_group.map_or(0, |(_, bytes)| bytes as i64),
+            holder_kind: holder_kind.name().into(),
+            largest_holder: holder.as_ref().map(|(name, _)| Str::copy(name)),
+            largest_holder_bytes: holder.map_or(0, |(_, bytes)| bytes as i64),
         };
 
         if now < history.next_log_at {
@@ -96,13 +118,14 @@ mod tests {
                 waiting: None,
                 refusals: Some(total),
             };
-            let report = pools.observe(&usage, || Some(("g".into(), 5)), at(seconds));
+            let holder = || Some(("g".into(), 5));
+            let report = pools.observe(&usage, HolderKind::Group, holder, at(seconds));
             report.map(|it| it.refusals)
         };
         let samples = [(0, 1), (2, 2), (3, 30), (3, 70), (7, 80)];
         let lines = samples.map(|(total, seconds)| logged(total, seconds));
         assert_eq!(lines, [None, Some(2), None, None, Some(7)]);
-        assert_eq!(pools.describe(at(379))[0].largest_group, Some("g".into()));
+        assert_eq!(pools.describe(at(379))[0].largest_holder, Some("g".into()));
         assert!(pools.describe(at(380)).is_empty());
         assert_eq!(logged(8, 400), Some(1));
     }

@@ -59,6 +59,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// The request's client id, which is empty if it has none.
+    pub(crate) fn client_id(&self) -> &str {
+        self.client_id.as_deref().unwrap_or_default()
+    }
+
     /// Creates a caller without an authorizer, which is allowed every operation.
     pub(crate) fn new(client: &ClientConnection, incoming: &IncomingRequest, now: Now) -> Caller {
         let needs_session = incoming.api.is_deprecated(incoming.version)

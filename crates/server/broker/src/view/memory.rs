@@ -8,6 +8,8 @@ use milena_config::{BrokerKey, NodeConfig, keys};
 use milena_group::GroupMemory;
 use milena_protocol::REQUEST_DECODED_BYTES_MAX;
 
+use crate::counters::refusals::HolderKind;
+
 /// No share is smaller, so that a request or batch of the default size always fits with room to spare.
 const SHARE_BYTES_MIN: u64 = 8 << 20;
 
@@ -65,6 +67,7 @@ impl MemoryBudget {
             members: BytePool::new(4 * self.eighth()),
             task_offsets: BytePool::new(self.thirty_second()),
             assignment_bytes_max: self.eighth() as usize,
+            regex_refusals: Default::default(),
             write_bytes_max: write_bytes_max.min(self.thirty_second() as usize),
         }
     }
@@ -157,25 +160,35 @@ impl BrokerPools {
     ///
     /// # Errors
     /// `REQUEST_TIMED_OUT` if the pool has no room. The request must then end as if it had timed out.
-    pub fn hold_surplus(&self, bytes: usize) -> Result<Option<HeldBytes>, ErrorCode> {
+    pub fn hold_surplus(
+        &self,
+        bytes: usize,
+        client_id: &str,
+    ) -> Result<Option<HeldBytes>, ErrorCode> {
         if bytes <= UNCOUNTED_SURPLUS_BYTES_MAX {
             return Ok(None);
         }
         let held_bytes = self.parked_fetches.try_hold(bytes);
-        held_bytes.map(Some).ok_or(ErrorCode::RequestTimedOut)
+        let held_bytes = held_bytes.ok_or(ErrorCode::RequestTimedOut)?;
+        Ok(Some(held_bytes.held_by_if_scarce(client_id)))
     }
 
-    /// Each pool with its name in the metrics.
-    pub fn named(&self) -> Vec<(&'static str, &BytePool)> {
+    /// Each pool with its name in the metrics, and the kind of its holders.
+    pub fn named(&self) -> Vec<(&'static str, HolderKind, &BytePool)> {
+        use HolderKind::{ClientId, Group, TransactionalId};
         vec![
-            ("share_sessions", &self.share_sessions),
-            ("parked_fetches", &self.parked_fetches),
-            ("unverified_batches", &self.unverified_batches),
-            ("dead_letters", &self.dead_letters),
-            ("client_metrics", &self.client_metrics),
-            ("classic_members", &self.groups.classic_members),
-            ("group_members", &self.groups.members),
-            ("task_offsets", &self.groups.task_offsets),
+            ("share_sessions", Group, &self.share_sessions),
+            ("parked_fetches", ClientId, &self.parked_fetches),
+            (
+                "unverified_batches",
+                TransactionalId,
+                &self.unverified_batches,
+            ),
+            ("dead_letters", Group, &self.dead_letters),
+            ("client_metrics", ClientId, &self.client_metrics),
+            ("classic_members", Group, &self.groups.classic_members),
+            ("group_members", Group, &self.groups.members),
+            ("task_offsets", Group, &self.groups.task_offsets),
         ]
     }
 }

@@ -1,6 +1,6 @@
 //! Requests that multiply two of their inputs, or leave state that no record limits, on a node with 256 MiB.
 
-use milena_base::ErrorCode;
+use milena_base::{BytePool, ErrorCode};
 use milena_broker::mailbox::Action;
 use milena_broker::monitoring::metrics::report_refusals;
 use milena_broker::settings::MemoryBudget;
@@ -27,6 +27,16 @@ fn start() -> TestNode {
 /// For tests that write much, because the files of a simulated disk would count as memory.
 fn start_on_real_disk() -> TestNode {
     prepare(TestNode::start(CONFIG))
+}
+
+/// The pools that the doctor would report, each with its largest holder.
+pub(crate) fn refusing_pools(node: &mut TestNode) -> Vec<String> {
+    report_refusals(&node.parts.broker, &BytePool::new(0), node.now.mono);
+    let pools = call(node, 4, &DescribeLogDirsRequest::default()).refusing_pools;
+    Vec::from_iter(pools.into_iter().map(|pool| {
+        let holder = pool.largest_holder.unwrap_or_default();
+        format!("{}: {} {holder}", pool.name, pool.holder_kind)
+    }))
 }
 
 fn prepare(mut node: TestNode) -> TestNode {
@@ -204,13 +214,7 @@ fn classic_members_rejoin_while_others_fill_the_pool() {
     rejoin.member_id = member.member_id;
     assert_eq!(call(node, 3, &rejoin).error_code, 0);
 
-    report_refusals(&node.parts.broker, std::iter::empty(), node.now.mono);
-    let described = call(node, 4, &DescribeLogDirsRequest::default());
-    let [pool] = &described.refusing_pools[..] else {
-        panic!("one pool has refused: {:?}", described.refusing_pools);
-    };
-    assert_eq!(pool.name, "classic_members");
-    assert_eq!(pool.largest_group.as_deref(), Some("flood"));
+    assert_eq!(refusing_pools(node), ["classic_members: group flood"]);
 }
 
 #[test]
@@ -552,6 +556,7 @@ fn different_subscriptions_with_a_regular_expression_are_limited() {
         .find(|code| *code != 0);
     assert_eq!(error, Some(ErrorCode::CoordinatorNotAvailable.code()));
     assert_eq!(join("same".into(), "0".into()), 0);
+    assert_eq!(refusing_pools(node), ["regex_subscriptions: group g"]);
 }
 
 fn create_numbered_topics(node: &mut TestNode, count: usize, num_partitions: i32) {
@@ -690,6 +695,11 @@ fn batches_that_wait_for_their_coordinator_do_not_stop_other_producers() {
         ErrorCode::NotEnoughReplicas.code()
     );
     assert_eq!(error_of(first_produce_request(None, (10, 0), &value)), 0);
+
+    assert_eq!(
+        refusing_pools(node),
+        ["unverified_batches: transactional id app"]
+    );
 
     node.holds = |_| false;
     while node.run_held() {}

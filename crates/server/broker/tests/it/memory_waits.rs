@@ -12,7 +12,7 @@ use milena_protocol::*;
 
 use crate::keys::{LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker};
 use crate::memory::TOPIC;
-use crate::memory_bounds::pool_bytes;
+use crate::memory_bounds::{pool_bytes, refusing_pools};
 use crate::power::{follower_fetch, produce, produce_request, send};
 use crate::test_node::TestNode;
 
@@ -50,6 +50,7 @@ fn fill_pool<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::R
         node.response::<R>(connection, sequence, version)
     });
     assert!(pool_bytes(node, "parked_fetches") > 12 << 20);
+    assert_eq!(refusing_pools(node), ["parked_fetches: client id lone"]);
 
     let ordinary = replicated_produce(node);
     let connection = node.connect();

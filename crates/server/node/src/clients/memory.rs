@@ -11,10 +11,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use milena_base::HeldBytes;
 use milena_connection::{IncomingRequest, InputBuffer, READ_AHEAD_BYTES};
 use tokio::time::{Sleep, sleep};
 
-use crate::connections::memory::{Contribution, MemoryPools, PendingReservation, Reservation};
+use crate::connections::memory::{MemoryPools, PendingReservation, Reservation};
 use crate::connections::send_queues::SendQueueLimit;
 
 /// Checks are counted instead of time, so that a pause of the node itself is not taken for a stalled client.
@@ -69,7 +70,7 @@ pub struct ConnectionMemory {
     request: RequestState,
     /// The checks since the request has joined the queue for logins, or `None` if it uses another pool.
     login_checks: Option<u32>,
-    unread_responses: Option<Contribution>,
+    unread_responses: Option<HeldBytes>,
     check_timer: Option<Pin<Box<Sleep>>>,
     /// The bytes transferred and the checks made since the client last made progress.
     transferred_bytes: usize,
@@ -214,9 +215,10 @@ impl ConnectionMemory {
     }
 
     /// Records the memory of the responses that did not fit into the socket.
-    pub fn set_unread_responses(&mut self, pools: &MemoryPools, bytes: usize) {
+    pub fn set_unread_responses(&mut self, pools: &MemoryPools, bytes: usize, client_id: &str) {
         let is_counted = bytes > UNCOUNTED_RESPONSE_BYTES_MAX;
-        self.unread_responses = is_counted.then(|| pools.response_bytes.add(bytes as u64));
+        let hold = || pools.responses.hold(bytes).held_by_if_scarce(client_id);
+        self.unread_responses = is_counted.then(hold);
     }
 
     /// Whether the client has to read its responses before more of its requests are executed.
@@ -505,10 +507,18 @@ mod tests {
         let pools = pools();
         let [mut stalled, mut slow, mut consumer] =
             [(); 3].map(|()| Sender::begin(&pools, 1, 0, false));
-        stalled.memory.set_unread_responses(&pools, 5 << 20);
-        consumer.memory.set_unread_responses(&pools, 10_000);
+        stalled
+            .memory
+            .set_unread_responses(&pools, 5 << 20, "stalled");
+        consumer
+            .memory
+            .set_unread_responses(&pools, 10_000, "consumer");
+        assert_eq!(
+            pools.responses.largest_holder(),
+            Some(("stalled".into(), 5 << 20))
+        );
         assert!(!stalled.is_closed(&pools, Awaited::SocketSpace, 200, 0));
-        slow.memory.set_unread_responses(&pools, 5 << 20);
+        slow.memory.set_unread_responses(&pools, 5 << 20, "slow");
         assert!(slow.memory.must_drain(&pools) && !consumer.memory.must_drain(&pools));
         assert!(!slow.is_closed(&pools, Awaited::SocketSpace, 200, 1000));
         assert!(!consumer.is_closed(&pools, Awaited::SocketSpace, 200, 0));

@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use milena_base::BytePool;
 use milena_broker::monitoring::PoolUsage;
 use milena_broker::settings::MemoryBudget;
 use milena_config::{NodeConfig, keys};
-use milena_metrics::Counter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::send_queues::LongSendQueues;
@@ -234,10 +234,8 @@ pub struct MemoryPools {
     /// Strangers can fill this pool, so no other request uses it, and no key disables it.
     logins: Arc<RequestPool>,
     /// The bytes of responses that wait for room in their sockets. File slices take no memory and are not counted.
-    pub response_bytes: Total,
-    response_bytes_max: u64,
-    /// The connections that were closed because their responses did not fit.
-    pub refused_responses: Counter,
+    /// Its refusals are the connections that were closed because their responses did not fit.
+    pub responses: BytePool,
     /// The number of responses that wait for a socket or a disk.
     pub queued_responses: Total,
     pub long_send_queues: LongSendQueues,
@@ -260,10 +258,8 @@ impl MemoryPools {
                 true,
             ),
             logins: RequestPool::new("logins", LOGIN_BYTES.into(), false),
-            response_bytes: Total::default(),
-            refused_responses: Counter::default(),
+            responses: BytePool::new(budget.response_bytes()),
             queued_responses: Total::default(),
-            response_bytes_max: budget.response_bytes(),
             long_send_queues: LongSendQueues::new(config, budget),
         }
     }
@@ -289,11 +285,11 @@ impl MemoryPools {
 
     /// Each connection may get one response beyond the pool's limit, but only until that is exceeded twice.
     pub fn are_responses_exhausted(&self) -> bool {
-        self.response_bytes.get() / 2 > self.response_bytes_max
+        self.responses.used_bytes() / 2 > self.responses.limit_bytes()
     }
 
     pub fn are_responses_over_limit(&self) -> bool {
-        self.response_bytes.get() > self.response_bytes_max
+        self.responses.used_bytes() > self.responses.limit_bytes()
     }
 
     /// The total and free bytes for clients' requests, or `None` without a limit.
@@ -319,10 +315,10 @@ impl MemoryPools {
         let requests = self.request_pools().chain([&self.logins]);
         let responses = PoolUsage {
             name: "responses",
-            limit_bytes: self.response_bytes_max,
-            used_bytes: self.response_bytes.get(),
+            limit_bytes: self.responses.limit_bytes(),
+            used_bytes: self.responses.used_bytes(),
             waiting: None,
-            refusals: Some(self.refused_responses.get()),
+            refusals: Some(self.responses.refusals()),
         };
         requests.map(|pool| pool.usage()).chain([responses])
     }

@@ -33,7 +33,7 @@ impl MemoryUse {
             return;
         }
         self.next_sample_at = now + SAMPLE_INTERVAL;
-        report_refusals(&node.broker, node.memory.usage(), now);
+        report_refusals(&node.broker, &node.memory.responses, now);
         let Some(resident_bytes) = platform::resident_bytes() else {
             return;
         };

@@ -91,7 +91,8 @@ impl SeriesStore {
                 let new = new.insert(ClientSeries::new(instance, client, data));
                 let bytes = label_bytes(&new.identity) + label_bytes(&new.info);
                 // If this exceeds the pool, no series fits, and the client is removed below.
-                new.held.push(self.pool.hold(CLIENT_OVERHEAD_BYTES + bytes));
+                let held = self.pool.hold(CLIENT_OVERHEAD_BYTES + bytes);
+                new.held.push(held.held_by(new.client_id()));
                 new
             }
         };
@@ -158,6 +159,7 @@ impl SeriesStore {
                 client.families.insert(name.into());
             }
         }
+        let held = held.map(|it| it.held_by(client.client_id()));
         client.held.extend(held);
         client.count += 1;
         self.count += 1;
@@ -184,6 +186,12 @@ impl SeriesStore {
 }
 
 impl ClientSeries {
+    fn client_id(&self) -> &str {
+        let mut labels = self.identity.iter();
+        let label = labels.find(|(name, _)| name == names::CLIENT_ID);
+        label.map_or("", |(_, value)| value)
+    }
+
     fn new(instance: Uuid, client: &Client<'_>, data: &Data<'_>) -> ClientSeries {
         let label = |name: &str, value: String| (name.to_owned(), value);
         let identity = [

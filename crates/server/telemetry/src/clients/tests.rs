@@ -342,6 +342,10 @@ fn a_full_pool_refuses_only_new_series() {
     assert_eq!(refused(0, 1), 0);
     assert!((1..100).contains(&refused(1, 1)));
     assert_eq!(refused(0, 1001), 0);
+    assert_eq!(
+        pool.largest_holder(),
+        Some(("billing".into(), pool.used_bytes()))
+    );
     page(&metrics, at(5000));
     assert_eq!(pool.used_bytes(), 0);
 }

@@ -112,7 +112,13 @@ impl ParkedDeletion {
         }
     }
 
-    pub fn respond_or_park(mut self, waiting: &Waiting, now: Now, out: &mut Outbox) -> Reply {
+    pub fn respond_or_park(
+        mut self,
+        client_id: &str,
+        waiting: &Waiting,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Reply {
         let partitions = &waiting.partitions;
         let (response, pending) = self.state.get_mut().expect("no panic while held");
         pending.retain(|deletion| !deletion.update(partitions, response));
@@ -128,7 +134,7 @@ impl ParkedDeletion {
         let bytes: usize = topics
             .map(|it| topic_surplus_bytes(&it.name, &it.partitions, has_failed))
             .sum();
-        let Ok(held_bytes) = partitions.view.pools.hold_surplus(bytes) else {
+        let Ok(held_bytes) = partitions.view.pools.hold_surplus(bytes, client_id) else {
             return self.to.respond(response, Vec::new());
         };
         self._held_bytes = held_bytes;

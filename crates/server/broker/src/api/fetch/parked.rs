@@ -46,7 +46,10 @@ impl Fetch {
         let bytes = self.context.requested().len() * PARTITION_BYTES;
         // Producers wait for followers. One without the permission has received its error already.
         let is_counted = bytes > 0 && !self.client.is_follower();
-        let held_bytes = is_counted.then(|| view.pools.parked_fetches.try_hold(bytes));
+        let held_bytes = is_counted.then(|| {
+            let held = view.pools.parked_fetches.try_hold(bytes)?;
+            Some(held.held_by_if_scarce(self.caller.client_id()))
+        });
         let lacks_memory = matches!(held_bytes, Some(None));
 
         if lacks_memory && bytes > SMALL_FETCH_BYTES_MAX {

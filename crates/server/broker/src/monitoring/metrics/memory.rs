@@ -1,10 +1,15 @@
 //! The memory budget, the limit and use of each pool of buffers, and the entries of coordinators, which no pool limits.
 
-use milena_base::Instant;
+use milena_base::{BytePool, Instant};
 use milena_metrics::{Family, Kind, Label, Sink};
+use milena_protocol::describe_log_dirs_response::RefusingPool;
 
 use crate::broker::Broker;
 use crate::counters::machine::{PoolUsage, SystemStats};
+use crate::counters::refusals::HolderKind;
+
+/// The name of the limit on a group's subscriptions with a regular expression, among those of the pools.
+const REGEX_SUBSCRIPTIONS: &str = "regex_subscriptions";
 
 static BUDGET: Family<'static> = Family::without_bean(
     Kind::Gauge,
@@ -47,21 +52,8 @@ pub fn broker_pools(broker: &Broker) -> Vec<PoolUsage> {
     let budget = broker.view.memory_budget();
     let layers = broker.view.layers();
     let named = broker.view.pools.named().into_iter();
-    let mut pools = Vec::from_iter(named.map(|(name, pool)| PoolUsage {
-        name,
-        limit_bytes: pool.limit_bytes(),
-        used_bytes: pool.used_bytes(),
-        waiting: None,
-        refusals: Some(pool.refusals()),
-    }));
-    let sessions = broker.waiting.sessions.stats();
-    pools.push(PoolUsage {
-        name: "fetch_sessions",
-        limit_bytes: budget.fetch_session_bytes(),
-        used_bytes: sessions.bytes,
-        waiting: None,
-        refusals: Some(sessions.refused_for_memory),
-    });
+    let mut pools = Vec::from_iter(named.map(|(name, _, pool)| usage_of(name, pool)));
+    pools.push(fetch_session_usage(broker));
     pools.push(PoolUsage {
         name: "cleaner",
         limit_bytes: budget.dedupe_bytes(layers.current()),
@@ -79,32 +71,73 @@ pub fn broker_pools(broker: &Broker) -> Vec<PoolUsage> {
     pools
 }
 
-/// Samples the refusals of the broker's pools and of `node_pools`, for the doctor, and warns about new ones.
-pub fn report_refusals(broker: &Broker, node_pools: impl Iterator<Item = PoolUsage>, now: Instant) {
-    let view = &broker.view;
-    for usage in node_pools.chain(broker_pools(broker)) {
-        let largest_group = || {
-            let mut pools = view.pools.named().into_iter();
-            let (_, pool) = pools.find(|(name, _)| *name == usage.name)?;
-            pool.largest_holder()
-        };
-        let refusing_pools = &view.counts.refusing_pools;
-        if let Some(report) = refusing_pools.observe(&usage, largest_group, now) {
-            tracing::warn!(
-                pool = usage.name,
-                refusals = report.refusals,
-                used_bytes = usage.used_bytes,
-                limit_bytes = usage.limit_bytes,
-                largest_group = report.largest_group.as_deref(),
-                largest_group_bytes = report
-                    .largest_group
-                    .as_ref()
-                    .map(|_| report.largest_group_bytes),
-                "a memory pool is nearly full, and has refused clients: give the node more memory, or stop the \
-                 application that fills the pool (docs/reference/memory.md)"
-            );
-        }
+fn usage_of(name: &'static str, pool: &BytePool) -> PoolUsage {
+    PoolUsage {
+        name,
+        limit_bytes: pool.limit_bytes(),
+        used_bytes: pool.used_bytes(),
+        waiting: None,
+        refusals: Some(pool.refusals()),
     }
+}
+
+fn fetch_session_usage(broker: &Broker) -> PoolUsage {
+    let sessions = broker.waiting.sessions.stats();
+    PoolUsage {
+        name: "fetch_sessions",
+        limit_bytes: broker.view.memory_budget().fetch_session_bytes(),
+        used_bytes: sessions.bytes,
+        waiting: None,
+        refusals: Some(sessions.refused_for_memory),
+    }
+}
+
+/// Samples the refusals of the broker's pools and of the node's pool for unread `responses`, for the doctor, and warns
+/// about new ones. The node's other pools queue their clients.
+pub fn report_refusals(broker: &Broker, responses: &BytePool, now: Instant) {
+    let pools = &broker.view.pools;
+    let refusing_pools = &broker.view.counts.refusing_pools;
+    let mut reports = Vec::new();
+
+    let responses = ("responses", HolderKind::ClientId, responses);
+    for (name, kind, pool) in pools.named().into_iter().chain([responses]) {
+        let usage = usage_of(name, pool);
+        reports.extend(refusing_pools.observe(&usage, kind, || pool.largest_holder(), now));
+    }
+
+    let usage = fetch_session_usage(broker);
+    let owner = || broker.waiting.sessions.largest_owner();
+    reports.extend(refusing_pools.observe(&usage, HolderKind::Principal, owner, now));
+
+    // This limit applies to each group, so the group that it has last refused stands for the pool.
+    if let Some(latest) = pools.groups.regex_refusals.latest() {
+        let usage = PoolUsage {
+            name: REGEX_SUBSCRIPTIONS,
+            limit_bytes: pools.groups.assignment_bytes_max as u64,
+            used_bytes: latest.bytes,
+            waiting: None,
+            refusals: Some(latest.total),
+        };
+        let group = || Some((latest.group, latest.bytes));
+        reports.extend(refusing_pools.observe(&usage, HolderKind::Group, group, now));
+    }
+
+    reports.iter().for_each(warn_about);
+}
+
+fn warn_about(report: &RefusingPool) {
+    let holder = report.largest_holder.as_deref();
+    tracing::warn!(
+        pool = report.name.as_str(),
+        refusals = report.refusals,
+        used_bytes = report.used_bytes,
+        limit_bytes = report.limit_bytes,
+        holder_kind = holder.map(|_| report.holder_kind.as_str()),
+        largest_holder = holder,
+        largest_holder_bytes = holder.map(|_| report.largest_holder_bytes),
+        "a memory pool is nearly full, and has refused clients: give the node more memory, or stop the application \
+         that fills the pool (docs/reference/memory.md)"
+    );
 }
 
 pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
@@ -121,7 +154,14 @@ pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink)
     emit(&LIMIT, |pool| Some(pool.limit_bytes));
     emit(&USED, |pool| Some(pool.used_bytes));
     emit(&WAITING, |pool| pool.waiting);
-    emit(&REFUSALS, |pool| pool.refusals);
+    if sink.family(&REFUSALS) {
+        let regex_refusals = broker.view.pools.groups.regex_refusals.latest();
+        let regex_count = (REGEX_SUBSCRIPTIONS, regex_refusals.map_or(0, |it| it.total));
+        let counts = pools.iter().filter_map(|it| Some((it.name, it.refusals?)));
+        for (name, count) in counts.chain([regex_count]) {
+            sink.series(&[("pool", Label::Text(name))], count as f64);
+        }
+    }
 
     let counts = &broker.view.counts.memory;
     sink.single(&GROUPS, counts.groups.get() as f64);

@@ -242,6 +242,7 @@ impl DeadLetterWrite {
         else {
             return self.retry_later(now, out);
         };
+        let held_bytes = held_bytes.held_by_if_scarce(&self.leader.share_partition.group);
 
         let settings = &view.settings;
         let records = Records::Bytes(dlq_batch.batch.to_bytes());

@@ -321,6 +321,11 @@ impl FetchSessions {
         lock(&self.table).statistics()
     }
 
+    /// The principal whose sessions take the most memory, and their bytes. Visits all sessions.
+    pub fn largest_owner(&self) -> Option<(Arc<str>, u64)> {
+        lock(&self.table).largest_owner()
+    }
+
     /// Marks a partition as ready in the sessions that watch it, and passes the ids of those to wake to `wake`.
     pub fn mark_changed(
         &self,

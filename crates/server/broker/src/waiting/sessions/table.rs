@@ -114,6 +114,16 @@ impl SessionCache {
         }
     }
 
+    pub fn largest_owner(&self) -> Option<(Arc<str>, u64)> {
+        let mut owners = BTreeMap::<Arc<str>, u64>::new();
+        for (id, usage) in &self.sessions {
+            if let Some(session) = self.lookup.stripe(*id).get(id) {
+                *owners.entry(session.owner.as_str().into()).or_default() += usage.size.bytes;
+            }
+        }
+        owners.into_iter().max_by_key(|(_, bytes)| *bytes)
+    }
+
     /// Adds a session and returns its id, or `None` if it is empty or does not fit.
     pub fn open(
         &mut self,

@@ -358,3 +358,16 @@ fn a_thousand_consumers_of_a_thousand_partitions_fit_into_a_machine_with_8_gib()
     let budget = crate::view::memory::MemoryBudget(7 << 30);
     assert!(1000 * sessions.stats().bytes <= budget.fetch_session_bytes());
 }
+
+#[test]
+fn the_sessions_of_an_owner_add_up() {
+    let sessions = FetchSessions::new(3, u64::MAX, Duration::from_secs(5), Prng::new(1));
+    assert_eq!(sessions.largest_owner(), None);
+    for _ in 0..2 {
+        sessions
+            .open(&request(0, 0, &[0, 1]), 13, owner(), Instant::ZERO)
+            .unwrap();
+    }
+    let expected = ("User:ANONYMOUS".into(), sessions.stats().bytes);
+    assert_eq!(sessions.largest_owner(), Some(expected));
+}

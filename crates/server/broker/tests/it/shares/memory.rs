@@ -7,6 +7,7 @@ use super::*;
 use crate::keys::{
     LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker, set_config,
 };
+use crate::memory_bounds::refusing_pools;
 
 const MIB: usize = 1 << 20;
 
@@ -71,6 +72,7 @@ fn dead_letters_for_a_slow_broker_wait_without_their_records() {
     }
 
     assert_eq!(pool_bytes(&node, "dead_letters") / MIB, 9);
+    assert_eq!(refusing_pools(&mut node), ["dead_letters: group g"]);
 }
 
 fn pool_bytes(node: &TestNode, name: &str) -> usize {

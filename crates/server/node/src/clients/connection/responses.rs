@@ -116,13 +116,15 @@ impl ConnectionTask {
 
         let pools = &self.peer.node.memory;
         if self.memory.cannot_hold_responses(pools, unread_bytes) && !self.is_broker() {
-            pools.refused_responses.increment();
+            pools.responses.count_refusal();
             let reason =
                 "there is no memory for a large response, because too many others are unread";
             self.log_protocol_error(&ProtocolError::Request(reason.into()));
             return Err(io::ErrorKind::OutOfMemory.into());
         }
-        self.memory.set_unread_responses(pools, unread_bytes);
+        let client_id = self.peer.client.session.activity.client_id();
+        self.memory
+            .set_unread_responses(pools, unread_bytes, client_id);
 
         // The send queue has at least one more.
         let count = || 1 + self.connection.complete_responses() as u64;
