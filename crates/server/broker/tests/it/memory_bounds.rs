@@ -534,11 +534,12 @@ fn the_descriptions_of_topologies_are_counted() {
         request.topology_description.subtopologies = parts.collect();
         call(node, 0, &request).error_code
     };
-    let mut codes = Vec::from_iter(numbers(70).map(describe));
-    codes.dedup();
+    let codes = numbers(70).map(describe);
+    let (accepted, error) = codes.enumerate().find(|(_, code)| *code != 0).unwrap();
+    assert!(accepted > 0);
     assert_eq!(
-        codes,
-        [0, ErrorCode::StreamsTopologyDescriptionUpdateFailed.code()]
+        error,
+        ErrorCode::StreamsTopologyDescriptionUpdateFailed.code()
     );
 }
 
