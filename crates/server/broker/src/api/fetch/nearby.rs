@@ -99,16 +99,18 @@ impl Fetch {
         else {
             return Ok(None);
         };
-        // A consumer without a rack reads from a follower after a redirect past damage.
         let partition = &hosted.partition;
-        if rack.is_none() && partition.role().is_leader {
-            return Ok(None);
-        }
 
-        // A follower that is out of the ISR, or is being removed from it, sends its consumers back to the leader.
-        if view.is_stale_follower(partition.id, hosted.rules().min_isr) {
+        // A follower that is out of the ISR, or is being removed from it, sends its consumers back to the leader. One without
+        // a rack is there because the leader's copy is damaged, so it first gets what the follower has.
+        let may_return =
+            rack.is_some() || !partition.role().is_leader && offset >= partition.high_watermark();
+        if may_return && view.is_stale_follower(partition.id, hosted.rules().min_isr) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        let Some(rack) = rack else {
+            return Ok(None);
+        };
         if !partition.role().is_leader {
             partition.record_follower_read(self.caller.now.mono);
             return Ok(None);
@@ -118,9 +120,7 @@ impl Fetch {
         if has_returned {
             return Ok(None);
         }
-        Ok(rack
-            .as_ref()
-            .and_then(|rack| preferred_replica(view, hosted, rack, *listener, offset)))
+        Ok(preferred_replica(view, hosted, rack, *listener, offset))
     }
 
     /// The last redirect, if it was for this consumer and offset.
