@@ -24,6 +24,8 @@ operators see during a failure.
 | `ip` quotas | accept host names | accept only addresses |
 | The `topic.policy.*` keys | are stored, and have no effect | are enforced by brokers and controllers |
 | An ACL for `Group:NAME` | matches no user | matches the users whose token lists the group, if `sasl.oauthbearer.groups.claim.name` is set. A new DENY is then rejected |
+| A rule of `ssl.principal.mapping.rules` is not anchored | can keep parts of the name that it did not match | applies the replacement once, to the whole name |
+| A SCRAM salt has more than 1,024 bytes | accepts it | rejects it |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
 | The inter-broker listener uses OAUTHBEARER, and the broker has no way to get a token | starts, but cannot log in to any broker | refuses to start, and names the missing setting |
@@ -44,12 +46,12 @@ operators see during a failure.
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | Partitions are added to `__consumer_offsets`, `__transaction_state`, `__share_group_state`, `__remote_log_metadata` or the schema registry's topic | adds them, after which groups lose their offsets, for example | returns INVALID_PARTITIONS, unless both the broker and the active controller are Apache Kafka's |
 | The topic of Milena's schema registry is deleted before other topics | deletes it | [returns POLICY_VIOLATION](docs/schema-registry.md#configuration) |
-| `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
+| `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic, even if no offset was reset | deletes only internal topics of the group, after a reset |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
 | The names of the broker loggers | are Java's classes and packages | are `root`, Milena's crates, and [a few of Kafka's](docs/configuration.md) |
 | `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
-| A controller is asked directly to set an invalid broker config | stores it | returns INVALID_REQUEST |
+| A controller is asked directly to set an invalid broker config, or a null value | stores it | returns INVALID_REQUEST |
 | A stored broker config conflicts with the properties file | can ignore other dynamic values too | [ignores only that value](docs/configuration.md#if-a-stored-value-does-not-fit), and deletes nothing by it |
 | `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
 | `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
