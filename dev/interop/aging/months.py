@@ -86,6 +86,7 @@ def usage(site: Site) -> dict[str, int]:
         "descriptors": len(list(Path(f"/proc/{node.pid}/fd").iterdir())),
         "local files": len(file_sizes(node.data, "*/*")),
         "backup objects": len(file_sizes(site.cluster.folder, "bucket/milena-backup/**/*")),
+        "stream pieces": len(file_sizes(site.cluster.folder, "bucket/milena-streams/**/*")),
         "groups": len(site.cluster.tool("kafka-groups", "--list").splitlines()),
         "transactional ids": len(site.cluster.tool("kafka-transactions", "list").splitlines()),
     }
@@ -101,3 +102,5 @@ def restore(site: Site, day: int) -> None:
     run(site.clock.command("restore", "-c", node.properties))
     site.cluster.start()
     check_lasting_records(site, day)
+    for topic in ("plain", "txn"):
+        require(site.read(topic)[-1:] == [(b"%d" % day, b"%d" % day)], f"the restore lacks the last record of {topic}")

@@ -27,6 +27,10 @@ def restore(site: Site, node: Node, generation: str, *flags: str) -> None:
     shell, command = site.cluster.shell, ["restore", "-c", str(node.properties), *flags]
     if "--generation" in shell.attempt(*command, "--dry-run")[1]:
         command += ["--generation", generation]
+    # The last backup was still copying. The model checks that the one before it is complete.
+    losses = re.findall(r"^Loss: .*", shell.attempt(*command, "--dry-run")[1], re.MULTILINE)
+    if losses and all("The cluster had records that the bucket does not have" in it for it in losses):
+        command.append("--accept-loss")
     succeeded, output = shell.attempt(*command)
     if not succeeded and "--again" in output:
         node.wipe()
@@ -288,6 +292,6 @@ def drain(world: World) -> None:
     def leftovers() -> str | None:
         keys = cluster.bucket.keys()
         segments = [key for key in keys if SEGMENT.match(key) and key not in site.orphans]
-        left = segments + [key for key in keys if "/deleted/" in key or "/logs/" in key and key.split("/logs/")[1][:22] in ids]
+        left = segments + [key for key in keys if "/deleted/" in key or ("/logs/" in key or "milena-streams/" in key) and not ids.isdisjoint(key.split("/"))]
         return f"the bucket keeps {len(left)} objects of deleted topics, such as {left[0]}" if left else None
     until(leftovers, 180)

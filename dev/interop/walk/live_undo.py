@@ -78,7 +78,7 @@ def undo_beside_clients(world: World, random: Random) -> str:
     """A consumer runs throughout, and a producer until some time after the deletion. No regular backup helps."""
     site = world.site
     require(world.delays_deletions)
-    name, topic = daily.pick(site, random, lambda it: (it.is_tiered or it.is_compacted) and it.logs[0].end)
+    name, topic = daily.pick(site, random, lambda it: it.logs[0].end)
     site.heal()
     if of_topic(site.model.shares, name):
         daily.share_topic(site, name)

@@ -31,7 +31,7 @@ def mistake(world: World, random: Random) -> str:
     """Deletes a topic or its records, and notes the time before."""
     site = world.site
     require(world.delays_deletions)
-    name, topic = daily.pick(site, random, lambda it: (it.is_tiered or it.is_compacted) and any(log.kept() for log in it.logs))
+    name, topic = daily.pick(site, random, lambda it: any(log.kept() for log in it.logs))
     if random.random() < 0.7 or not site.cluster.bucket.is_up or not site.generations():
         site.settle()
     generation = site.generations()[-1]
@@ -55,7 +55,7 @@ def return_by_hand(world: World, random: Random) -> str:
     states, later = site.states(moment.generation.complete_at, moment.time), site.states(moment.time)
     seen = copy.verify(lambda seen: check_restored(states, later, seen))
     copy.adopt(seen, known_after(states, seen))
-    changed = [name for name, topic in sorted(seen.topics.items()) if topic.is_tiered or topic.is_compacted
+    changed = [name for name, topic in sorted(seen.topics.items())
                if (log := site.model.log(name, 0, topic.id)) is None or log.start > topic.logs[0].start]
     for name in changed[:1]:
         return_topic(world, copy, name)
@@ -105,8 +105,6 @@ def returnable(site: Site, name: str) -> State:
     state = deepcopy(State({name: site.model.topics[name]}, of_topic(site.model.offsets, name), shares=starts))
     topic = state.topics[name]
     for index, log in enumerate(topic.logs):
-        if not topic.is_tiered and not topic.is_compacted:
-            log.start = log.end
         for offsets in (state.offsets, state.shares) if log.start == log.end else []:
             offsets.update({position: log.end for position in offsets if position[2] == index})
     return state
@@ -134,7 +132,7 @@ def accept_undone(site: Site, name: str, expected: State) -> None:
 
 @step(3)
 def undo(world: World, random: Random) -> str:
-    """Deletes a topic, and returns it with `milena undo`. A tiered or compacted one has records that are not uploaded yet."""
+    """Deletes a topic, and returns it with `milena undo`. It has records that are not in the bucket yet."""
     site, cluster = world.site, world.site.cluster
     require(world.delays_deletions)
     name, topic = daily.pick(site, random, lambda it: any(log.end for log in it.logs))
@@ -142,8 +140,7 @@ def undo(world: World, random: Random) -> str:
     if of_topic(site.model.shares, name):
         daily.share_topic(site, name)
     site.settle()
-    if keeps_records := topic.is_tiered or topic.is_compacted:
-        daily.record(site, daily.write(world, random, name, None))
+    daily.record(site, daily.write(world, random, name, None))
     site.check()
     expected = returnable(site, name)
     daily.delete_topic(site, name)
@@ -151,11 +148,6 @@ def undo(world: World, random: Random) -> str:
     if is_recreated := random.random() < 0.3:
         daily.create_topic(site, name, 1, 1, {})
     command = [*undo_command(site, name), f"--topic-id={topic.id}"]
-    if not keeps_records:
-        # The bucket can still have the copy of a topic that was compacted.
-        if not topic.was_compacted and any(log.kept() for log in topic.logs) and "pass --accept-loss" not in world.shell.attempt(*command)[1]:
-            raise Failure(f"milena undo does not refuse {name}, whose records are lost")
-        command.append("--accept-loss")
     if is_interrupted := random.random() < 0.4:
         interrupted = spawn(cluster.folder / "interrupted.log", MILENA, *command)
         time.sleep(random.uniform(0.5, 5))

@@ -174,8 +174,8 @@ def check_restored(states: Sequence[State], later: Sequence[State], seen: State)
 
 
 def check_restored_log(name: str, versions: Sequence[Topic], known: Log, backed_up: Log, last: Log, seen: Log) -> Iterator[str]:
-    is_tiered, is_compacted = all(it.is_tiered for it in versions), all(it.is_compacted for it in versions)
-    certain_end = backed_up.end if is_compacted else last.uploaded if is_tiered else 0
+    is_tiered, is_backed_up = all(it.is_tiered for it in versions), not any(it.is_tiered for it in versions)
+    certain_end = backed_up.end if is_backed_up else last.uploaded if is_tiered else 0
     # Beyond the certain end, the records can be cut anywhere. Markers then take the place of the lost ones.
     records_end = max(seen.records, default=-1) + 1
     required = {offset: record for offset, record in last.kept().items()
@@ -186,7 +186,7 @@ def check_restored_log(name: str, versions: Sequence[Topic], known: Log, backed_
     yield from check_records(name, known, seen, required, versions[-1].was_compacted)
     if revived := [offset for offset in seen.records if offset < backed_up.start]:
         yield f"{name} has records that were deleted before the backup: {ranges(revived)}"
-    if not any(it.is_tiered for it in versions) and seen.end < backed_up.end:
+    if is_backed_up and seen.end < backed_up.end:
         yield f"{name} continues at offset {seen.end}, although the last backup saw it at {backed_up.end}"
 
 

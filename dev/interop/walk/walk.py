@@ -43,6 +43,8 @@ def begin(seed: int, shell: Shell) -> World:
     settings += ["log.cleaner.delete.retention.ms=10000"] if random.random() < 0.4 else []
     voters, is_s3 = random.choice([1, 3]), random.random() < 0.25
     dynamic = [settings.pop(0)] if settings and random.random() < 0.5 else []
+    if not any(it.startswith("remote.storage.deletion.delay.ms") for it in settings + dynamic):
+        settings.append("remote.storage.deletion.delay.ms=0")
     is_encrypted = random.random() < 0.4
     store = f"{'S3' if is_s3 else 'a directory'}{', encrypted' if is_encrypted else ''}"
     print(f"seed {seed}: {voters} nodes, {store}, {settings}, dynamic {dynamic}, in {shell.folder}", flush=True)

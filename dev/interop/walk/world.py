@@ -47,7 +47,7 @@ class World:
 
     @property
     def delays_deletions(self) -> bool:
-        return any(it.startswith("remote.storage.deletion.delay.ms") for it in self.settings + self.dynamic_settings)
+        return "remote.storage.deletion.delay.ms=0" not in self.settings
 
 
 class NotNow(Exception):
