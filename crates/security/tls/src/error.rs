@@ -82,7 +82,9 @@ pub enum Error {
         "ssl.principal.mapping.rules: the pattern {pattern:?} is invalid or unsupported: {reason}"
     )]
     InvalidPattern { pattern: String, reason: String },
-    #[error("ssl.client.own.subject.only rejects the certificate subject {0:?}")]
+    #[error(
+        "ssl.client.own.subject.only rejects the subject or the DNS names of the certificate {0:?}"
+    )]
     OtherSubject(String),
     #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
     NoMatchingRule(String),

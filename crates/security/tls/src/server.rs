@@ -23,7 +23,7 @@ pub struct ServerTls {
     /// `None` if the listener does not request client certificates.
     verifier: Option<Arc<ClientVerifier>>,
     mapping: Mapping,
-    /// The listener's own certificates, if a client must have the subject of one.
+    /// The listener's own certificates, if a client must have the identity of one.
     required_subjects: Option<Vec<Certificate>>,
     certificates: Vec<Certificate>,
     key_count: usize,
@@ -114,10 +114,7 @@ impl ServerTls {
         let subject = name_text(parse(leaf)?.subject());
         if let Some(own) = &self.required_subjects {
             let peer = Certificate::read(leaf)?;
-            let is_same = |it: &Certificate| {
-                it.subject == peer.subject && (!subject.is_empty() || it.names == peer.names)
-            };
-            if !own.iter().any(is_same) {
+            if !own.iter().any(|it| is_same_identity(it, &peer)) {
                 return Err(Error::OtherSubject(subject));
             }
         }
@@ -142,6 +139,21 @@ impl ServerTls {
     }
 }
 
+/// Whether the peer has the same subject, and shares a DNS name if `own` has any. A renewal may add or remove names.
+///
+/// If there are wildcard names, only those are compared. The chart's releases in all namespaces share their subject and
+/// the short name of their Service, but each has its own domain for its pods.
+fn is_same_identity(own: &Certificate, peer: &Certificate) -> bool {
+    if own.subject.is_empty() {
+        return peer.subject.is_empty() && own.names == peer.names;
+    }
+    let is_shared = |prefix: &str| {
+        let names = own.names.iter().filter(|it| it.starts_with(prefix));
+        names.map(|it| peer.names.contains(it)).max()
+    };
+    own.subject == peer.subject && is_shared("DNS:*.").or(is_shared("DNS:")).unwrap_or(true)
+}
+
 /// Parses `ssl.client.auth`. Returns `None` if no certificate is requested.
 fn requires_client_certificate(keys: Keys<'_>) -> Result<Option<bool>, Error> {
     const KEY: &str = "ssl.client.auth";
@@ -150,5 +162,41 @@ fn requires_client_certificate(keys: Keys<'_>) -> Result<Option<bool>, Error> {
         Some("requested") => Ok(Some(false)),
         Some("required") => Ok(Some(true)),
         Some(value) => Err(settings::invalid(KEY, value, "required, requested or none")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes the subject and the names, separated by spaces.
+    fn certificate(text: &str) -> Certificate {
+        let mut words = text.split(' ').map(String::from);
+        Certificate {
+            subject: words.next().unwrap(),
+            names: words.collect(),
+            issuer: String::new(),
+            not_before: 0,
+            expires_at: 0,
+            end_date: String::new(),
+            has_supported_signature: true,
+        }
+    }
+
+    #[test]
+    fn a_peer_needs_the_subject_and_a_name_of_the_node() {
+        for (own, peer, expected) in [
+            ("CN=m DNS:*.a DNS:m", "CN=m DNS:*.a DNS:console", true),
+            ("CN=m DNS:*.a DNS:m", "CN=m DNS:*.b DNS:m", false),
+            ("CN=m DNS:*.a", "CN=other DNS:*.a", false),
+            ("CN=m DNS:a DNS:b", "CN=m DNS:b", true),
+            ("CN=m DNS:a", "CN=m", false),
+            ("CN=m IP:10.0.0.1", "CN=m", true),
+            (" DNS:a", " DNS:a", true),
+            (" DNS:a", " DNS:a DNS:b", false),
+        ] {
+            let is_same = is_same_identity(&certificate(own), &certificate(peer));
+            assert_eq!(is_same, expected, "{own} and {peer}");
+        }
     }
 }
