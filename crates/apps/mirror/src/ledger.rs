@@ -156,6 +156,7 @@ impl Entry {
                 .map(|[complete_at, read_to, late_end]| Timeliness {
                     read_to,
                     late_end,
+                    retention_ms: stored.retention_ms,
                     ..Timeliness::starting_at(Timestamp(complete_at))
                 }),
             heartbeat: stored.heartbeat.map(Heartbeat::from_json),
@@ -169,6 +170,7 @@ impl Entry {
             version: VERSION,
             position: self.position,
             commits: Vec::new(),
+            retention_ms: self.timeliness.as_ref().and_then(|it| it.retention_ms),
             timeliness: self
                 .timeliness
                 .as_ref()
@@ -444,7 +446,7 @@ impl Shared<'_> {
                 if stored != Some(positions) {
                     ledger.unwritten.insert(key.clone());
                 }
-                let entry = ledger.entries.entry(key).or_default();
+                let entry = ledger.entries.entry(key.clone()).or_default();
                 [entry.target_end, entry.position] = positions;
 
                 // Without an entry, records that another process has copied may be of any age. The time alone is no
@@ -459,7 +461,11 @@ impl Shared<'_> {
                 let timeliness = entry
                     .timeliness
                     .get_or_insert(Timeliness::starting_at(start));
+                let stored_retention_ms = timeliness.retention_ms;
                 timeliness.observe(partition, retention_ms, now);
+                if timeliness.retention_ms != stored_retention_ms {
+                    ledger.unwritten.insert(key);
+                }
             }
         });
     }
@@ -680,6 +686,7 @@ mod tests {
             timeliness: Some(Timeliness {
                 read_to: 8,
                 late_end: 6,
+                retention_ms: Some(10),
                 ..Timeliness::starting_at(Timestamp(2))
             }),
             heartbeat: Some(Heartbeat {

@@ -86,6 +86,10 @@ pub(crate) struct EntryJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<HeartbeatJson>,
     pub position: i64,
+    /// `retention_ms` of `tombstones::Timeliness`.
+    #[serde(default, deserialize_with = "or_default")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention_ms: Option<i64>,
     /// `complete_at`, `read_to` and `late_end` of `tombstones::Timeliness`.
     #[serde(default, deserialize_with = "or_default")]
     #[serde(skip_serializing_if = "Option::is_none")]

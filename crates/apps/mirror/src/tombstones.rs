@@ -24,6 +24,8 @@ pub(crate) struct Timeliness {
     pub read_to: i64,
     /// The end of the last late offsets, or 0 if there are none to verify.
     pub late_end: i64,
+    /// The smallest `delete.retention.ms` that was seen since `complete_at`. Raising it brings no tombstone back.
+    pub retention_ms: Option<i64>,
     /// The source's last stable offset at a later time. A busy partition may never be without lag.
     pub goal: Option<(i64, Timestamp)>,
 }
@@ -40,6 +42,7 @@ impl Timeliness {
     /// The end of the late offsets, if the copy reaches `position` now. `retention_ms` is `None` without compaction.
     pub fn late_end_at(&self, position: i64, retention_ms: Option<i64>, now: Timestamp) -> i64 {
         let elapsed_ms = now.0.saturating_sub(self.complete_at.0);
+        let retention_ms = retention_ms.map(|it| self.smaller_retention_ms(it));
         if position > self.read_to && retention_ms.is_some_and(|it| elapsed_ms > it) {
             position
         } else {
@@ -47,11 +50,17 @@ impl Timeliness {
         }
     }
 
+    fn smaller_retention_ms(&self, current_ms: i64) -> i64 {
+        self.retention_ms
+            .map_or(current_ms, |it| it.min(current_ms))
+    }
+
     pub fn observe(&mut self, partition: &Progress, retention_ms: Option<i64>, now: Timestamp) {
         let position = partition.copied.unwrap_or(0);
         self.late_end = self.late_end_at(position, retention_ms, now);
         self.read_to = self.read_to.max(position);
 
+        let completed_before = self.complete_at;
         let latest = partition.source_stable.zip(partition.source_seen_at);
         for (end, time) in self.goal.take().into_iter().chain(latest) {
             if position < end {
@@ -59,6 +68,12 @@ impl Timeliness {
                 break;
             }
             self.complete_at = self.complete_at.max(time);
+        }
+
+        if self.complete_at > completed_before {
+            self.retention_ms = retention_ms;
+        } else if let Some(current_ms) = retention_ms {
+            self.retention_ms = Some(self.smaller_retention_ms(current_ms));
         }
     }
 }
@@ -162,13 +177,17 @@ mod tests {
 
     /// Takes the time, the position and the source's end of each observation. Tombstones stay for 10 ms.
     fn late_end(observations: &[(i64, i64, i64)]) -> i64 {
+        late_end_with(observations, |_| 10)
+    }
+
+    fn late_end_with(observations: &[(i64, i64, i64)], retention_ms_at: fn(i64) -> i64) -> i64 {
         let mut timeliness = Timeliness::starting_at(Timestamp(0));
         for &(time, position, end) in observations {
             let mut partition = Progress::new("t".into(), 0);
             partition.copied = Some(position);
             partition.source_stable = Some(end);
             partition.source_seen_at = Some(Timestamp(time));
-            timeliness.observe(&partition, Some(10), Timestamp(time));
+            timeliness.observe(&partition, Some(retention_ms_at(time)), Timestamp(time));
         }
         timeliness.late_end
     }
@@ -177,6 +196,13 @@ mod tests {
     fn a_constant_lag_or_an_outage_without_records_is_not_late() {
         assert_eq!(late_end(&[(4, 1, 2), (8, 2, 3), (12, 3, 4), (16, 4, 5)]), 0);
         assert_eq!(late_end(&[(1, 5, 5), (99, 5, 5), (100, 6, 6)]), 0);
+    }
+
+    #[test]
+    fn a_raised_retention_applies_only_after_the_copy_has_caught_up() {
+        let raised = |time| if time < 99 { 10 } else { 1000 };
+        let observations = [(1, 5, 5), (99, 5, 8), (100, 8, 8), (200, 9, 9)];
+        assert_eq!(late_end_with(&observations, raised), 8);
     }
 
     #[test]
