@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use milena_base::MirrorState;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::{Client, Error as ClientError, now_millis};
-use milena_config::{MIRROR_CONFIGS, MirrorMark};
+use milena_config::{MIRROR_CONFIGS, MirrorMark, REGISTRY_OWNED};
 use milena_protocol::Str;
 
 use crate::configs::{
@@ -26,9 +26,12 @@ use crate::{Compiled, Config, Error};
 
 type OwnConfigs = BTreeMap<String, String>;
 
-/// Whether a returning topic gets this config. Throttles name the brokers of one reassignment.
+/// Whether a returning topic gets this config. Throttles name the brokers of one reassignment. A registry marks its
+/// topic itself, and the `false` that has allowed the deletion would prevent that.
 pub fn is_returned_config(key: &str) -> bool {
-    !MirrorMark::has_key(key) && !key.ends_with(".replication.throttled.replicas")
+    !MirrorMark::has_key(key)
+        && key != REGISTRY_OWNED
+        && !key.ends_with(".replication.throttled.replicas")
 }
 
 /// The configs that an operator has set on a topic, or a mirror has copied.

@@ -244,7 +244,7 @@ impl Topic {
     }
 
     /// Has the brokers flush the topic, and Milena's also refuse its deletion. A missing permission is only logged, because
-    /// an operator can set the config instead.
+    /// an operator can set the config instead. An explicit `false` is the operator's choice, and stays.
     pub async fn protect(&mut self) -> Result<(), Error> {
         let missing = || Error::NotKnown("the topic is being created".into());
         let id = Some(self.find().await?.ok_or_else(missing)?);
@@ -252,7 +252,12 @@ impl Topic {
             return Ok(());
         }
 
-        let result = match self.set_config(REGISTRY_OWNED, "true").await {
+        // A broker describes this key only if it is set.
+        let marked = match self.config(REGISTRY_OWNED).await {
+            Ok(None) => self.set_config(REGISTRY_OWNED, "true").await,
+            described => described.map(drop),
+        };
+        let result = match marked {
             // Apache Kafka does not know that key.
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
                 self.set_config("flush.messages", "1").await
