@@ -228,13 +228,31 @@ impl Deliveries {
         }
     }
 
-    /// Drops the state of the records below the log start offset.
+    /// Drops the state of the records below the log start offset. The start offset stops at a record that still needs a
+    /// dead letter, because the next leader would not know of it otherwise.
     pub fn advance_log_start(&mut self, log_start: i64, now: Now) {
-        if log_start > self.start() {
-            self.remove_below(log_start);
+        if log_start <= self.start() {
+            return;
+        }
+        let waiting = self.runs.within(self.start(), log_start - 1).find(|run| {
+            matches!(run.value, Cell::Ending { end, .. } | Cell::Ended { end, .. } if !end.is_final())
+        });
+        let start = waiting.map_or(log_start, |run| run.first);
+        if start > self.start() {
+            self.remove_below(start);
             self.flush_at = now.mono;
             self.advance();
             self.needs_wakeup = true;
+        }
+
+        // The deleted records after that one cannot be delivered, so they are skipped like compacted ones.
+        if start < log_start {
+            self.extend_to(log_start - 1);
+            let deleted = self.runs.within(start, log_start - 1);
+            let available = deleted.filter(|run| matches!(run.value, Cell::Available { .. }));
+            for run in Vec::from_iter(available) {
+                self.set_range(run.first, run.last, Cell::SKIPPED);
+            }
         }
     }
 

@@ -675,6 +675,26 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
 }
 
 #[test]
+fn a_waiting_dead_letter_outlives_its_original() {
+    let (rules, now) = (DeliveryRules::default(), Now::default());
+    let rejected = milena_share::StateBatch {
+        first: 2,
+        last: 2,
+        state: milena_share::DeliveryState::Archiving as i8,
+        count: 1,
+        due_ms: 0,
+    };
+    let batches = Batches::new([rejected], 0);
+    let mut deliveries = Deliveries::load(0, &batches, RecordCount::default(), &rules, now);
+    deliveries.advance_log_start(9, now);
+    assert_eq!(deliveries.next_write(now).unwrap().start_offset, 2);
+    assert_eq!(deliveries.next_fetch_offset(&rules, now), Some(9));
+    let letters = deliveries.take_dead_letters();
+    deliveries.dead_letter_written(&letters[0]);
+    assert_eq!(deliveries.start(), 9);
+}
+
+#[test]
 fn the_successor_of_a_demoted_leader_waits_for_the_end_of_its_lease() {
     let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
     let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
