@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_config::{JAVA_OPTION_VARIABLES, NodeConfig, SecurityProtocol};
+use milena_config::{JAVA_OPTION_VARIABLES, NodeConfig, SecurityProtocol, keys};
 use milena_tls::Accepted;
 use milena_tools::settings;
 
@@ -15,16 +15,31 @@ const OTHER_VARIABLES: [&str; 5] = [
     "KAFKA_LOG4J_OPTS",
 ];
 const SECURITY_FILE: &str = "java.security.properties";
+/// The statement with which a security file reads another one. It is parsed as a property.
+const INCLUDE: &str = "include";
+/// An argument file can name a file of VM options.
+const OPTION_FILES_DEPTH_MAX: u32 = 2;
 
 /// The value of each property, and where it is set.
 type JavaProperties = BTreeMap<String, (String, String)>;
 
 pub fn check(config: &NodeConfig) -> Result<(), String> {
     let properties = java_properties();
-    for (listener, is_client) in tls_listeners(config) {
+    for (listener, is_client) in tls_listeners(config).chain(web_listeners(config)) {
+        if let Some((included, origin)) = properties.get(INCLUDE) {
+            return Err(format!(
+                "{origin} includes {included}, which Milena cannot compare with its TLS listeners. Replace that \
+                 statement with the included properties, or remove -D{SECURITY_FILE}"
+            ));
+        }
+
         // The start reports invalid settings.
-        let Ok(accepted) = Accepted::new(&|key| config.at_listener(listener, key), is_client)
-        else {
+        let setting = |key: &str| {
+            // The console never requests a certificate.
+            let is_ignored = listener == "console" && key == "ssl.client.auth";
+            config.at_listener(listener, key).filter(|_| !is_ignored)
+        };
+        let Ok(accepted) = Accepted::new(&setting, is_client) else {
             continue;
         };
         for (name, (value, origin)) in &properties {
@@ -57,20 +72,62 @@ fn tls_listeners(config: &NodeConfig) -> impl Iterator<Item = (&str, bool)> {
         })
 }
 
+/// The HTTPS listeners with settings of their own. The console and the registry otherwise use those of a TLS listener,
+/// if the node has one.
+fn web_listeners(config: &NodeConfig) -> impl Iterator<Item = (&str, bool)> {
+    let has_own_settings = |name: &str| {
+        let prefix = format!("listener.name.{name}.ssl.");
+        name == "metrics"
+            || config.originals().keys().any(|it| it.starts_with(&prefix))
+            || tls_listeners(config).next().is_none()
+    };
+    let addresses = [
+        ("console", config.get(keys::CONSOLE_LISTENER)),
+        ("metrics", config.get(keys::METRICS_LISTENER)),
+        (
+            "schema-registry",
+            config.get(keys::SCHEMA_REGISTRY_LISTENER),
+        ),
+    ];
+    addresses.into_iter().filter_map(move |(name, address)| {
+        let is_https = address?.trim().to_ascii_lowercase().starts_with("https://");
+        (is_https && has_own_settings(name)).then_some((name, false))
+    })
+}
+
+/// Removes the quotes, and replaces each `@FILE` and `-XX:VMOptionsFile=FILE` with the options in that file. A file
+/// that cannot be read restricts nothing, because Java would not start with it.
+fn expand(options: &str, depth: u32) -> String {
+    let unquoted = options.replace(['"', '\''], "");
+    let words = unquoted.split_whitespace().map(|word| {
+        let path = word
+            .strip_prefix('@')
+            .or(word.strip_prefix("-XX:VMOptionsFile="));
+        let Some(path) = path.filter(|_| depth < OPTION_FILES_DEPTH_MAX) else {
+            return word.to_owned();
+        };
+        let bytes = std::fs::read(path).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes).replace("\\\n", "");
+        let lines = text.lines().filter_map(|line| line.split('#').next());
+        expand(&Vec::from_iter(lines).join(" "), depth + 1)
+    });
+    Vec::from_iter(words).join(" ")
+}
+
 fn java_properties() -> JavaProperties {
     let mut properties = JavaProperties::new();
     for variable in OTHER_VARIABLES.into_iter().chain(JAVA_OPTION_VARIABLES) {
-        let options = std::env::var(variable)
-            .unwrap_or_default()
-            .replace(['"', '\''], "");
+        let options = expand(&std::env::var(variable).unwrap_or_default(), 0);
         // A quoted list of algorithms has spaces, so a value extends to the next option.
-        for option in format!(" {}", options.replace(char::is_whitespace, " ")).split(" -") {
+        for option in format!(" {options}").split(" -") {
             if let Some((name, value)) = option.strip_prefix('D').and_then(|it| it.split_once('='))
             {
                 properties.insert(name.into(), (value.trim().into(), variable.into()));
             }
         }
     }
+
+    properties.remove(INCLUDE);
 
     // Java ignores a file that it cannot read.
     if let Some((location, _)) = properties.get(SECURITY_FILE).cloned() {

@@ -55,11 +55,13 @@ impl Accepted {
         let name =
             |it: &&rustls::SupportedProtocolVersion| format!("{:?}", it.version).replace('_', ".");
         let client_auth = settings::text(keys, "ssl.client.auth");
+        let protocols = settings::protocols(keys)?;
         Ok(Accepted {
-            protocols: settings::protocols(keys)?.iter().map(name).collect(),
+            protocols: protocols.iter().map(name).collect(),
             suites: settings::provider(keys)?
                 .cipher_suites
                 .iter()
+                .filter(|it| protocols.contains(&it.version()))
                 .map(settings::suite_name)
                 .collect(),
             is_client,
@@ -89,7 +91,8 @@ impl Accepted {
             .strip_prefix("jdk.tls.client.")
             .filter(|_| self.is_client));
         match for_role.unwrap_or(name) {
-            "protocols" => unlisted(&Vec::from_iter(self.protocols.iter().map(String::as_str))),
+            // Kafka sets its protocols explicitly, so Java's default for them has no effect.
+            "protocols" => None,
             "cipherSuites" => unlisted(&Vec::from_iter(self.suites.iter().map(String::as_str))),
             "SignatureSchemes" => unlisted(&SIGNATURE_SCHEMES),
             "jdk.tls.namedGroups" => unlisted(&GROUPS),
@@ -110,16 +113,19 @@ impl Accepted {
         }
     }
 
-    /// A rule names a protocol, a group, a scheme, or a cipher suite or some of its words. `*` ends a prefix.
+    /// A rule names a protocol, a group, a scheme, or a cipher suite or some of its words. `*` stands for any text.
     fn disabled_in_handshake(&self, rule: &str) -> Option<String> {
         let name = rule
             .split_whitespace()
             .next()
             .filter(|_| !rule.contains("keySize"))?
             .to_uppercase();
-        let matches = |suite: &&String| match name.strip_suffix('*') {
-            Some(prefix) => suite.starts_with(prefix),
-            None => format!("_{suite}_").contains(&format!("_{}_", name.replace('-', "_"))),
+        let matches = |suite: &&String| {
+            if name.contains('*') {
+                matches_pattern(&name, suite)
+            } else {
+                format!("_{suite}_").contains(&format!("_{}_", name.replace('-', "_")))
+            }
         };
         let mut names = self
             .protocols
@@ -132,6 +138,11 @@ impl Accepted {
             .map(String::from)
             .or_else(|| self.suites.iter().find(matches).cloned())
     }
+}
+
+fn matches_pattern(pattern: &str, suite: &str) -> bool {
+    let parts = Vec::from_iter(pattern.split('*').map(regex_lite::escape));
+    regex_lite::Regex::new(&format!("^{}$", parts.join(".*"))).is_ok_and(|it| it.is_match(suite))
 }
 
 fn disabled_in_certificate(rule: &str) -> Option<String> {
@@ -170,7 +181,7 @@ mod tests {
         let defaults = "jdk.tls.disabledAlgorithms=SSLv3, TLSv1, TLSv1.1, RC4, DES, MD5withRSA, DH keySize < 1024, \
                         EC keySize < 224, anon, NULL, ECDH, TLS_RSA_*, rsa_pkcs1_sha1 usage HandshakeSignature, CBC, SHA1";
         let revocation = "com.sun.net.ssl.checkRevocation=true";
-        let only_1_3 = "jdk.tls.server.protocols=TLSv1.3";
+        let only_1_3 = "jdk.tls.disabledAlgorithms=TLSv1.2, TLS_ECDHE_*";
         for (setting, option, expected) in [
             ("", defaults, None),
             ("", revocation, None),
@@ -181,7 +192,13 @@ mod tests {
             ),
             ("", only_1_3, Some("TLSv1.2")),
             ("ssl.enabled.protocols=TLSv1.3", only_1_3, None),
-            ("", "jdk.tls.client.protocols=TLSv1.3", None),
+            ("", "jdk.tls.server.protocols=TLSv1.3", None),
+            ("", "jdk.tls.disabledAlgorithms=TLS_*_CBC_*", None),
+            (
+                "",
+                "jdk.tls.disabledAlgorithms=TLS_*_RSA_*_AES_128_*",
+                Some("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+            ),
             (
                 "",
                 "jdk.tls.namedGroups=secp256r1,secp384r1",
