@@ -240,6 +240,7 @@ impl Selection {
             ..Selection::default()
         };
 
+        let mut standbys = Vec::new();
         for (name, listed) in in_target {
             let mark = listed.mark();
             let is_own = mark
@@ -250,10 +251,27 @@ impl Selection {
                 selection.promoted.extend(is_promoted.then(|| name.clone()));
                 if !config.reconfigures {
                     selection.add_stored(name, listed.settings(), is_promoted, purpose);
+                } else if !is_promoted {
+                    standbys.extend(
+                        listed
+                            .settings()
+                            .filter(|it| it.is_standby)
+                            .map(|it| (name, it)),
+                    );
                 }
             }
         }
         selection.settings = selection.settings.with_defaults();
+        if let Some(name) = standbys.iter().find_map(|(name, stored)| {
+            selection
+                .ends_standby_in_passing(name, stored)
+                .then_some(name)
+        }) {
+            return Err(Error::Refused(format!(
+                "{name} is a standby, and --reconfigure without --standby would delete the records that only the \
+                 target has. Add --standby. To accept that deletion, run it with --standby, and then again without"
+            )));
+        }
 
         if selection.settings.copies_schemas
             && config.registries.is_none()
@@ -266,6 +284,16 @@ impl Selection {
             ));
         }
         Ok(selection)
+    }
+
+    /// Whether `--reconfigure` would end this standby together with another change. The omission of `--standby` shows
+    /// an intent only if it is the only change.
+    fn ends_standby_in_passing(&self, name: &str, stored: &Settings) -> bool {
+        let as_standby = Settings {
+            is_standby: true,
+            ..self.settings.clone()
+        };
+        !self.settings.is_standby && self.has_topic(name) && as_standby != *stored
     }
 
     fn add_stored(
@@ -438,6 +466,23 @@ mod tests {
             (&names[..], selection.is_mode_chosen),
             ("a1 a2 a3 b", false)
         );
+    }
+
+    #[test]
+    fn a_standby_ends_only_if_nothing_else_changes() {
+        let stored = settings(&["a.*"], &[], true).with_defaults();
+        for (topics, is_standby, expected) in [
+            ("a.*", false, false),
+            ("a1", false, true),
+            ("a1", true, false),
+            ("b", false, false),
+        ] {
+            let selection = Selection {
+                settings: settings(&[topics], &[], is_standby).with_defaults(),
+                ..Selection::default()
+            };
+            assert_eq!(selection.ends_standby_in_passing("a1", &stored), expected);
+        }
     }
 
     #[test]
