@@ -55,11 +55,31 @@ pub(crate) fn block_weaker(config: &Config, catalog: &mut Catalog) {
 /// The source's minimum ISR, if the target would otherwise have a lower one.
 pub(crate) fn raised_minimum(
     config: &Config,
+    source_replicas: usize,
     source: &TopicConfigs,
     target: &TopicConfigs,
 ) -> Option<i16> {
     let minimum =
         |configs: &TopicConfigs| configs.get(MIN_INSYNC_REPLICAS)?.text.parse::<i16>().ok();
-    let wanted = minimum(source)?.min(config.replication_factor.unwrap_or(i16::MAX));
+    let wanted = minimum(source)?.min(minimum_max(config.replication_factor, source_replicas));
     (wanted > minimum(target)?).then_some(wanted)
+}
+
+/// A lowered replication factor must leave a spare replica, or else one stopped broker would stop all writes.
+fn minimum_max(replication_factor: Option<i16>, source_replicas: usize) -> i16 {
+    match replication_factor {
+        Some(factor) if (factor as usize) < source_replicas => (factor - 1).max(1),
+        factor => factor.unwrap_or(i16::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lowered_replication_factor_leaves_a_spare_replica() {
+        let limits = [Some(1), Some(2), Some(3), None].map(|factor| minimum_max(factor, 3));
+        assert_eq!(limits, [1, 1, 3, i16::MAX]);
+    }
 }

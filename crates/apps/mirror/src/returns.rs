@@ -87,9 +87,11 @@ pub fn update_configs<'a>(config: &'a Config, name: &'a Str) -> Compiled<'a, Res
     Box::pin(async move {
         let shared = Shared::for_copying(config, Purpose::Promote);
         let mut session = Session::new(&shared);
-        session.discover().await?;
+        let catalog = session.discover().await?;
         let names = std::slice::from_ref(name);
-        let mut failures = session.copy_configs(names, Timing::Immediately).await?;
+        let mut failures = session
+            .copy_configs(&catalog, names, Timing::Immediately)
+            .await?;
         failures
             .pop_first()
             .map_or(Ok(()), |(_, error)| Err(Error::in_target(error)))

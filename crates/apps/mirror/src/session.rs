@@ -357,7 +357,7 @@ impl<'a> Session<'a> {
             Timing::WhenConfirmed => self.due_for_comparison(catalog),
             _ => self.trusted_topics(catalog),
         };
-        let result = self.copy_configs(&names, timing).await;
+        let result = self.copy_configs(catalog, &names, timing).await;
         if !result.as_ref().is_ok_and(Failures::is_empty) {
             self.listed_configs
                 .retain(|name, _| names.binary_search(name).is_err());

@@ -60,7 +60,10 @@ impl Session<'_> {
             .with_action(&Action::Start)
             .map(|(name, _)| name.clone())
             .collect();
-        failures.extend(self.copy_configs(&names, Timing::BeforeStart).await?);
+        failures.extend(
+            self.copy_configs(catalog, &names, Timing::BeforeStart)
+                .await?,
+        );
         names.retain(|name| !failures.contains_key(name));
         let mut start = Changes::from([(MIRROR_STARTED.into(), Some("true".into()))]);
         if self.shared.selection().is_mode_chosen {
@@ -209,6 +212,7 @@ impl Session<'_> {
     /// The changes of a topic's configs, and the list of the mirror's own that must be stored before them.
     fn plan_configs(
         &self,
+        catalog: &Catalog,
         name: &Str,
         mut source: TopicConfigs,
         target: &TopicConfigs,
@@ -236,7 +240,12 @@ impl Session<'_> {
             None => configs::plan(&source, target, keeps_retention),
         };
         if !is_started && former.is_none() {
-            let raised = replicas::raised_minimum(self.shared.config, &source, target);
+            let listed = catalog
+                .topics
+                .get(name)
+                .and_then(|(it, _)| it.source.as_ref());
+            let in_source = listed.map_or(0, |it| it.replicas);
+            let raised = replicas::raised_minimum(self.shared.config, in_source, &source, target);
             changes.extend(raised.map(|it| (MIN_INSYNC_REPLICAS.into(), Some(it.to_string()))));
         }
 
@@ -261,6 +270,7 @@ impl Session<'_> {
     /// Compares the configs of these topics in both clusters, and applies the changes that are due.
     pub(crate) async fn copy_configs(
         &mut self,
+        catalog: &Catalog,
         names: &[Str],
         timing: Timing,
     ) -> Result<Failures, Error> {
@@ -288,7 +298,7 @@ impl Session<'_> {
                 let is_returning = timing == Timing::BeforeStart
                     && self.former_configs(&source, &target).is_some();
                 let own = returns::own_configs(&source);
-                let (changes, owned) = self.plan_configs(&name, source, &target, timing);
+                let (changes, owned) = self.plan_configs(catalog, &name, source, &target, timing);
                 if is_returning
                     && let Some(refusal) = self.check_expiry(&name, &target, &changes).await?
                 {
