@@ -216,7 +216,8 @@ impl Session<'_> {
             None => Ok(()),
             Some(reason) => Err(refused(format!(
                 "{reason}. Run --verify, and then this command again. If that fails, delete the topic in the target to \
-                 copy it again, or accept those keys with --promote --force --topics"
+                 copy it again, or accept those keys with --promote --force --topics. That skips the final copy, so \
+                 first keep the mirror running until --status shows no lag"
             ))),
         }
     }

@@ -62,7 +62,8 @@ impl fmt::Display for StopReason {
             ),
             StopReason::Diverged(offset) => write!(
                 f,
-                "the clusters differ at offset {offset}, so the source was truncated or created again"
+                "the clusters differ at offset {offset}, so the source was truncated or created again. If the topic is \
+                 compacted, the target may instead keep a key that the source has deleted"
             ),
             StopReason::Overtaken {
                 source_start,
