@@ -293,8 +293,9 @@ impl Encoder<'_> {
                 kind.check(&bytes)?;
                 if let (Json::String(text), Some(escaped)) = (value, kind.escaped(&bytes)) {
                     return Err(bad_data(format!(
-                        "\"{text}\" looks like a number, but each character would be one byte of the decimal. If you mean \
-                         these bytes, write {escaped}"
+                        "{} looks like a number, but each character would be one byte of the decimal. If you mean \
+                         these bytes, write {escaped}",
+                        Quoted(text)
                     )));
                 }
                 self.underlying(schema, value, depth)

@@ -4,7 +4,7 @@ use super::decimal::{DIGITS_MAX, Decimal};
 use super::model::{Body, Named, Primitive, Properties, Type};
 use super::temporal::Temporal;
 use crate::error::{Result, bad_data};
-use crate::json::Json;
+use crate::json::{Json, Quoted};
 use crate::wire::{read_long, read_size, take, write_long};
 
 #[derive(Debug, Clone, Copy)]
@@ -139,14 +139,22 @@ impl Binary {
         }
     }
 
-    /// If the bytes of a decimal look like a number, a JSON string for them that does not.
+    /// If the bytes of a decimal look like a number, a JSON string for them that does not. That includes all printable
+    /// text with a digit, such as `$9.9`, and the words for a missing number.
     pub fn escaped(self, bytes: &[u8]) -> Option<String> {
         let text = str::from_utf8(bytes)
             .ok()
             .filter(|_| !matches!(self, Binary::Uuid))?;
-        let is_numeric = |byte: &u8| byte.is_ascii_digit() || b"+-.,eE ".contains(byte);
-        let is_number = bytes.iter().all(is_numeric) && bytes.iter().any(u8::is_ascii_digit);
-        is_number.then(|| format!("\"\\u{:04x}{}\"", bytes[0], &text[1..]))
+        let is_printable = |byte: &u8| byte.is_ascii_graphic() || b" \t\r\n".contains(byte);
+        let is_word = ["NaN", "null"]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(text.trim()));
+        let is_number =
+            bytes.iter().all(is_printable) && (is_word || bytes.iter().any(u8::is_ascii_digit));
+        is_number.then(|| {
+            let rest = Quoted(&text[1..]).to_string();
+            format!("\"\\u{:04x}{}", bytes[0], &rest[1..])
+        })
     }
 
     /// Checks bytes that were given in Avro's JSON encoding.

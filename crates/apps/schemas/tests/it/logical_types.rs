@@ -99,6 +99,23 @@ fn the_standard_notation_rejects_a_decimal_beyond_its_precision() {
 }
 
 #[test]
+fn the_standard_notation_needs_an_escape_for_text_that_looks_like_a_number() {
+    let schema = schema("price");
+    for (text, escaped) in [
+        (r#""$9.9""#, r#""\u00249.9""#),
+        (r#""9.9\n""#, r#""\u0039.9\n""#),
+        (r#""9\"""#, r#""\u0039\"""#),
+        (r#""NaN""#, r#""\u004eaN""#),
+        (r#""null""#, r#""\u006eull""#),
+    ] {
+        let error = schema.encode(text, None).unwrap_err().to_string();
+        assert!(error.contains(escaped), "{error}");
+        let bytes = schema.encode(escaped, None).unwrap();
+        assert_eq!(schema.decode(&bytes).unwrap(), escaped);
+    }
+}
+
+#[test]
 fn a_default_is_always_in_the_standard_notation() {
     let fields =
         format!(r#"{{"name":"a","type":{PRICE},"default":"1"}},{{"name":"b","type":{PRICE}}}"#);
