@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::MirrorState;
 use milena_base::acl::{PatternType, ResourceType};
 use milena_client::acls::{self, Acl};
 use milena_client::{Client, Error as ClientError, Target};
 
 use crate::Error;
-use crate::catalog::{Action, Catalog};
+use crate::catalog::{Action, Catalog, Listed};
 use crate::notes::{self, Subject};
 use crate::shared::Shared;
 
@@ -43,7 +44,11 @@ impl AclCopier {
         // The notes are read first. Otherwise, another mirror could note an ACL that is newer than the listing.
         let noted = match &mut self.noted {
             Some(noted) => noted,
-            unknown => unknown.insert(load_noted(target, &catalog.source_cluster).await?),
+            unknown => {
+                let mut noted = load_noted(target, &catalog.source_cluster).await?;
+                noted.extend(revoked_since_failover(shared, catalog, source).await?);
+                unknown.insert(noted)
+            }
         };
         let in_source = describe(source).await.map_err(Error::in_source)?;
         let in_target = describe(target).await.map_err(Error::in_target)?;
@@ -124,6 +129,36 @@ impl AclCopier {
         }
         Ok(())
     }
+}
+
+/// In a failback, the source has notes of the ACLs that it once received from the target. Those that it no longer has
+/// were revoked. Most sources have no notes, and reading them is optional.
+async fn revoked_since_failover(
+    shared: &Shared<'_>,
+    catalog: &Catalog,
+    source: &mut Client,
+) -> Result<BTreeSet<Acl>, Error> {
+    let is_failback = catalog.topics.values().any(|(topic, _)| {
+        let mark = topic.source.as_ref().map(Listed::mark);
+        mark.is_some_and(|mark| {
+            mark.state == MirrorState::Promoted
+                && mark
+                    .source
+                    .is_some_and(|it| it.cluster_id == catalog.target_cluster)
+        })
+    });
+    if !is_failback {
+        return Ok(BTreeSet::new());
+    }
+
+    let Ok(received) = load_noted(source, &catalog.target_cluster).await else {
+        shared.warn(format!(
+            "cannot read the topic {} in the source, so the ACLs that were revoked there stay in the target",
+            notes::TOPIC
+        ));
+        return Ok(BTreeSet::new());
+    };
+    Ok(&received - &describe(source).await.map_err(Error::in_source)?)
 }
 
 async fn load_noted(target: &mut Client, source_cluster: &str) -> Result<BTreeSet<Acl>, Error> {
