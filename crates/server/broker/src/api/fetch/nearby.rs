@@ -103,8 +103,11 @@ impl Fetch {
 
         // A follower that is out of the ISR, or is being removed from it, sends its consumers back to the leader. One without
         // a rack is there because the leader's copy is damaged, so it first gets what the follower has.
-        let may_return =
-            rack.is_some() || !partition.role().is_leader && offset >= partition.high_watermark();
+        let would_wait = || {
+            let end = partition.high_watermark()..=partition.reader().log_end();
+            !partition.role().is_leader && self.min_bytes > 0 && end.contains(&offset)
+        };
+        let may_return = rack.is_some() || would_wait();
         if may_return && view.is_stale_follower(partition.id, hosted.rules().min_isr) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }

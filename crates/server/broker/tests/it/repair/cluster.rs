@@ -228,6 +228,15 @@ impl Cluster {
 
     /// The error of a consumer's fetch without a current leader epoch.
     pub fn fetch_error(&mut self, fetch_offset: i64, last_fetched_epoch: i32) -> ErrorCode {
+        self.poll_error(fetch_offset, last_fetched_epoch, 0)
+    }
+
+    pub fn poll_error(
+        &mut self,
+        fetch_offset: i64,
+        last_fetched_epoch: i32,
+        min_bytes: i32,
+    ) -> ErrorCode {
         let partition = FetchPartition {
             fetch_offset,
             last_fetched_epoch,
@@ -235,6 +244,7 @@ impl Cluster {
             ..Default::default()
         };
         let request = FetchRequest {
+            min_bytes,
             topics: vec![FetchTopic {
                 topic: self.topic.into(),
                 partitions: vec![partition],

@@ -51,6 +51,18 @@ fn other_followers_serve_consumers() {
 }
 
 #[test]
+fn a_consumer_without_a_rack_does_not_wait_on_a_follower_outside_the_isr() {
+    let mut cluster = Cluster::damaged(ONE_DIR, AS_FOLLOWER);
+    cluster.set_isr(&[1, 2, 3]);
+    assert_eq!(cluster.poll_error(RECORDS, -1, 1), ErrorCode::None);
+    cluster.set_isr(&[2, 3]);
+    assert_eq!(
+        cluster.poll_error(RECORDS, -1, 1),
+        ErrorCode::NotLeaderOrFollower
+    );
+}
+
+#[test]
 fn a_mark_that_cannot_be_examined_counts_as_present() {
     let mut cluster = Cluster::emptied(ONE_DIR);
     cluster.copy_records();
