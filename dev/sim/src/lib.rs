@@ -255,8 +255,7 @@ fn clients(plan: &Plan) -> Vec<Client> {
         ("classic", plan.shape.classic_members, true),
     ];
     for (kind, members, is_classic) in groups {
-        let changes_protocol = is_classic && plan.shape.changes_protocol;
-        let ledger = Rc::new(RefCell::new(Ledger::new(changes_protocol)));
+        let ledger = Ledger::shared(is_classic && plan.shape.changes_protocol);
         for at in 0..members {
             let targets = (brokers.clone(), topics.clone());
             let subscription = Subscription::new(&plan.shape);

@@ -37,9 +37,9 @@ fn wait_for_leader(wire: &mut Wire, topic: &str) {
 
 fn pieces_of_table(bucket: &Path, node: &Node) -> impl Fn() -> Vec<PathBuf> + use<> {
     let id = Wire::connect(&node.address).topic_id("table").to_string();
-    let bucket = bucket.to_owned();
+    let backups = bucket.join("milena-backup");
     move || {
-        let paths = files(&bucket).into_keys();
+        let paths = files(&backups).into_keys();
         Vec::from_iter(paths.filter(|path| path.to_string_lossy().contains(&id)))
     }
 }
@@ -141,8 +141,9 @@ fn a_shorter_log_continues_without_the_bucket_and_is_reported_when_that_returns(
     fs::rename(&away, &bucket).unwrap();
     wait_for_doctor(&node, "plain-0 (offsets 4 to 9)");
     node_dir.wait_for_log("The offsets 4 to 9 are lost, and are assigned again");
+    let ids = wait_for_generations(&node_dir, 2);
     until("the log is backed up again", || {
-        let printed = restore(&node_dir, &["--dry-run"]).1;
+        let printed = restore(&node_dir, &["--dry-run", "--generation", &ids[1]]).1;
         row(&printed, "plain").filter(|(_, offsets, _)| *offsets == 12)
     });
 }

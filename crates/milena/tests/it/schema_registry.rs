@@ -135,7 +135,6 @@ fn the_topic_the_default_level_and_the_host_names_are_configurable() {
     assert_eq!(["registry.test", "other.test"].map(status), [200, 421]);
 }
 
-// Sees: topic:schema.registry.owned
 #[test]
 fn its_topic_is_deleted_only_with_all_others_or_by_a_setting() {
     let [port] = free_ports();

@@ -1,6 +1,8 @@
 //! The combined knowledge of one group's members: partition ownership and committed offsets.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use milena_base::{Offset, TopicIdPartition};
 use milena_protocol::Str;
@@ -46,11 +48,11 @@ pub struct MemberAssignment {
 }
 
 impl Ledger {
-    pub fn new(changes_protocol: bool) -> Ledger {
-        Ledger {
+    pub fn shared(changes_protocol: bool) -> Rc<RefCell<Ledger>> {
+        Rc::new(RefCell::new(Ledger {
             changes_protocol,
             ..Ledger::default()
-        }
+        }))
     }
 
     fn state(&self, id: TopicIdPartition) -> Committed {

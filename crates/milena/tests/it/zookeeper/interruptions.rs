@@ -64,6 +64,8 @@ fn a_replica_in_a_failed_directory_neither_leads_nor_is_created_again() {
             .partitions
             .remove(0)
     };
+    // The election waits for as long as `until`, so that must begin later.
+    node_dirs[0].wait_for_log("it waits for node 1");
     until("the other replica leads", || {
         (partition().leader_id == 2).then_some(())
     });
