@@ -8,6 +8,9 @@
 //! Two histories can have other records at the same offsets. So a piece has a *tag*, the checksum of the header of its last
 //! batch, and a *link*, the tag of the piece that it continues. The *history* of a generation is the last piece that it has
 //! written, and those that the links lead to. A new generation takes over a log with an empty piece, the *anchor*.
+//!
+//! Compaction can remove records that a stream has. So a log that becomes compacted gets a *break*, an empty piece without a
+//! tag, and only later pieces count from then on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +62,11 @@ impl Piece {
         self.stream.map_or(NO_LINK, |it| it.tag)
     }
 
-    fn link(&self) -> u32 {
+    pub fn is_break(&self) -> bool {
+        self.tag() == NO_LINK
+    }
+
+    pub fn link(&self) -> u32 {
         self.stream.map_or(NO_LINK, |it| it.link)
     }
 
@@ -115,10 +122,14 @@ impl Layout {
         storage: &RemoteStorage,
         id: TopicIdPartition,
     ) -> Result<Vec<Piece>, Error> {
-        Ok(history(
-            &self.stream_pieces(storage, id).await?,
-            self.generation_number(),
-        ))
+        let generation = self.generation_number();
+        let mut pieces = self.stream_pieces(storage, id).await?;
+        let times = breaks(&pieces, generation);
+        let later = times.filter(|time| self.until().is_some_and(|until| *time > until));
+        if let Some(time) = later.min() {
+            pieces.retain(|it| it.time < time);
+        }
+        Ok(history(&pieces, generation))
     }
 
     /// The topics that have a stream in any generation.
@@ -182,18 +193,26 @@ fn parse(name: &str, stored_bytes: u64) -> Option<Piece> {
     })
 }
 
+fn breaks(pieces: &[Piece], generation: u64) -> impl Iterator<Item = Timestamp> {
+    let is_own = move |it: &&Piece| it.is_break() && it.generation() == Some(generation);
+    pieces.iter().filter(is_own).map(|it| it.time)
+}
+
+fn since_break(pieces: &[Piece], generation: u64) -> impl Iterator<Item = &Piece> {
+    let last = breaks(pieces, generation).max();
+    pieces.iter().filter(move |it| Some(it.time) > last)
+}
+
 /// The last piece or anchor that a generation has written.
 pub fn tip(pieces: &[Piece], generation: u64) -> Option<&Piece> {
-    let own = pieces
-        .iter()
-        .filter(|it| it.generation() == Some(generation));
+    let own = since_break(pieces, generation).filter(|it| it.generation() == Some(generation));
     own.max_by_key(|it| (it.to, it.time))
 }
 
 /// The pieces of a generation's history in order, without anchors. Before a missing piece, only those of this generation or
 /// of the one that wrote the next piece are known to belong to it.
 pub fn history(pieces: &[Piece], generation: u64) -> Vec<Piece> {
-    let mut sorted = Vec::from_iter(pieces);
+    let mut sorted = Vec::from_iter(since_break(pieces, generation));
     sorted.sort_by_key(|it| (it.to, it.from, it.time));
     let previous = |next: &&Piece| {
         let earlier = &sorted[..sorted.partition_point(|it| it.to <= next.from)];
@@ -264,6 +283,24 @@ mod tests {
         assert_eq!(ends(&pieces, 2), [(5, 1), (9, 3)]);
         assert_eq!(ends(&pieces, 3), [(5, 1), (9, 2)]);
         assert_eq!(ends(&pieces, 4), []);
+    }
+
+    #[test]
+    fn only_the_pieces_after_a_break_count() {
+        let piece = |to, tag, time| {
+            let stream = StreamPiece {
+                link: NO_LINK,
+                tag,
+                bytes: 1,
+                generation: 1,
+            };
+            let from = if tag == NO_LINK { to } else { 0 };
+            stream.piece(Offset(from)..Offset(to), Epoch(0), Timestamp(time))
+        };
+        let pieces = [piece(9, 1, 1), piece(9, NO_LINK, 2), piece(5, 2, 3)];
+        assert_eq!(history(&pieces[..2], 1), []);
+        assert_eq!(history(&pieces, 1), pieces[2..]);
+        assert_eq!(owned(&pieces, 1).len(), 3);
     }
 
     #[test]

@@ -25,7 +25,7 @@ const VERSION: u8 = 1;
 const PARTITIONS_MAX: i32 = if cfg!(fuzzing) { 100 } else { 1_000_000 };
 
 /// How the records of a log reach the bucket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogKind {
     /// They do not.
     Plain = 0,

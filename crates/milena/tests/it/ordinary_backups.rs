@@ -239,3 +239,21 @@ fn a_throttled_backlog_delays_no_compacted_topic_and_has_to_be_accepted() {
         5
     );
 }
+
+#[test]
+fn a_topic_that_has_just_become_tiered_keeps_its_backed_up_records() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    write(&mut wire, "orders", 0..10);
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    let tiering = wire.alter_config(2, "orders", "remote.storage.enable", Some("true"));
+    assert_eq!(tiering.0, 0);
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    node.kill();
+
+    let target = empty_node(bucket.path());
+    restore_ok(&target, &[]);
+    let node = target.start();
+    let records = read(&mut Wire::connect(&node.address), "orders").0;
+    assert_eq!(records, Vec::from_iter((0..10).map(value)));
+}

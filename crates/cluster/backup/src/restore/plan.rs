@@ -296,10 +296,11 @@ impl Plan {
         let mut plans = self
             .backed_up_partitions(storage, positions, progress)
             .await?;
-        plans.extend(
-            self.tiered_partitions(storage, positions, cause, config, progress)
-                .await?,
-        );
+        let tiered = self.tiered_partitions(storage, positions, cause, config, progress);
+        for (id, tiered) in tiered.await? {
+            let stream = plans.remove(&id);
+            plans.insert(id, self.choose_source(id, tiered, stream, positions));
+        }
         self.findings.report_missing_key_pairs();
 
         let later_ends = match cause {

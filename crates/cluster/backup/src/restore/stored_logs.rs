@@ -79,9 +79,11 @@ impl Plan {
                 .map(|it| it.name.clone())
                 .unwrap_or_default();
             // A restore rebuilds the topic of remote segments from the segments that it finds.
-            if *topic == *catalog::TOPIC || self.image.configs.is_tiered(&topic) {
+            if *topic == *catalog::TOPIC {
                 continue;
             }
+            // Its stream has the records that are not uploaded yet, if it was ordinary before.
+            let is_tiered = self.image.configs.is_tiered(&topic);
 
             let name = format!("{topic}-{}", id.partition);
             let log_start = positions
@@ -91,11 +93,12 @@ impl Plan {
             // The last copy of an emptied log is neither replaced nor verified.
             let chain = chains
                 .remove(&id)
-                .filter(|it| it.iter().any(|piece| Some(piece.to) > log_start));
+                .filter(|it| !is_tiered && it.iter().any(|piece| Some(piece.to) > log_start));
             let chain = chain_with_gaps(&chain.unwrap_or_default());
             let stream = streams.remove(&id).unwrap_or_default();
             let end = |pieces: &[Piece]| pieces.last().map(|it| it.to);
             let is_expected = self.backup.has_streams
+                && !is_tiered
                 && !exclusion.has(&topic)
                 && !has_log_backup(&self.image, &exclusion, &topic);
             let pieces = if !chain.is_empty() && end(&chain) >= end(&stream) {

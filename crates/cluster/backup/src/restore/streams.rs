@@ -6,7 +6,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Offset, TopicIdPartition};
 use milena_tiered::RemoteStorage;
 
-use super::Plan;
+use super::{PartitionPlan, Plan};
 use crate::Error;
 use crate::layout::Piece;
 use crate::positions::StoredPositions;
@@ -44,6 +44,33 @@ impl Plan {
         let mut streams: Streams = reads.try_collect().await?;
         streams.retain(|_, pieces| !pieces.is_empty());
         Ok(streams)
+    }
+
+    /// A topic that has just become tiered has more records in its stream, until the uploads catch up.
+    pub(super) fn choose_source(
+        &mut self,
+        id: TopicIdPartition,
+        tiered: PartitionPlan,
+        stream: Option<PartitionPlan>,
+        positions: &StoredPositions,
+    ) -> PartitionPlan {
+        let Some(stream) = stream.filter(|it| it.end > tiered.end) else {
+            return tiered;
+        };
+        let position = positions.latest.get(&id);
+        let start = position.map_or(Offset::ZERO, |(_, it)| it.log_start);
+        if stream.start <= start || tiered.end <= start {
+            return stream;
+        }
+        let name = self.image.topics.get(id.topic_id).map(|it| it.name.clone());
+        self.findings.late.push(format!(
+            "{}-{} is restored from its remote segments, which lack the backed-up offsets {} to {}.",
+            name.unwrap_or_default(),
+            id.partition,
+            tiered.end,
+            stream.end - 1
+        ));
+        tiered
     }
 
     /// Reports what a complete backup had of an ordinary log, and `pieces` lack at either end.

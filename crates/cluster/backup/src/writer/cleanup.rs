@@ -23,6 +23,7 @@ use crate::blobs;
 use crate::deletions::Deletion;
 use crate::layout::{Chain, current_chain, list};
 use crate::proof::Superseded;
+use crate::topic_description::LogKind;
 
 /// Without a delay, an outdated object stays for this many backup intervals, up to [`GRACE_MAX`].
 const GRACE_INTERVALS: u32 = 10;
@@ -46,8 +47,8 @@ pub(super) enum Outdated {
     /// All copies of a log, unless one has grown beyond this offset.
     Log(TopicIdPartition, Offset),
     FinalUpload(Deletion),
-    /// The pieces of a stream up to this offset.
-    Stream(TopicIdPartition, Offset),
+    /// The pieces of a stream up to this offset, unless the log is of another kind by then.
+    Stream(TopicIdPartition, LogKind, Offset),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -202,11 +203,19 @@ async fn delete<H: Host>(
             )
             .await
         }
-        Outdated::Stream(id, end) => {
+        Outdated::Stream(id, kind, end) => {
             let leader = writer.host.leader_partition(*id);
-            let below = leader
-                .and_then(|it| Some(unneeded_below(Kinds::new(image).of(id.topic_id, &it)?, &it)));
-            delete_stream(storage, proof, *id, below.unwrap_or(Offset::ZERO).min(*end)).await
+            let is_same = |it: &_| Kinds::new(image).of(id.topic_id, it) == Some(*kind);
+            let Some(leader) = leader.filter(is_same) else {
+                return Ok(());
+            };
+            delete_stream(
+                storage,
+                proof,
+                *id,
+                unneeded_below(*kind, &leader).min(*end),
+            )
+            .await
         }
         Outdated::Obsolete(key) | Outdated::Positions(key) => proof.delete(storage, key).await,
         Outdated::Metadata { key, next } => {

@@ -99,7 +99,12 @@ pub(super) async fn complete_stream(copy: StreamCopy<'_>) -> Result<(), Error> {
     let holes = reader
         .find_holes()
         .map_err(|error| read_failure(reader, error))?;
-    for Gap { offsets, link } in inspection.gaps {
+    for Gap {
+        offsets,
+        link,
+        replaces,
+    } in inspection.gaps
+    {
         let offsets = offsets.start..offsets.end.min(reader.log_end());
         let inside = holes
             .iter()
@@ -114,6 +119,7 @@ pub(super) async fn complete_stream(copy: StreamCopy<'_>) -> Result<(), Error> {
             let mut gap = Gap {
                 offsets: range,
                 link,
+                replaces,
             };
             while let Some(cut) = copy.cut(gap.offsets.clone())? {
                 copy.write(&mut gap, &cut, None, || Ok(())).await?;

@@ -19,8 +19,11 @@ use milena_tiered::{RemoteStorage, catalog};
 
 use super::cleanup::Outdated;
 use super::logs::Outcome;
+use super::stream_copy::StreamCopy;
 use super::stream_pass::{self, Goal};
-use super::{Host, Kinds, Progress, Settings, SoleWriter, TICK, Writer, leader_partitions};
+use super::{
+    Host, Kinds, LeaderPartition, Progress, Settings, SoleWriter, TICK, Writer, leader_partitions,
+};
 use crate::blobs::{self, Position, Positions, Stored};
 use crate::dating::is_future;
 use crate::end_offsets::{BackedUpLogs, RECENT_PARTS};
@@ -107,6 +110,7 @@ impl<H: Host + 'static> Round<'_, H> {
             };
             let kind = self.kinds.of(id.topic_id, &leader);
             if kind == Some(LogKind::Ordinary) {
+                progress.logs.remove(&id);
                 let offsets = leader.reader.log_start()..leader.high_watermark;
                 goals.push(Goal {
                     id,
@@ -114,7 +118,7 @@ impl<H: Host + 'static> Round<'_, H> {
                     offsets,
                 });
             } else if kind == Some(LogKind::Compacted) {
-                match self.back_up_log(id, &leader, progress).await {
+                match self.back_up_compacted(id, topic, &leader, progress).await {
                     Ok(Outcome::Current(chains)) => outdated.extend(chains),
                     Ok(Outcome::Truncated) => return Ok(Some(name(topic, id))),
                     // Each further request to a failing store would take its whole timeout.
@@ -147,6 +151,31 @@ impl<H: Host + 'static> Round<'_, H> {
         result
     }
 
+    /// The log may have been ordinary before. Its stream ends only once the other copy is written.
+    async fn back_up_compacted(
+        &self,
+        id: TopicIdPartition,
+        topic: &str,
+        leader: &LeaderPartition,
+        progress: &mut Progress,
+    ) -> Result<Outcome, Error> {
+        let may_have_stream = !progress.logs.contains_key(&id) && !INTERNAL_TOPICS.contains(&topic);
+        let outcome = self.back_up_log(id, leader, progress).await?;
+        if may_have_stream && matches!(outcome, Outcome::Current(_)) {
+            self.writer.streams.forget(id);
+            let copy = StreamCopy {
+                storage: self.storage,
+                layout: self.layout,
+                id,
+                reader: &leader.reader,
+            };
+            copy.interrupt()
+                .await
+                .inspect_err(|_| _ = progress.logs.remove(&id))?;
+        }
+        Ok(outcome)
+    }
+
     /// Starts a pass unless one is running, and waits briefly for it.
     async fn back_up_streams(
         &self,
@@ -165,6 +194,8 @@ impl<H: Host + 'static> Round<'_, H> {
                 .await?;
             progress.has_streams_marker = true;
         }
+        let rate = self.settings.copy_bytes_per_second;
+        self.writer.throttle.set_rate(rate);
         if !stream_pass::start(self.writer, self.layout, goals) {
             return Ok(stream_pass::Outcome::Unfinished);
         }

@@ -53,11 +53,14 @@ impl<H: Host + 'static> Round<'_, H> {
                 let leader = self.host.leader_partition(*id)?;
                 let kind = self.kinds.of(id.topic_id, &leader)?;
                 if kind != LogKind::Ordinary {
-                    return Some((Outdated::Stream(*id, unneeded_below(kind, &leader)), now));
+                    return Some((
+                        Outdated::Stream(*id, kind, unneeded_below(kind, &leader)),
+                        now,
+                    ));
                 }
                 let (time, position) = earlier.latest.get(id)?;
                 let has_piece = self.writer.streams.has_piece_below(*id, position.log_start);
-                has_piece.then_some((Outdated::Stream(*id, position.log_start), *time))
+                has_piece.then_some((Outdated::Stream(*id, kind, position.log_start), *time))
             });
         Ok(outdated.collect())
     }

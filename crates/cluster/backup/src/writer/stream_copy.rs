@@ -23,6 +23,8 @@ const PIECE_BYTES_MAX: u64 = 128 << 20;
 pub(super) struct Gap {
     pub offsets: Range<Offset>,
     pub link: u32,
+    /// The piece that is written again. The new one gets its generation, because other generations may depend on it.
+    pub replaces: Option<Piece>,
 }
 
 /// The result of comparing a stream with its log.
@@ -30,7 +32,7 @@ pub(super) struct Gap {
 pub(super) struct Inspection {
     /// In order. The last one is what follows the stream, and has no end.
     pub gaps: Vec<Gap>,
-    /// The keys of the pieces that are unnecessary once the gaps before the last are filled.
+    /// The keys of the pieces that were written again.
     pub replaced: Vec<String>,
     /// The end of the oldest piece.
     pub first_end: Option<Offset>,
@@ -69,15 +71,16 @@ impl StreamCopy<'_> {
 
         let mut needed = history(&pieces, generation);
         needed.retain(|it| it.to > start);
-        let mut replaced = self.find_old_keys(&needed).await?;
-        replaced.extend(
-            needed
-                .iter()
-                .map(|it| self.key(it))
-                .filter(|key| damaged.contains(key)),
-        );
-        needed.retain(|it| !replaced.contains(&self.key(it)));
-        let gaps = find_gaps(start, &needed, last);
+        let mut defective = self.find_old_keys(&needed).await?;
+        defective.extend(damaged.iter().cloned());
+        let mut gaps = find_gaps(start, &needed, last);
+        needed.retain(|it| defective.contains(&self.key(it)));
+        gaps.extend(needed.iter().map(|it| Gap {
+            offsets: it.from.max(start)..it.to,
+            link: if it.from < start { NO_LINK } else { it.link() },
+            replaces: Some(*it),
+        }));
+        gaps.sort_by_key(|it| it.offsets.start);
         if gaps.len() > 1 {
             warn!(
                 "Parts of the backup of {} are written again, because they are missing, damaged or have an earlier key pair. \
@@ -87,32 +90,51 @@ impl StreamCopy<'_> {
         }
         Ok(Some(Inspection {
             gaps,
-            replaced: replaced.into_iter().collect(),
+            replaced: Vec::new(),
             first_end: owned(&pieces, generation).first().map(|it| it.to),
         }))
     }
 
-    fn key(&self, piece: &Piece) -> String {
+    /// Writes a break, unless this generation has no stream of the log.
+    pub async fn interrupt(&self) -> Result<(), Error> {
+        let pieces = self.layout.stream_pieces(self.storage, self.id).await?;
+        if let Some(last) = tip(&pieces, self.layout.generation_number()) {
+            self.write_empty(last.to, NO_LINK).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_empty(&self, at: Offset, tag: u32) -> Result<Piece, Error> {
+        let cut = Cut {
+            to: at,
+            tag,
+            bytes: 0,
+        };
+        let piece = self.describe(at, tag, &cut, None);
+        let store = self.storage.store();
+        store
+            .put(&self.key(&piece), Bytes::from_static(b"\n"))
+            .await?;
+        Ok(piece)
+    }
+
+    pub fn key(&self, piece: &Piece) -> String {
         self.layout.piece(self.id, piece)
     }
 
     /// Writes the anchor for the latest piece of another generation whose records the log has.
     async fn take_over(&self, pieces: &[Piece]) -> Result<Option<Piece>, Error> {
-        let mut candidates = Vec::from_iter(pieces.iter().filter(|it| it.from < it.to));
+        let last_break = pieces
+            .iter()
+            .filter(|it| it.is_break())
+            .map(|it| it.time)
+            .max();
+        let is_candidate = |it: &&Piece| it.from < it.to && Some(it.time) > last_break;
+        let mut candidates = Vec::from_iter(pieces.iter().filter(is_candidate));
         candidates.sort_by_key(|it| it.to);
         for piece in candidates.into_iter().rev() {
             if self.has(piece)? {
-                let cut = Cut {
-                    to: piece.to,
-                    tag: piece.tag(),
-                    bytes: 0,
-                };
-                let anchor = self.describe(piece.to, cut.tag, &cut);
-                self.storage
-                    .store()
-                    .put(&self.key(&anchor), Bytes::from_static(b"\n"))
-                    .await?;
-                return Ok(Some(anchor));
+                return Ok(Some(self.write_empty(piece.to, piece.tag()).await?));
             }
         }
         Ok(None)
@@ -181,12 +203,12 @@ impl StreamCopy<'_> {
         Ok(found)
     }
 
-    fn describe(&self, from: Offset, link: u32, cut: &Cut) -> Piece {
+    fn describe(&self, from: Offset, link: u32, cut: &Cut, generation: Option<u64>) -> Piece {
         let stream = StreamPiece {
             link,
             tag: cut.tag,
             bytes: cut.bytes,
-            generation: self.layout.generation_number(),
+            generation: generation.unwrap_or(self.layout.generation_number()),
         };
         let time = self.storage.runtime().now().wall.max(Timestamp(0));
         stream.piece(from..cut.to, epoch_before(self.reader, cut.to), time)
@@ -200,7 +222,8 @@ impl StreamCopy<'_> {
         throttle: Option<&Throttle>,
         check: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let piece = self.describe(gap.offsets.start, gap.link, cut);
+        let generation = gap.replaces.and_then(|it| it.generation());
+        let piece = self.describe(gap.offsets.start, gap.link, cut, generation);
         let mut blob = self.storage.write_blob(&self.key(&piece)).await?;
         let written = copy(self.reader, piece.from, piece.to, &mut blob, throttle).await;
         blobs::close(blob, written.and_then(|()| check())).await?;
@@ -224,6 +247,7 @@ fn find_gaps(log_start: Offset, pieces: &[Piece], last: Option<&Piece>) -> Vec<G
     let mut next = Gap {
         offsets: log_start..Offset::MAX,
         link: NO_LINK,
+        replaces: None,
     };
     let ends = pieces
         .iter()
@@ -233,12 +257,13 @@ fn find_gaps(log_start: Offset, pieces: &[Piece], last: Option<&Piece>) -> Vec<G
         if next.offsets.start < from {
             gaps.push(Gap {
                 offsets: next.offsets.start..from,
-                link: next.link,
+                ..next
             });
         }
         next = Gap {
             offsets: piece.to..Offset::MAX,
             link: piece.tag(),
+            replaces: None,
         };
     }
     gaps.push(next);

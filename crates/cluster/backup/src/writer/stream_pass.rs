@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use milena_base::{Epoch, Instant, Offset, TopicIdPartition};
 
-use super::stream_copy::{Gap, Inspection, StreamCopy};
+use super::stream_copy::{Inspection, StreamCopy};
 use super::{Host, INSPECTION_INTERVALS, LeaderPartition, Settings, Writer};
 use crate::Error;
 use crate::layout::Layout;
@@ -83,6 +83,10 @@ impl Streams {
 
     pub fn take_replaced(&self) -> Vec<String> {
         std::mem::take(&mut self.lock().replaced)
+    }
+
+    pub fn forget(&self, id: TopicIdPartition) {
+        self.lock().streams.remove(&id);
     }
 
     pub fn add_damaged(&self, id: TopicIdPartition, key: String) {
@@ -215,6 +219,10 @@ impl<H: Host> Pass<H> {
 
     /// Writes at most one piece of a log.
     async fn advance(&self, goal: &Goal, settings: Settings) -> Result<Outcome, Error> {
+        // The turns of many large logs take hours, during which backups can be disabled.
+        if self.writer.host.settings().is_none() {
+            return Ok(Outcome::Unfinished);
+        }
         let leader = self.leader(goal)?;
         let copy = StreamCopy {
             storage: &self.writer.storage,
@@ -228,16 +236,15 @@ impl<H: Host> Pass<H> {
         };
 
         let Inspection {
-            gaps, first_end, ..
+            gaps,
+            first_end,
+            replaced,
         } = &mut stream.inspection;
         let is_last = gaps.len() == 1;
         let gap = &mut gaps[0];
         let log_start = leader.reader.log_start();
         if gap.offsets.start < log_start {
-            *gap = Gap {
-                offsets: log_start..gap.offsets.end,
-                link: NO_LINK,
-            };
+            (gap.offsets.start, gap.link) = (log_start, NO_LINK);
         }
         let end = if is_last {
             goal.offsets.end
@@ -247,7 +254,6 @@ impl<H: Host> Pass<H> {
         let cut = copy.cut(gap.offsets.start..end)?;
         if let Some(cut) = &cut {
             let throttle = &self.writer.throttle;
-            throttle.set_rate(settings.copy_bytes_per_second);
             let _permit = throttle.admit(cut.bytes).await;
             copy.write(gap, cut, Some(throttle), || self.leader(goal).map(drop))
                 .await?;
@@ -256,7 +262,8 @@ impl<H: Host> Pass<H> {
 
         let is_filled = cut.is_none() || gap.offsets.start >= end;
         if is_filled && !is_last {
-            gaps.remove(0);
+            let old = gaps.remove(0).replaces.filter(|_| cut.is_some());
+            replaced.extend(old.map(|it| copy.key(&it)));
         }
         self.remember(goal.id, stream);
         Ok(if is_filled && is_last {
