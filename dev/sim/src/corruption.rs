@@ -30,6 +30,7 @@ impl World {
         target.unrecovered = true;
         target.last_exit = ExitKind::PowerLoss;
         self.has_corruption = true;
+        self.corrupted_nodes.push(node);
         self.note_node(node, format!("{} rots at {position}", segment.display()));
         self.schedule_at(self.now + time, Event::Repair(node));
     }

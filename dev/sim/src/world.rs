@@ -206,6 +206,8 @@ pub struct World {
     pub triggers: Triggers,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_corruption: bool,
+    /// The node of each segment that [`World::corrupt_segment`] has changed.
+    pub corrupted_nodes: Vec<usize>,
     pub damaged_files: Vec<DamagedFile>,
     /// By the partition's name.
     pub fates: BTreeMap<String, Fate>,
@@ -262,6 +264,7 @@ impl World {
             scaling: Scaling::default(),
             triggers: Triggers::default(),
             has_corruption: false,
+            corrupted_nodes: Vec::new(),
             damaged_files: Vec::new(),
             fates: BTreeMap::new(),
             applied_faults: Vec::new(),
