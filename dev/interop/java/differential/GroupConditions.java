@@ -28,6 +28,25 @@ final class GroupConditions {
                         .allMatch(join -> join.sender.equals(member.get("clientId").asText()));
     }
 
+    static boolean hidesOutdatedAssignment(Finding finding) {
+        JsonNode group = finding.mismatch().parent().parent().kafka();
+        return finding.mismatch().milena().asText().isEmpty() && group.path("groupState").asText().endsWith("Rebalance");
+    }
+
+    /** This heartbeat upgrades a classic group whose assignment is incomplete, so Milena begins another epoch. */
+    static boolean assignsAgainInUpgrade(Finding finding) {
+        return finding.request().get("memberEpoch").asInt() == 0
+                && finding.inGroup(JOIN_GROUP).anyMatch(join -> ok(join.response))
+                && finding.milena().path("memberEpoch").asInt() == finding.kafka().path("memberEpoch").asInt() + 1;
+    }
+
+    static boolean hasJoinedWithoutRack(Finding finding) {
+        return finding.inGroup(STREAMS_GROUP_HEARTBEAT)
+                .filter(join -> ok(join.response) && join.request.get("memberEpoch").asInt() == 0)
+                .filter(join -> join.shownRequest.get("memberId").equals(finding.ourEntry().get("memberId")))
+                .anyMatch(join -> join.request.path("rackId").isNull());
+    }
+
     /** Only a consumer's heartbeat creates such a group. */
     static boolean describesConsumerGroup(Finding finding) {
         return finding.exchange().version <= 5

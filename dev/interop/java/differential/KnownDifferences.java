@@ -61,6 +61,22 @@ final class KnownDifferences {
                     "A malformed subscription prevents the upgrade of a classic group while JoinGroup requests wait",
                     "JoinGroup /errorCode: REBALANCE_IN_PROGRESS, Milena NO_RESPONSE",
                     GroupConditions::waitsDuringFailedUpgrade),
+            harmless(
+                    "DescribeGroups names a classic group during a rebalance",
+                    "DescribeGroups /groups/members/memberAssignment",
+                    GroupConditions::hidesOutdatedAssignment),
+            diverging(
+                    "A running group changes between the classic and the consumer protocol",
+                    "ConsumerGroupHeartbeat /(memberEpoch|assignment/.*)",
+                    GroupConditions::assignsAgainInUpgrade),
+            harmless(
+                    "A streams member joins again without a rack (KAFKA-21212)",
+                    "StreamsGroupDescribe /groups/members/rackId: null only in Milena",
+                    GroupConditions::hasJoinedWithoutRack),
+            harmless(
+                    "A streams member joins with another topology in the same epoch (KAFKA-21370)",
+                    "StreamsGroupHeartbeat /errorCode: INVALID_REQUEST, Milena STREAMS_INVALID_TOPOLOGY_EPOCH",
+                    finding -> finding.kafka().path("errorMessage").asText().startsWith("Topology updates")),
             diverging("The leader of a classic group leaves", "JoinGroup /leader", GroupConditions::hasNewLeader),
             diverging(
                     "A consumer group with several classic members becomes a classic group",

@@ -195,6 +195,7 @@ operators see during a failure.
 |---|---|---|
 | OffsetFetch before version 10 finds an offset with the id of an earlier topic of that name | returns it | returns no offset, as in version 10 |
 | The file of `--reset-offsets --from-file` has semicolons, tabs or a header | refuses it | [reads it](docs/reference/offsets-file.md) |
+| DescribeGroups names a classic group during a rebalance | returns the previous assignments | returns none |
 | A consumer or streams group becomes empty | expires its offsets by the time of their commit | keeps them for the retention time from then on |
 | A running group changes between the classic and the consumer protocol | can leave a partition without an owner, or with two | keeps one owner, and always rebalances after a downgrade |
 | All offsets of a new group's first commit are rejected | lists an empty group until its coordinator moves | creates no group |
@@ -243,6 +244,8 @@ operators see during a failure.
 |---|---|---|
 | The nodes of a Kafka Streams topology | are passed to a plugin, but none is included | are stored by the group coordinator, for `kafka-streams-groups --describe --topology` |
 | A streams group without `group.streams.topology.description.plugin.class` | does not ask Streams clients for their topology description | asks them for it although no plugin is configured |
+| A streams member joins again without a rack (KAFKA-21212) | keeps its former rack | clears it |
+| A streams member joins with another topology in the same epoch (KAFKA-21370) | returns INVALID_REQUEST | returns STREAMS_INVALID_TOPOLOGY_EPOCH |
 | The first member of a streams group has an endpoint | keeps endpoint epoch 0, so a new member can miss the endpoint | raises the epoch. Both count from 0 again after a restart, and omit the endpoints if that repeats a member's epoch |
 | A streams member has an endpoint while source topics are missing or incorrectly partitioned | returns UNKNOWN_SERVER_ERROR | returns the status that names the topics |
 | The heartbeat that creates a streams group requests a shutdown | forgets the request after its response | keeps it until the group is empty |
