@@ -93,10 +93,15 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Res
     )
 }
 
-/// A log that starts at its first segment needs no line, because the deletion of segments is durable.
+/// A log that starts at its first segment needs no line, because the deletion of segments is durable. An empty
+/// follower does, because its first batch can begin before its start, and then gets an earlier segment.
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let advanced_rows = rows.iter().filter(|row| {
-        row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base
+        let start = row.offsets.log_start;
+        let may_be_empty_copy = start > Offset::ZERO
+            && row.high_watermark <= start
+            && !row.hosted.partition.role().is_leader;
+        row.offsets.is_tiered || start > row.offsets.first_segment_base || may_be_empty_copy
     });
     dir.write_log_starts(advanced_rows.filter_map(|row| row.entry(row.offsets.log_start)))?;
     rows.iter().for_each(CheckpointRow::on_start_stored);
@@ -126,6 +131,8 @@ pub(crate) fn checkpoint_rows(
 
 fn current_row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     let dir = hosted.dir();
+    // This comes first, so that a log that is empty in `offsets` also appears so.
+    let high_watermark = hosted.partition.high_watermark();
     let offsets = hosted.partition.with_log(|log| Closed {
         log_start: log.log_start(),
         first_segment_base: log.first_segment_base(),
@@ -137,7 +144,7 @@ fn current_row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
         hosted: hosted.clone(),
         dir,
         offsets,
-        high_watermark: hosted.partition.high_watermark(),
+        high_watermark,
     })
 }
 
