@@ -6,7 +6,7 @@ from functools import partial
 
 from confluent_kafka import TopicPartition
 from faults import FAULTS, Fault, Verdict, make_unreadable, select
-from launcher import KAFKA_RELEASE, apache_kafka, machines, milena, run
+from launcher import KAFKA_RELEASE, apache_kafka, machines, run
 from records import JavaConsumer, Values
 from results import TIMEOUT_S, expect, require
 from testbed import SMALL_SEGMENTS, Testbed, await_pass, folder_of

@@ -244,7 +244,8 @@ impl<H: Host> Pass<H> {
         let gap = &mut gaps[0];
         let log_start = leader.reader.log_start();
         if gap.offsets.start < log_start {
-            (gap.offsets.start, gap.link) = (log_start, NO_LINK);
+            gap.offsets.start = log_start;
+            gap.link = NO_LINK;
         }
         let end = if is_last {
             goal.offsets.end
