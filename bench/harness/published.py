@@ -57,7 +57,7 @@ ENTRIES = (
     Entry("remote-acks-2ms", "2 ms between brokers, 1 queue consumer", ("rate",)),
     Entry("remote-acks-50ms", "50 ms between brokers, 24 queue consumers", ("rate",)),
     Entry("sick-disk-slow", "One of three nodes has a slow disk for 20 s", ("bad_s",)),
-    Entry("sick-packet-loss", "With `broker.demotion.mode=act`, one of three nodes loses a fifth of its packets for 20 s", ("bad_s",)),
+    Entry("sick-packet-loss", "With demotion on, a node loses a fifth of its packets for 20 s", ("bad_s",)),
     Entry("json-lz4", "One node, producing 200-byte JSON with lz4", (CPU_PER_RECORD,)),
     Entry("produce-smallbatch", "One node, producing 16 KiB batches", (CPU_PER_GB,)),
     Entry("consume-1k", "One node, one consumer", (CPU_PER_GB, "MBps")),
