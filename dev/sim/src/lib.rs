@@ -255,7 +255,7 @@ fn clients(plan: &Plan) -> Vec<Client> {
         ("classic", plan.shape.classic_members, true),
     ];
     for (kind, members, is_classic) in groups {
-        let ledger = Ledger::shared(is_classic && plan.shape.changes_protocol);
+        let ledger = Ledger::shared(is_classic && plan.shape.has_protocol_changes());
         for at in 0..members {
             let targets = (brokers.clone(), topics.clone());
             let subscription = Subscription::new(&plan.shape);

@@ -148,6 +148,11 @@ pub struct Shape {
 }
 
 impl Shape {
+    /// A conversion is one batch, which does not fit into the tiny segments of a compacted `__consumer_offsets`.
+    pub fn has_protocol_changes(&self) -> bool {
+        self.changes_protocol && !self.compacts
+    }
+
     /// Whether [`Shape::flushed`] applies only to the workload's topics.
     pub fn flushes_by_topic(&self) -> bool {
         self.disk_scene.is_some_and(DiskScene::flushes_by_topic)

@@ -105,6 +105,10 @@ impl Scanner {
         else {
             return false;
         };
+        // The leader cannot read this offset, so the response is empty for another reason than compaction.
+        if data.preferred_read_replica >= 0 {
+            return false;
+        }
         let id = TopicIdPartition::new(topic_id, data.partition_index);
         let (Some(scan), Some(Records::Bytes(bytes))) = (&mut self.scan, data.records) else {
             return true;
