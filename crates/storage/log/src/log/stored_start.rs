@@ -9,7 +9,7 @@
 
 use std::sync::atomic::Ordering;
 
-use milena_base::Offset;
+use milena_base::{Offset, Plant, planted};
 
 use super::Log;
 use crate::epochs::LeaderEpochs;
@@ -19,6 +19,9 @@ use crate::reader::LogReader;
 impl LogReader {
     /// The log start offset that a crash cannot lower.
     pub fn stored_start(&self) -> Offset {
+        if planted(Plant::UnstoredDeletion) {
+            return self.log_start();
+        }
         Offset(self.shared.stored_start.load(Ordering::Acquire))
     }
 

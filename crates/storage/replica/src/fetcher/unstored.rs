@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{Offset, Plant, TopicIdPartition, planted};
+use milena_base::{Offset, TopicIdPartition};
 
 use super::{Fetcher, LogState};
 
@@ -27,7 +27,7 @@ impl UnstoredStarts {
     }
 
     pub fn observe(&mut self, id: TopicIdPartition, log: &LogState) {
-        if log.stored_start >= log.log_start || planted(Plant::UnstoredDeletion) {
+        if log.stored_start >= log.log_start {
             return;
         }
         self.pending.insert(id, log.log_start);
