@@ -60,6 +60,21 @@ impl DamagedFile {
         !self.is_gone && is_attached && self.is_in(self.folder(), node)
     }
 
+    /// Whether another replica has each damaged batch. It may have compacted them. An index needs no source.
+    fn has_source(&self, nodes: &[Node]) -> bool {
+        let others = nodes.iter().filter(|it| it.index != self.node);
+        let files = others.filter_map(|node| {
+            let hosted = node.live.as_ref()?.broker.partitions.hosted(self.id)?;
+            Some(node.disk.files(&node.folder_of(&hosted)).into_values())
+        });
+        let files = Vec::from_iter(files.flatten());
+        let has = |file: &[u8], batch: &[u8]| file.windows(batch.len()).any(|it| it == batch);
+        let is_available =
+            |batch: &[u8]| has(&self.bytes, batch) || files.iter().any(|it| has(it, batch));
+        let mut originals = batches(self.original.clone().into()).flatten();
+        !self.is_segment || originals.all(|batch| is_available(&batch.bytes()[..]))
+    }
+
     /// Looks for the end of the damage. A repair must have restored the original. It keeps the damaged file, unless a
     /// crash interrupts it, and nothing else leaves other bytes of the same length.
     fn follow(&mut self, node: &Node) -> Check {
@@ -374,12 +389,12 @@ impl World {
         Ok(())
     }
 
-    /// \[72\]: describes a damaged file that is still in use.
+    /// \[72\]: describes a damaged file that is still in use, although it could be repaired.
     pub fn unrepaired(&self) -> Option<String> {
         let file = self
             .damaged_files
             .iter()
-            .find(|file| file.is_in_use(&self.nodes))?;
+            .find(|file| file.is_in_use(&self.nodes) && file.has_source(&self.nodes))?;
         Some(format!("{} is still damaged", file.describe()))
     }
 

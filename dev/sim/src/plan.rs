@@ -148,9 +148,10 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// A conversion is one batch, which does not fit into the tiny segments of a compacted `__consumer_offsets`.
+    /// A conversion is one batch, which does not fit into the tiny segments of a compacted `__consumer_offsets`. An old
+    /// feature level can lack the consumer protocol.
     pub fn has_protocol_changes(&self) -> bool {
-        self.changes_protocol && !self.compacts
+        self.changes_protocol && !self.compacts && self.levels.is_none()
     }
 
     /// Whether [`Shape::flushed`] applies only to the workload's topics.

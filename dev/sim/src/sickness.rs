@@ -228,6 +228,10 @@ fn resumes_within(scene: SickScene, patient: &Patient) -> Time {
         // An active controller needs no link to the others.
         SickScene::One(Symptom::NoQuorumLink) if patient.was_controller => patient.until,
         SickScene::One(Symptom::NoQuorumLink) => SESSION_TIMEOUT + bound,
+        // Its own report reaches only its own controller, which hangs too.
+        SickScene::ByDefault(Symptom::HungDisk(true)) if patient.was_controller => {
+            SESSION_TIMEOUT + bound
+        }
         SickScene::One(Symptom::FullDisk) | SickScene::ByDefault(Symptom::FullDisk) => {
             FILLS_WITHIN + bound
         }

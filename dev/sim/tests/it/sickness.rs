@@ -42,10 +42,14 @@ fn a_broker_whose_metadata_disk_hangs_learns_from_its_peers_that_it_was_replaced
 
 #[test]
 #[cfg_attr(not(feature = "plants"), ignore = "runs in `.ci/run scenes`")]
-fn a_broker_whose_only_disk_hangs_hands_over_by_default() {
+fn by_default_a_hung_disk_demotes_a_broker_or_ends_the_session_of_a_controller() {
+    check(
+        SickScene::ByDefault(Symptom::HungDisk(false)),
+        &[" is demoted: its disk stalls"],
+    );
     check(
         SickScene::ByDefault(Symptom::HungDisk(true)),
-        &[" is demoted: its disk stalls"],
+        &[" is fenced"],
     );
 }
 
