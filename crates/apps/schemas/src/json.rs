@@ -17,7 +17,7 @@ pub enum Json {
     /// A number as it was written.
     Number(String),
     String(String),
-    /// A string that begins with a `\u` escape. Only [`Json::parse_with_escapes`] distinguishes it.
+    /// A string that begins with a `\u` escape. Only `Json::parse_with_escapes` distinguishes it.
     Escaped(String),
     Array(Vec<Json>),
     Object(Vec<(String, Json)>),
