@@ -398,6 +398,13 @@ impl World {
         Some(format!("{} is still damaged", file.describe()))
     }
 
+    /// The nodes and partitions of the damaged segments that no other replica can repair.
+    pub fn irreparable_replicas(&self) -> Vec<(usize, TopicIdPartition)> {
+        let files = self.damaged_files.iter();
+        let lost = files.filter(|it| it.is_in_use(&self.nodes) && !it.has_source(&self.nodes));
+        lost.map(|it| (it.node, it.id)).collect()
+    }
+
     pub fn unrepaired_segments(&self) -> u64 {
         let files = self.damaged_files.iter();
         files

@@ -450,10 +450,17 @@ impl PartitionChecks {
 
     /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
-    pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {
+    pub fn check_replicas_equal(
+        &mut self,
+        nodes: &[Node],
+        damaged: &[(usize, TopicIdPartition)],
+    ) -> Check {
         for (id, known) in &mut self.partitions {
             let mut first: Option<(usize, u64)> = None;
-            for node in nodes {
+            for node in nodes
+                .iter()
+                .filter(|it| !damaged.contains(&(it.index, *id)))
+            {
                 let Some(hosted) = node
                     .live
                     .as_ref()

@@ -266,7 +266,9 @@ impl World {
 
     fn end_checks(&mut self) -> Check {
         self.scaling_is_complete()?;
-        self.partition_checks.check_replicas_equal(&self.nodes)?;
+        let damaged = self.irreparable_replicas();
+        self.partition_checks
+            .check_replicas_equal(&self.nodes, &damaged)?;
         for node in &self.nodes {
             for hosted in node.mixed_replicas() {
                 self.partition_checks.mixed.compare(&hosted, node)?;
