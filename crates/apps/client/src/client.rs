@@ -585,6 +585,22 @@ impl Client {
         Ok(response)
     }
 
+    /// The number of brokers, including those that are down if the cluster can list them. Unlike
+    /// [`Client::describe_cluster`], it does not add those to the known nodes. It does not retry.
+    pub async fn count_registered_brokers(&mut self) -> Result<usize, Error> {
+        let request = DescribeClusterRequest {
+            include_fenced_brokers: true,
+            ..Default::default()
+        };
+        match self.call_once(Target::Any, &request).await {
+            Ok(response) => {
+                Error::check(response.error_code, None).map(|()| response.brokers.len())
+            }
+            Err(Error::Unsupported { .. }) => Ok(self.nodes().len()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Like [`Client::describe_cluster`], with retries.
     pub async fn cluster(
         &mut self,

@@ -9,8 +9,8 @@ use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Uuid};
 use milena_client::acls::Acl;
 use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, Error as ClientError, Producer, Target, topics};
-use milena_protocol::{DescribeClusterRequest, Str};
+use milena_client::{Client, Error as ClientError, Producer, topics};
+use milena_protocol::Str;
 use milena_stored_json::{parse, to_text};
 
 use crate::configs::CLEANUP_POLICY;
@@ -137,11 +137,7 @@ async fn write(
         };
         producer.append(record).await?;
     }
-    producer.flush().await?;
-    producer
-        .take_failed()
-        .pop()
-        .map_or(Ok(()), |failed| Err(failed.error))
+    producer.finish().await
 }
 
 async fn exists(target: &mut Client) -> Result<bool, ClientError> {
@@ -155,7 +151,9 @@ async fn exists(target: &mut Client) -> Result<bool, ClientError> {
 }
 
 async fn create(target: &mut Client) -> Result<(), ClientError> {
-    let replicas = registered_brokers(target).await?.clamp(1, REPLICAS_MAX) as i16;
+    let count = async |target: &mut Client| target.count_registered_brokers().await;
+    let brokers = target.retry("describeCluster", count).await?;
+    let replicas = brokers.clamp(1, REPLICAS_MAX) as i16;
     let topic = [topics::new_topic(
         TOPIC,
         1,
@@ -169,22 +167,6 @@ async fn create(target: &mut Client) -> Result<(), ClientError> {
     results
         .iter()
         .try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
-}
-
-/// The number of brokers, including those that are down if the cluster can list them.
-async fn registered_brokers(target: &mut Client) -> Result<usize, ClientError> {
-    let request = DescribeClusterRequest {
-        include_fenced_brokers: true,
-        ..Default::default()
-    };
-    let describe = async |target: &mut Client| match target.call_once(Target::Any, &request).await {
-        Ok(response) => {
-            ClientError::check(response.error_code, None).map(|()| response.brokers.len())
-        }
-        Err(ClientError::Unsupported { .. }) => Ok(target.nodes().len()),
-        Err(error) => Err(error),
-    };
-    target.retry("describeCluster", describe).await
 }
 
 fn explain(error: ClientError) -> Error {

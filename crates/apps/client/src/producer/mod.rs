@@ -371,6 +371,12 @@ impl Producer {
         std::mem::take(&mut self.failed)
     }
 
+    /// Like [`Producer::flush`], but fails with the error of the last record that has failed.
+    pub async fn finish(mut self) -> Result<(), Error> {
+        self.flush().await?;
+        self.failed.pop().map_or(Ok(()), |failed| Err(failed.error))
+    }
+
     /// Sends all records and waits for the responses.
     pub async fn flush(&mut self) -> Result<(), Error> {
         while !self.is_idle() {

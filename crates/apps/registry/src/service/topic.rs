@@ -21,9 +21,7 @@ use milena_config::keys::TOPIC_POLICY_PROTECTED_PATTERN;
 use milena_config::topic_policy::TopicPolicy;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
-use milena_protocol::{
-    DescribeClusterRequest, DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str,
-};
+use milena_protocol::{DescribeGroupsRequest, FetchRequest, ProduceRequest, Records, Str};
 use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
 use tokio::time::Instant;
 
@@ -205,7 +203,8 @@ impl Topic {
 
     /// Creates the topic unless it exists.
     pub async fn create(&mut self, desired_replicas: i16) -> Result<(), Error> {
-        let brokers = self.registered_brokers().await?.clamp(1, i16::MAX as usize);
+        let brokers = self.client.count_registered_brokers().await?;
+        let brokers = brokers.clamp(1, i16::MAX as usize);
         let replicas = desired_replicas.min(brokers as i16);
         let min_isr = (replicas - 1).clamp(1, 2).to_string();
         let configs = [
@@ -226,21 +225,6 @@ impl Topic {
             );
         }
         Ok(())
-    }
-
-    /// The number of brokers, including those that are down if the cluster can list them.
-    async fn registered_brokers(&mut self) -> Result<usize, Error> {
-        let request = DescribeClusterRequest {
-            include_fenced_brokers: true,
-            ..Default::default()
-        };
-        match self.client.call_once(Target::Any, &request).await {
-            Ok(response) => {
-                Error::check(response.error_code, None).map(|()| response.brokers.len())
-            }
-            Err(Error::Unsupported { .. }) => Ok(self.client.nodes().len()),
-            Err(error) => Err(error),
-        }
     }
 
     /// Has the brokers flush the topic, and Milena's also refuse its deletion. A missing permission is only logged, because

@@ -382,11 +382,7 @@ async fn accept_losses(
         };
         producer.append(record).await?;
     }
-    producer.flush().await?;
-    producer
-        .take_failed()
-        .pop()
-        .map_or(Ok(()), |failed| Err(failed.error))
+    producer.finish().await
 }
 
 /// The controller replaces the id only after it was deleted, so that brokers cannot overwrite each other's.
