@@ -496,8 +496,10 @@ impl<R: Request> Pending<R> {
     pub async fn response(self) -> Result<R::Response, Error> {
         let raw = receive(&self.shared, self.receiver, R::API_KEY, self.timeout);
         let RawResponse { version, frame } = raw.await?;
-        let response = call::decode::<R>(frame, version);
-        response.map_err(|error| self.shared.malformed(R::API_KEY, &error.to_string()))
+        let mut response = call::decode::<R>(frame, version)
+            .map_err(|error| self.shared.malformed(R::API_KEY, &error.to_string()))?;
+        milena_protocol::fail_redirects(&mut response);
+        Ok(response)
     }
 }
 

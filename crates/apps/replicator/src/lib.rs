@@ -28,7 +28,6 @@ use std::sync::Arc;
 
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Uuid};
 use milena_config::MirrorSource;
-use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
     FetchResponse, ListOffsetsResponse, MetadataResponse, ProduceResponse, Str, TopicPartition,
@@ -424,7 +423,7 @@ impl Replicator {
             for data in &topic.partitions {
                 let key = (name.clone(), data.partition_index);
                 if let Some(partition) = awaiting.take(&mut self.partitions, &key)
-                    && awaiting.check(partition, fetch_error(data), None, now)
+                    && awaiting.check(partition, data.error_code, None, now)
                 {
                     let share = match bytes {
                         _ if response.throttle_time_ms > 0 => Share::Throttled,
@@ -546,14 +545,6 @@ impl Awaiting {
         }
         code == 0
     }
-}
-
-/// A leader redirects a consumer without a rack only if it cannot read the offset. That must not pass for a gap.
-fn fetch_error(data: &PartitionData) -> i16 {
-    if data.preferred_read_replica >= 0 {
-        return ErrorCode::KafkaStorageError.code();
-    }
-    data.error_code
 }
 
 fn error_code(code: i16) -> ErrorCode {

@@ -210,7 +210,11 @@ fn replicator(mirroring: &Mirroring) -> Replicator {
 
 fn decoder(request: &Request) -> fn(RawResponse) -> Option<Response> {
     match request {
-        Request::Fetch(_) => |raw| raw.decode::<FetchRequest>().ok().map(Response::Fetch),
+        Request::Fetch(_) => |raw| {
+            let mut response = raw.decode::<FetchRequest>().ok()?;
+            milena_protocol::fail_redirects(&mut response);
+            Some(Response::Fetch(response))
+        },
         Request::ListOffsets(_) => |raw| {
             raw.decode::<ListOffsetsRequest>()
                 .ok()

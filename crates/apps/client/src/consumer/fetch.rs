@@ -179,11 +179,7 @@ impl Consumer {
         else {
             return Ok(());
         };
-        // This consumer reads only from leaders, and one redirects it only if it cannot read the offset.
-        let code = match part.preferred_read_replica {
-            0.. => ErrorCode::KafkaStorageError,
-            _ => ErrorCode::from_code(part.error_code).unwrap_or(ErrorCode::UnknownServerError),
-        };
+        let code = ErrorCode::from_code(part.error_code).unwrap_or(ErrorCode::UnknownServerError);
         match code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {

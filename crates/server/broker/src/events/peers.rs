@@ -306,7 +306,9 @@ pub struct PeerResponse {
 impl PeerResponse {
     /// The response to the `R` that was sent.
     pub fn decode<R: Request>(self) -> Result<R::Response, CallError> {
-        self.result.and_then(RawResponse::decode::<R>)
+        let mut response = self.result?.decode::<R>()?;
+        milena_protocol::fail_redirects(&mut response);
+        Ok(response)
     }
 
     /// Converts this into an event for the requesting mailbox.
