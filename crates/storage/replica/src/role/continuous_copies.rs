@@ -13,7 +13,7 @@ use milena_base::{Instant, Offset};
 use super::{FollowerFetch, Leader};
 use crate::Offsets;
 
-/// How long after its last fetch a follower outside the ISR still postpones removals. A throttled one fetches rarely.
+/// How long after its last progress a follower outside the ISR still postpones removals. A throttled one fetches rarely.
 const COPY_IDLE_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -22,12 +22,15 @@ pub(super) struct CopyProgress {
     continuous_in: Option<i64>,
     /// Until this time, the follower counts as copying.
     running_until: Instant,
+    /// The offset of its last fetch, unless it is complete.
+    position: Option<Offset>,
 }
 
 impl CopyProgress {
     pub(super) const UNSEEN: CopyProgress = CopyProgress {
         continuous_in: None,
         running_until: Instant::ZERO,
+        position: None,
     };
 }
 
@@ -54,12 +57,13 @@ impl Leader {
         }
         // A broker that is stopping leaves the ISR with all records, and may still fetch.
         let is_complete = self.isr.contains(&fetch.follower) || fetch.offset >= log.end;
-        if let Some(peer) = self.peers.get_mut(&fetch.follower) {
-            peer.copy.running_until = if is_complete {
-                Instant::ZERO
-            } else {
-                now + COPY_IDLE_MAX
-            };
+        let Some(peer) = self.peers.get_mut(&fetch.follower) else {
+            return;
+        };
+        // A follower that cannot append, as on a full disk, repeats its offset, and would otherwise count forever.
+        let position = (!is_complete).then_some(fetch.offset);
+        if std::mem::replace(&mut peer.copy.position, position) != position {
+            peer.copy.running_until = position.map_or(Instant::ZERO, |_| now + COPY_IDLE_MAX);
         }
     }
 

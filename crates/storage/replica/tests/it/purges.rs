@@ -50,6 +50,15 @@ fn batch_at(offset: i64) -> ValidBatch {
 }
 
 fn fetch(leader: &Partition, offset: i64, broker_epoch: i64) -> Result<ReadResult, ErrorCode> {
+    fetch_at(leader, offset, broker_epoch, now())
+}
+
+fn fetch_at(
+    leader: &Partition,
+    offset: i64,
+    broker_epoch: i64,
+    now: Now,
+) -> Result<ReadResult, ErrorCode> {
     let request = PartitionRead {
         offset: Offset(offset),
         bytes_max: 1,
@@ -64,7 +73,7 @@ fn fetch(leader: &Partition, offset: i64, broker_epoch: i64) -> Result<ReadResul
         log_start: Offset::ZERO,
         broker_epoch,
     };
-    match leader.read_as_follower(request, &fetch, now()) {
+    match leader.read_as_follower(request, &fetch, now) {
         Ok((result, _)) => leader.check_purged(request, &fetch, result),
         Err(ReadFailure::Code(code)) => Err(code),
         Err(ReadFailure::Fault(fault)) => panic!("{fault}"),
@@ -126,6 +135,8 @@ fn removals_wait_for_a_running_copy_and_end_an_idle_one() {
     assert_eq!(leader.with_log_for_purge(now().mono, |_| ()), None);
     assert!(continues(&leader, 4, 5));
 
+    // A fetch without progress does not extend the wait.
+    fetch_at(&leader, 4, 5, Now::from_millis(200_000, 200_000)).unwrap();
     let later = now().mono + Duration::from_mins(5);
     assert_eq!(leader.held_for_copies(later), Offset::MAX);
     assert_eq!(leader.with_log_for_purge(later, |_| ()), Some(()));
