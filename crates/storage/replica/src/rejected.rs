@@ -14,7 +14,8 @@
 //!
 //! A log without any record expects sequence 0 (KAFKA-15591), and rejects another one once, with a retriable error. A
 //! producer retries its oldest batch first. If it repeats the same one, it has no earlier batch, and only continues its
-//! numbers in a topic that was recreated. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka then.
+//! numbers in a topic that was recreated. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka then. A new leader
+//! treats any producer that it does not know like that, because its first batches may have gone to the previous one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +36,10 @@ const PRODUCERS_MAX: usize = 1000;
 /// How long after an election a producer may still be retrying what it sent to the previous leader.
 const HANDOVER: Duration = Duration::from_secs(5);
 
+fn is_handing_over(leader: &Leader, now: Instant) -> bool {
+    leader.epoch > Epoch(0) && leader.has_followers() && now < leader.elected_at + HANDOVER
+}
+
 /// Fails with a retriable error if the batch skips sequence numbers that may have gone to the previous leader. Only the
 /// error changes: the log would reject the same batch with OUT_OF_ORDER_SEQUENCE_NUMBER.
 fn check_gap_after_election(
@@ -43,8 +48,7 @@ fn check_gap_after_election(
     header: &BatchHeader,
     now: Instant,
 ) -> Result<(), AppendFailure> {
-    let may_have_moved = leader.epoch > Epoch(0) && leader.has_followers();
-    if may_have_moved && now < leader.elected_at + HANDOVER && skips_sequences(log, header) {
+    if is_handing_over(leader, now) && skips_sequences(log, header) {
         let reason = "an earlier batch may have gone to the previous leader".into();
         return Err(AppendFailure::Rejected(
             ErrorCode::NotLeaderOrFollower,
@@ -54,11 +58,14 @@ fn check_gap_after_election(
     Ok(())
 }
 
-/// Whether the batch would be the first one in the log, although its producer has sent earlier ones.
+/// Whether the batch would be its producer's first one in the log, although earlier ones may still be retried.
 /// `verify.rs` checks the first batch of a transaction.
-fn skips_first_batch(log: &Log, header: &BatchHeader) -> bool {
+fn skips_first_batch(log: &Log, leader: &Leader, header: &BatchHeader, now: Instant) -> bool {
     let is_idempotent = header.has_producer_id() && !header.is_transactional();
-    is_idempotent && log.log_end() == Offset::ZERO && header.base_sequence() > 0
+    let is_new = || log.producer(header.producer_id()).is_none();
+    is_idempotent
+        && header.base_sequence() > 0
+        && (log.log_end() == Offset::ZERO || is_handing_over(leader, now) && is_new())
 }
 
 /// Whether there is a gap between the producer's last batch in the log and this one. A new producer epoch starts at 0.
@@ -100,11 +107,11 @@ impl RejectedBatches {
         now: Instant,
     ) -> Result<(), AppendFailure> {
         let is_retry = self.check(header, leader.first_epoch, now)?;
-        if skips_first_batch(log, header) && !is_retry {
+        if skips_first_batch(log, leader, header, now) && !is_retry {
             reached("the first batch of a log has a later sequence number");
             let code = ErrorCode::NotLeaderOrFollower;
             self.insert(header, leader.first_epoch, code, now);
-            let reason = "the partition has no records, so an earlier batch may be missing".into();
+            let reason = "the producer has no records here, so an earlier batch may be missing".into();
             return Err(AppendFailure::Rejected(code, reason));
         }
         check_gap_after_election(log, leader, header, now)

@@ -85,6 +85,27 @@ fn an_empty_log_waits_for_the_oldest_batch_of_a_producer() {
 }
 
 #[test]
+fn a_new_leader_waits_for_the_oldest_batch_of_an_unknown_producer() {
+    let new_leader = || {
+        let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
+        let (batch, now) = (records(2, 1_000).build(), Now::from_millis(0, 1_000));
+        let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now);
+        assert!(appended.is_ok());
+        elect(&partition, Epoch(2), 100);
+        partition
+    };
+    let partition = new_leader();
+    assert_eq!(
+        send(&partition, 0, 2, 100),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
+    assert_eq!(send(&partition, 0, 0, 100), Ok(2));
+    assert_eq!(send(&partition, 0, 2, 100), Ok(4));
+
+    assert_eq!(send(&new_leader(), 0, 2, 105), Ok(2), "its state has expired");
+}
+
+#[test]
 fn a_gap_is_retriable_only_just_after_a_leader_change() {
     let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
     let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
