@@ -1,6 +1,7 @@
 //! The configs of brokers and topics: their described values, and changes to them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::configs::{self, BROKER, Operation, TOPIC};
@@ -16,18 +17,15 @@ pub enum Level {
     Cluster = 3,
 }
 
-/// The configs of one resource, by name.
+/// The configs of one resource, by name. Clones share their memory.
 #[derive(Clone, Debug, Default)]
-pub struct Configs(pub BTreeMap<String, DescribeConfigsResourceResult>);
+pub struct Configs(pub Arc<BTreeMap<String, DescribeConfigsResourceResult>>);
 
 impl FromIterator<DescribeConfigsResourceResult> for Configs {
     fn from_iter<T: IntoIterator<Item = DescribeConfigsResourceResult>>(entries: T) -> Configs {
-        Configs(
-            entries
-                .into_iter()
-                .map(|entry| (entry.name.to_string(), entry))
-                .collect(),
-        )
+        let entries = entries.into_iter();
+        let by_name = entries.map(|entry| (entry.name.to_string(), entry));
+        Configs(Arc::new(by_name.collect()))
     }
 }
 

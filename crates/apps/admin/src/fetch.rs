@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, TopicPartition};
-use milena_client::configs::{BROKER, Detail, describe_request, describe_topics_requests};
+use milena_client::configs::{BROKER, Detail, describe_request};
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
@@ -22,8 +22,9 @@ use crate::damage::DamageReport;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
     BackupHealth, Broker, Fetched, LoadFailure, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
-    StoredReplica, TOPIC_KEYS, Topic,
+    StoredReplica, Topic,
 };
+use crate::topic_configs::{TopicConfigs, topic_configs};
 
 /// The first version of DescribeCluster that lists fenced brokers.
 const FENCED_BROKERS_SINCE: i16 = 2;
@@ -323,7 +324,7 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
     }
 }
 
-fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
+pub(crate) fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
     let message = result
         .error_message
         .as_deref()
@@ -345,22 +346,6 @@ async fn broker_configs(
     let request = describe_request(BROKER, &[name.into()], None, Detail::Synonyms);
     let result = call(connection, &request, deadline).await?.results.pop();
     configs(result.ok_or_else(|| missing("the broker's configs"))?)
-}
-
-type TopicConfigs = Fetched<BTreeMap<Str, Fetched<Configs>>>;
-
-async fn topic_configs(
-    connection: &Connection,
-    names: Vec<Str>,
-    deadline: Instant,
-) -> TopicConfigs {
-    let mut described = BTreeMap::new();
-    for request in describe_topics_requests(&names, Some(&TOPIC_KEYS), Detail::Synonyms) {
-        for result in call(connection, &request, deadline).await?.results {
-            described.insert(result.resource_name.clone(), configs(result));
-        }
-    }
-    Ok(described)
 }
 
 fn topics(

@@ -94,5 +94,5 @@ pub fn config(key: &str, value: &'static str) -> Configs {
         value: Some(value.into()),
         ..Default::default()
     };
-    Configs(BTreeMap::from([(key.to_owned(), entry)]))
+    Configs(BTreeMap::from([(key.to_owned(), entry)]).into())
 }

@@ -18,6 +18,7 @@ mod racks;
 pub mod reassignments;
 pub mod snapshot;
 pub mod throttles;
+mod topic_configs;
 pub mod topic_policy;
 pub mod unread_deletions;
 mod wording;

@@ -27,6 +27,7 @@ mod random;
 mod record_counts;
 mod schemas;
 mod session;
+mod shared_snapshots;
 mod site;
 
 use std::io;

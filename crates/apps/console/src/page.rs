@@ -13,6 +13,7 @@ use crate::page_error::PageError;
 use crate::parts::CommandLines;
 use crate::random;
 use crate::session::Session;
+use crate::shared_snapshots::SharedSnapshots;
 
 pub struct Page {
     /// `/topics/{}`: the braces match any segment, which is passed in `visit.names`.
@@ -40,6 +41,7 @@ pub struct PageContext {
     /// Writes the equivalent command lines.
     pub commands: CommandLines,
     pub session: Arc<Session>,
+    pub snapshots: Arc<SharedSnapshots>,
 }
 
 impl PageContext {

@@ -17,6 +17,7 @@ use crate::proxy::Proxies;
 use crate::random;
 use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
+use crate::shared_snapshots::SharedSnapshots;
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
@@ -37,6 +38,7 @@ pub struct Site {
     pub connector: Connector,
     pub sessions: Sessions,
     pub memory: ConsoleMemory,
+    snapshots: Arc<SharedSnapshots>,
     proxies: Proxies,
     /// The shared session if no login is required.
     anonymous_session: Option<Arc<Session>>,
@@ -69,6 +71,7 @@ impl Site {
             sessions,
             proxies,
             anonymous_session,
+            snapshots: Arc::default(),
             memory,
             schemas,
             is_deletion_enabled: config.get(keys::DELETE_TOPIC_ENABLE),
@@ -215,6 +218,7 @@ impl Site {
             is_deletion_enabled: self.is_deletion_enabled,
             commands: CommandLines::new(&self.connector.bootstrap_server(), session.user.is_some()),
             session: session.clone(),
+            snapshots: self.snapshots.clone(),
         };
         let is_read_only = form.is_none();
         let result = match (page.show)(context(form.clone(), None)).await {

@@ -25,7 +25,7 @@ fn set(configs: &mut Result<Configs, Error>, level: Level, key: &str, value: &st
         config_source: level as i8,
         ..Default::default()
     };
-    configs.as_mut().unwrap().0.insert(key.into(), entry);
+    std::sync::Arc::make_mut(&mut configs.as_mut().unwrap().0).insert(key.into(), entry);
 }
 
 /// Brokers 1 to `brokers`, and topic `t` with partitions of 1 GiB. Node 1 is the only voter.

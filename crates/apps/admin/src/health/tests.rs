@@ -374,7 +374,7 @@ fn a_failing_store_and_disabled_deletion_are_reported() {
     for id in 1..=3 {
         let configs = broker(&mut snapshot, id).configs.as_mut().unwrap();
         let url = config("remote.storage.url", "file:///bucket");
-        configs.0.extend(url.0);
+        add(configs, &url);
     }
     let report = run_checks(&snapshot);
     assert_findings(&report, &expected);
@@ -426,8 +426,8 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
             .configs
             .as_mut()
             .unwrap();
-        configs.0.extend(config("remote.storage.enable", "true").0);
-        configs.0.extend(config(key, value).0);
+        add(configs, &config("remote.storage.enable", "true"));
+        add(configs, &config(key, value));
         dir(&mut snapshot, 1).replicas.push(StoredReplica {
             partition: TopicPartition::new("t", 0),
             pending_upload_bytes,
@@ -660,4 +660,9 @@ fn a_demotion_is_reported_with_its_evidence() {
         &run_checks(&snapshot),
         &["Broker 1 is demoted for maintenance"],
     );
+}
+
+fn add(configs: &mut Configs, more: &Configs) {
+    let entries = configs.0.values().chain(more.0.values());
+    *configs = entries.cloned().collect();
 }

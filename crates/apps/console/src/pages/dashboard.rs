@@ -47,7 +47,8 @@ struct LargestLags {
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut group_client = new_client(&ctx.session);
     let (snapshot, lags) = tokio::join!(
-        Snapshot::take(&mut ctx.client, SNAPSHOT_TIMEOUT),
+        ctx.snapshots
+            .take(&ctx.session, &mut ctx.client, SNAPSHOT_TIMEOUT),
         timeout(SNAPSHOT_TIMEOUT, fetch_largest_lags(&mut group_client))
     );
     let lags =

@@ -112,13 +112,8 @@ mod tests {
             value: Some(value.into()),
             ..Default::default()
         };
-        cluster
-            .broker_mut(1)
-            .configs
-            .as_mut()
-            .unwrap()
-            .0
-            .insert(key.into(), entry);
+        let configs = cluster.broker_mut(1).configs.as_mut().unwrap();
+        std::sync::Arc::make_mut(&mut configs.0).insert(key.into(), entry);
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub fn check_file(path: &str, cluster: &Cluster, command: CommandLine<'_>, repor
     if snapshot.is_live(id) {
         return;
     }
-    for (name, config) in &dynamic.0 {
+    for (name, config) in dynamic.0.iter() {
         let synonyms = broker_key(name).into_iter().flat_map(|key| &key.synonyms);
         let mut names = [name.as_str()]
             .into_iter()

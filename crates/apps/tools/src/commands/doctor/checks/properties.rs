@@ -118,7 +118,7 @@ pub fn check_ineffective_dynamic_configs(
         let Ok(configs) = &broker.configs else {
             continue;
         };
-        for (name, config) in &configs.0 {
+        for (name, config) in configs.0.iter() {
             let entity = match config.config_source {
                 id if id == ConfigSource::DynamicDefaultBroker.id() => {
                     "--entity-default".to_owned()
