@@ -118,9 +118,12 @@ impl Controller {
 
         let acls = self.state.image.security.acls.values();
         let mut search = AclSearch::new(acls.map(|acl| &**acl).collect(), request.filters.len());
-        let mut results = Vec::with_capacity(request.filters.len());
-        for filter in &request.filters {
-            let (matching, result) = match AclFilter::try_from(filter) {
+        let filters = Vec::from_iter(request.filters.iter().map(AclFilter::try_from));
+        search.check_comparisons(filters.iter().flatten())?;
+
+        let mut results = Vec::with_capacity(filters.len());
+        for filter in filters {
+            let (matching, result) = match filter {
                 Ok(filter) => (search.find(&filter)?, Ok(())),
                 Err(text) => (Vec::new(), Err(invalid(text))),
             };
@@ -150,7 +153,6 @@ struct AclSearch<'a> {
     all: Vec<&'a AccessControlEntryRecord>,
     /// `None` if the request has so few filters that scanning is cheaper.
     index: Option<AclIndex<'a>>,
-    comparisons: usize,
     matches: usize,
     matched_bytes: usize,
     /// The ids of the ACLs that were matched.
@@ -178,7 +180,6 @@ impl<'a> AclSearch<'a> {
         AclSearch {
             all,
             index,
-            comparisons: 0,
             matches: 0,
             matched_bytes: 0,
             found: BTreeSet::new(),
@@ -202,11 +203,23 @@ impl<'a> AclSearch<'a> {
         lists.min_by_key(|list| list.len()).unwrap_or(&self.all)
     }
 
+    /// Rejects a request before its first comparison. One with few filters always passes, however many ACLs there are.
+    fn check_comparisons<'f>(
+        &self,
+        filters: impl Iterator<Item = &'f AclFilter<'f>>,
+    ) -> Result<(), ApiError> {
+        let comparisons: usize = filters.map(|filter| self.candidates(filter).len()).sum();
+        if comparisons > COMPARISONS_MAX.max(SCANS_MAX * self.all.len()) {
+            return Err(too_broad());
+        }
+        Ok(())
+    }
+
     fn find(&mut self, filter: &AclFilter<'_>) -> Result<Vec<DeleteAclsMatchingAcl>, ApiError> {
         let candidates = self.candidates(filter);
         let matching = candidates.iter().filter(|acl| filter.matches(acl));
-        let matching: Vec<&AccessControlEntryRecord> = matching.copied().collect();
-        self.comparisons += candidates.len();
+        // One more match than a request may remove proves that it fails, however many others there are.
+        let matching = Vec::from_iter(matching.copied().take(RECORDS_PER_BATCH_MAX + 1));
         self.matches += matching.len();
         for acl in &matching {
             self.matched_bytes += acl.resource_name.len() + acl.principal.len() + acl.host.len();
@@ -218,18 +231,15 @@ impl<'a> AclSearch<'a> {
                 "Cannot remove more than {RECORDS_PER_BATCH_MAX} acls in a single delete operation."
             )));
         }
-        // A request with few filters is never rejected for its comparisons, however many ACLs there are.
-        let comparisons_max = COMPARISONS_MAX.max(SCANS_MAX * self.all.len());
-        if self.comparisons > comparisons_max
-            || self.matches > MATCHES_MAX
-            || self.matched_bytes > MATCHED_BYTES_MAX
-        {
-            return Err(invalid(
-                "The filters are too broad for a single delete operation. Send fewer filters per request.",
-            ));
+        if self.matches > MATCHES_MAX || self.matched_bytes > MATCHED_BYTES_MAX {
+            return Err(too_broad());
         }
         Ok(matching.into_iter().map(matching_acl).collect())
     }
+}
+
+fn too_broad() -> ApiError {
+    invalid("The filters are too broad for a single delete operation. Send fewer filters per request.")
 }
 
 fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
@@ -395,24 +405,24 @@ mod tests {
         let acls = acls(10_000);
         let mut search = AclSearch::new(acls.iter().collect(), 5000);
         for pair in acls.chunks(2) {
-            let found = search.find(&filter(Some(&pair[0].resource_name), None));
-            assert_eq!(found.ok().map(|found| found.len()), Some(2));
+            let filter = filter(Some(&pair[0].resource_name), None);
+            assert_eq!(search.candidates(&filter).len(), 2);
+            assert_eq!(search.find(&filter).ok().map(|found| found.len()), Some(2));
         }
-        assert_eq!(search.comparisons, acls.len());
     }
 
     #[test]
     fn a_request_may_always_scan_all_acls_sixteen_times() {
         let acl = &acls(1)[0];
         let count = COMPARISONS_MAX / 16 + 1;
-        let mut search = AclSearch::new(vec![acl; count], 16);
+        let search = AclSearch::new(vec![acl; count], 16);
         let no_match = AclFilter {
             resource_type: ResourceType::Group,
             ..filter(None, None)
         };
-        search.comparisons = 15 * count;
-        assert!(search.find(&no_match).is_ok());
-        assert!(search.find(&no_match).is_err());
+        let check = |filters| search.check_comparisons(std::iter::repeat_n(&no_match, filters));
+        assert!(check(16).is_ok());
+        assert!(check(17).is_err());
     }
 
     #[test]
