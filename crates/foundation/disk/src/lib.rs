@@ -30,7 +30,7 @@ pub use blocking::{
 };
 pub use conformance::disk_conformance;
 pub use error::{DiskError, Op, is_exhausted, is_full, is_unreadable, retryable_if_full};
-pub use open_files::{CachedFile, OpenFiles, set_open_files_max};
+pub use open_files::{CachedFile, FileLimits, OpenFiles, WakeCloser, process_open_files};
 pub use os::OsDisk;
 pub use port::{Advice, DirEntry, DirLock, Disk, File, FileSystem, OpenMode, Space, Stat};
 pub use read_limit::{HUNG_RETRY_DELAY, ReadLimit, ReadSlot};

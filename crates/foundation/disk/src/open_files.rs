@@ -2,10 +2,11 @@
 //! files and connections.
 //!
 //! A file with unsynced bytes is synced before it is closed, because the operating system reports a failed writeback
-//! only to processes that have the file open.
+//! only to processes that have the file open. A thread that opens a file therefore closes only durable ones, and leaves
+//! the others to a background thread. It syncs one itself only if that thread has fallen far behind.
 
 use std::collections::VecDeque;
-use std::io;
+use std::{fmt, io};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
@@ -16,21 +17,36 @@ use crate::File;
 /// The open files of the operating system's disk. All nodes in one process share them.
 pub(crate) static PROCESS_OPEN_FILES: LazyLock<OpenFiles> = LazyLock::new(OpenFiles::default);
 
-/// Sets how many files the logs of this process can keep open between two calls. Beyond that, files that were not used
-/// lately are closed. Call this before the first log is opened. Without it, there is no limit.
-///
-/// The number must leave room for connections, and a reserve: a call may open a few more files while it runs.
-pub fn set_open_files_max(files: usize) {
-    PROCESS_OPEN_FILES.set_max(files);
+/// The files that the logs of this process keep open. There is no limit until one is set.
+pub fn process_open_files() -> &'static OpenFiles {
+    &PROCESS_OPEN_FILES
 }
+
+/// How many files may stay open between two calls. Files in use are never closed, so there must be a reserve beyond it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileLimits {
+    /// The descriptors that files share with connections. Beyond that, files that were not used lately are closed.
+    pub shared: usize,
+    /// The files that stay open however many connections there are.
+    pub guaranteed: usize,
+    /// How many more files may wait for the background thread.
+    pub backlog: usize,
+}
+
+/// Makes another thread call [`OpenFiles::close_excess`].
+pub type WakeCloser = Box<dyn Fn() + Send + Sync>;
+
+/// Opening a file examines at most this many others, so that a request that keeps thousands in use takes linear time.
+const EVICTION_ATTEMPTS_MAX: usize = 32;
 
 /// Lists shorter than this are not purged of dropped files.
 const PURGE_LEN_MIN: usize = 64;
 
 /// The files of a disk that are kept open.
-#[derive(Debug)]
+#[derive(Default)]
 pub struct OpenFiles {
-    max: AtomicUsize,
+    limits: OnceLock<(FileLimits, WakeCloser)>,
+    connections: AtomicUsize,
     open: Arc<AtomicUsize>,
     /// The files that can be closed, in eviction order. Empty if there is no limit.
     slots: Mutex<VecDeque<Weak<Slot>>>,
@@ -38,21 +54,35 @@ pub struct OpenFiles {
     purge_len: AtomicUsize,
 }
 
-impl Default for OpenFiles {
-    fn default() -> OpenFiles {
-        OpenFiles {
-            max: AtomicUsize::new(usize::MAX),
-            open: Arc::default(),
-            slots: Mutex::default(),
-            purge_len: AtomicUsize::new(PURGE_LEN_MIN),
-        }
+impl fmt::Debug for OpenFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} open files", self.count())
     }
 }
 
 impl OpenFiles {
-    /// See [`set_open_files_max`].
-    pub fn set_max(&self, files: usize) {
-        self.max.store(files, Ordering::Relaxed);
+    /// Call this before the first log is opened. Only the first call applies.
+    pub fn set_limits(&self, limits: FileLimits, wake_closer: WakeCloser) {
+        self.limits.get_or_init(|| (limits, wake_closer));
+    }
+
+    /// Counts a connection, for which files make room.
+    pub fn add_connection(&self) {
+        self.connections.fetch_add(1, Ordering::Relaxed);
+        if let Some((limits, wake_closer)) = self.limits.get()
+            && self.count() > self.max(limits)
+        {
+            wake_closer();
+        }
+    }
+
+    pub fn remove_connection(&self) {
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    fn max(&self, limits: &FileLimits) -> usize {
+        let connections = self.connections.load(Ordering::Relaxed);
+        limits.shared.saturating_sub(connections).max(limits.guaranteed)
     }
 
     /// Number of open files.
@@ -64,29 +94,50 @@ impl OpenFiles {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes files until one more can be opened. Files in use stay open, so the limit may be exceeded temporarily.
-    fn evict_if_full(&self) {
-        let max = self.max.load(Ordering::Relaxed);
-        if self.count() < max {
-            return;
-        }
-        // Second-chance eviction: the first pass only clears a file's used flag.
-        let attempts = 2 * self.slots().len();
-        for _ in 0..attempts {
-            let Some(slot) = self.slots().pop_front() else {
-                return;
-            };
-            if slot.upgrade().is_some_and(|slot| !slot.close_if_unused()) {
-                self.slots().push_back(slot);
-            }
-            if self.count() < max {
-                return;
-            }
+    /// Syncs and closes files until one more can be opened. This waits for the disk.
+    pub fn close_excess(&self) {
+        if let Some((limits, _)) = self.limits.get() {
+            self.evict(|| self.max(limits), usize::MAX, Dirty::Sync);
         }
     }
 
+    /// Closes files so that one more can be opened. Files in use stay open, so the limit may be exceeded temporarily.
+    fn evict_if_full(&self) {
+        let Some((limits, wake_closer)) = self.limits.get() else {
+            return;
+        };
+        let max = self.max(limits);
+        if !self.evict(|| max, EVICTION_ATTEMPTS_MAX, Dirty::Keep) {
+            wake_closer();
+            let max = max.saturating_add(limits.backlog);
+            self.evict(|| max, EVICTION_ATTEMPTS_MAX, Dirty::Sync);
+        }
+    }
+
+    /// Returns whether fewer than `max` files are open afterwards.
+    fn evict(&self, max: impl Fn() -> usize, attempts_max: usize, dirty: Dirty) -> bool {
+        let has_room = || self.count() < max();
+        if has_room() {
+            return true;
+        }
+        // Second-chance eviction: the first pass only clears a file's used flag.
+        let attempts = attempts_max.min(2 * self.slots().len());
+        for _ in 0..attempts {
+            let Some(slot) = self.slots().pop_front() else {
+                break;
+            };
+            if slot.upgrade().is_some_and(|slot| !slot.close_if_unused(dirty)) {
+                self.slots().push_back(slot);
+            }
+            if has_room() {
+                return true;
+            }
+        }
+        false
+    }
+
     fn register(&self, slot: &Arc<Slot>) {
-        if self.max.load(Ordering::Relaxed) == usize::MAX {
+        if self.limits.get().is_none() {
             return;
         }
         let mut slots = self.slots();
@@ -100,6 +151,13 @@ impl OpenFiles {
         }
         slots.push_back(Arc::downgrade(slot));
     }
+}
+
+/// What an eviction does with a file that has unsynced bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dirty {
+    Keep,
+    Sync,
 }
 
 /// An open file. It counts against the limit until it is dropped.
@@ -183,7 +241,7 @@ impl Slot {
     }
 
     /// Closes the file, unless it is in use, or was used since the last check. Returns whether it was closed.
-    fn close_if_unused(&self) -> bool {
+    fn close_if_unused(&self, dirty: Dirty) -> bool {
         let Ok(mut state) = self.state.try_lock() else {
             return false;
         };
@@ -197,6 +255,9 @@ impl Slot {
             return false;
         }
         if self.written() > state.synced {
+            if dirty == Dirty::Keep {
+                return false;
+            }
             let file = Arc::clone(&open.file);
             drop(state);
             let synced = self.sync(&*file);
@@ -364,10 +425,37 @@ mod tests {
     }
 
     #[test]
+    fn opening_a_file_examines_few_of_those_in_use() {
+        let disk = SimDisk::new(1);
+        let files = OpenFiles::default();
+        let limits = FileLimits {
+            shared: 1000,
+            guaranteed: 0,
+            backlog: 0,
+        };
+        files.set_limits(limits, Box::new(|| ()));
+        let open = |_| {
+            let cached = CachedFile::default();
+            let file = cached.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
+            (cached, file.unwrap())
+        };
+        let in_use = Vec::from_iter((0..1000).map(open));
+        in_use.iter().for_each(|(it, _)| it.slot().state().used = true);
+        let _last = open(0);
+        let examined = in_use.iter().filter(|(it, _)| !it.slot().state().used);
+        assert_eq!(examined.count(), 2 * EVICTION_ATTEMPTS_MAX);
+    }
+
+    #[test]
     fn dropped_files_leave_the_list_and_others_can_still_be_closed() {
         let disk = SimDisk::new(1);
         let files = OpenFiles::default();
-        files.set_max(1000);
+        let limits = FileLimits {
+            shared: 1000,
+            guaranteed: 1,
+            backlog: 0,
+        };
+        files.set_limits(limits, Box::new(|| ()));
         let open = || {
             let cached = CachedFile::default();
             let file = cached.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
@@ -380,7 +468,8 @@ mod tests {
             assert!(files.slots().len() <= PURGE_LEN_MIN);
         }
         assert_eq!(files.count(), 10);
-        files.set_max(1);
+        (0..1000).for_each(|_| files.add_connection());
+        files.close_excess();
         let _last = open();
         assert_eq!(files.count(), 1);
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_config::{NodeConfig, keys};
+use milena_disk::process_open_files;
 
 use crate::connections::host_names::HostNames;
 use crate::os::limits::OpenFileBudget;
@@ -128,8 +129,14 @@ impl ConnectionAdmission {
         } else {
             0
         };
+        // Logs may still have descriptors that they are giving back. One large fetch must not lock out all clients.
+        let unused = self
+            .files
+            .total
+            .saturating_sub(process_open_files().count());
+        let max = self.files.connections.min(unused.max(self.files.total / 8));
         counts.total + counts.controller_connections + counts.rejected
-            >= self.files.connections.saturating_add(reserve)
+            >= max.saturating_add(reserve)
     }
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
@@ -162,6 +169,7 @@ impl ConnectionAdmission {
     }
 
     fn new_permit(&self, kind: PermitKind) -> ConnectionPermit {
+        process_open_files().add_connection();
         let counts = self.counts.clone();
         ConnectionPermit { counts, kind }
     }
@@ -209,6 +217,7 @@ enum PermitKind {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
+        process_open_files().remove_connection();
         let mut counts = self.counts.lock().expect("no panic while held");
         let (address, listener) = match self.kind {
             PermitKind::Client(address, listener) => (address, listener as usize),
@@ -286,9 +295,9 @@ mod tests {
     #[test]
     fn connections_leave_files_for_logs_and_for_other_nodes() {
         let files = OpenFileBudget {
-            logs: 0,
             connections: 2,
             inter_node_connections: 1,
+            ..OpenFileBudget::from_limit(None)
         };
         let admission = ConnectionAdmission::new(files);
         let localhost = IpAddr::from([127, 0, 0, 1]);

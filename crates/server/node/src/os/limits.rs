@@ -1,5 +1,6 @@
 //! Operating system limits and resources.
 
+use milena_disk::FileLimits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
@@ -24,8 +25,11 @@ pub fn raise_open_file_limit() -> Option<u64> {
 /// The division of the open file limit, which keeps connections from using the descriptors that logs need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFileBudget {
-    /// The files that logs may keep open. Reopening one costs microseconds.
-    pub logs: usize,
+    /// The files that logs may keep open. They use the descriptors that connections do not need, except for a margin
+    /// that new connections take while files are being closed.
+    pub logs: FileLimits,
+    /// Log files and client connections together.
+    pub total: usize,
     /// Client connections.
     pub connections: usize,
     /// Additional connections for other nodes. The same number again is left for everything else.
@@ -41,7 +45,12 @@ impl OpenFileBudget {
         let reserve = (total / 8).clamp(OpenFileBudget::RESERVE_MIN, OpenFileBudget::RESERVE_MAX);
         let rest = total.saturating_sub(reserve);
         OpenFileBudget {
-            logs: rest / 4,
+            logs: FileLimits {
+                shared: rest - rest / 4,
+                guaranteed: rest / 4 - rest / 16,
+                backlog: rest / 16,
+            },
+            total: rest,
             connections: rest - rest / 4,
             inter_node_connections: reserve / 2,
         }
@@ -72,8 +81,7 @@ mod tests {
     fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
             let files = OpenFileBudget::from_limit(Some(limit));
-            let allocated = files
-                .logs
+            let allocated = (files.logs.guaranteed + files.logs.backlog)
                 .checked_add(files.connections + 2 * files.inter_node_connections);
             assert!(
                 allocated.is_some_and(|total| total as u64 <= limit),
@@ -82,8 +90,12 @@ mod tests {
         }
         let small = OpenFileBudget::from_limit(Some(300));
         assert_eq!(
-            (small.logs, small.connections, small.inter_node_connections),
-            (59, 177, 32)
+            (
+                small.logs.shared,
+                small.connections,
+                small.inter_node_connections
+            ),
+            (177, 177, 32)
         );
     }
 }

@@ -89,7 +89,7 @@ pub fn run_with(
 ) -> Result<(), ServerError> {
     let clock = Clock::start();
     let files = OpenFileBudget::from_limit(limits::raise_open_file_limit());
-    milena_disk::set_open_files_max(files.logs);
+    crate::os::file_closer::start(files);
     let checked = check_config(&config, unresolved_properties, clock)?;
     let agent = checked.agent.map(StrimziAgent::bind).transpose();
     let agent = agent.map_err(ServerError::InvalidConfig)?;

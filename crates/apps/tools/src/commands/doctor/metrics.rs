@@ -11,10 +11,12 @@ use super::cluster::Probed;
 
 pub const OPEN_FILES: &str = "process_open_fds";
 pub const OPEN_FILES_MAX: &str = "process_max_fds";
+pub const REPLICAS: &str = "kafka_server_replicamanager_partitioncount";
 pub const DAYS_LEFT: &str = "kafka_log_directory_full_in_days";
 pub const REBALANCES: &str = "kafka_consumergroup_rebalances_last_hour";
 pub const BEYOND_END: &str = "kafka_consumergroup_offsets_beyond_end";
-const REQUESTED: [&str; 5] = [
+const REQUESTED: [&str; 6] = [
+    REPLICAS,
     OPEN_FILES,
     OPEN_FILES_MAX,
     DAYS_LEFT,
