@@ -54,6 +54,8 @@ pub(crate) struct CheckpointOffsets {
     lost: BTreeSet<TopicPartition>,
     /// Whether each file has any line.
     filled: [bool; 4],
+    /// The ends of the logs for which a file may still have a higher recovery point or cleaner offset.
+    pub shortened: BTreeMap<TopicPartition, Offset>,
 }
 
 impl CheckpointOffsets {
@@ -100,11 +102,23 @@ impl CheckpointOffsets {
         self.unopened.get(partition)?[checkpoint as usize]
     }
 
-    /// Forgets one offset of a partition whose log was not opened yet.
-    pub fn remove(&mut self, checkpoint: Checkpoint, partition: &TopicPartition) {
+    /// Lowers a recovery point beyond the end of a log that is being opened, and forgets such a cleaner offset. Returns
+    /// whether the files need the same correction.
+    pub fn limit_to_log_end(&mut self, partition: &TopicPartition, end: Offset) -> bool {
         if let Some(offsets) = self.unopened.get_mut(partition) {
-            offsets[checkpoint as usize] = None;
+            let before = *offsets;
+            if !planted(Plant::OldRecoveryPoint) {
+                let point = &mut offsets[Checkpoint::RecoveryPoint as usize];
+                *point = point.map(|point| point.min(end));
+            }
+            if !planted(Plant::OldCleanerOffset) {
+                offsets[Checkpoint::CleanedTo as usize].take_if(|offset| *offset > end);
+            }
+            if *offsets != before {
+                self.shortened.insert(partition.clone(), end);
+            }
         }
+        self.shortened.contains_key(partition)
     }
 
     /// Lowers a partition's log start offset to `limit`. Returns the previous one if it was higher.
@@ -132,6 +146,7 @@ impl CheckpointOffsets {
     /// A partition's directory was deleted.
     pub fn partition_removed(&mut self, partition: &TopicPartition) {
         self.log_opened(partition);
+        self.shortened.remove(partition);
         if self.filled.contains(&true) {
             self.stale.insert(partition.clone(), self.filled);
         }

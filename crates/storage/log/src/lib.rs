@@ -28,6 +28,7 @@
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;
+mod checkpoint_files;
 mod checkpoint_offsets;
 pub mod clean_shutdown;
 mod cleaner;
@@ -62,7 +63,7 @@ pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
     CheckOutcome, Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened,
-    RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRepair,
+    RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRemoval, SegmentRepair,
     SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};

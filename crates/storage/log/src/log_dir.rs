@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use milena_base::{Offset, Plant, Timestamp, TopicPartition, Uuid, planted, reached};
 use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
 
-use crate::checkpoint::{format_offsets, parse_offsets};
+use crate::checkpoint::parse_offsets;
+use crate::checkpoint_files::CheckpointFiles;
 use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
 use crate::clean_shutdown;
 use crate::error::{Fault, Malformed, unless_full};
@@ -52,8 +53,7 @@ pub struct LogDir {
     meta: Option<MetaProperties>,
     clean: bool,
     broker_epoch: Option<i64>,
-    /// The offsets of the checkpoint files. Their lock is held while a file is written.
-    lines: Mutex<CheckpointOffsets>,
+    checkpoints: Arc<CheckpointFiles>,
     /// The log start offsets of the logs that are closed, from a clean shutdown.
     starts: Mutex<RecordedStarts>,
     /// Copies of partitions that were in progress when the directory was loaded.
@@ -105,13 +105,13 @@ impl LogDir {
             system: None,
             has_sync_failed: AtomicBool::new(false),
             has_new_renames: AtomicBool::new(true),
+            checkpoints: Arc::new(CheckpointFiles::new(disk.clone(), path.to_path_buf())),
             disk,
             path: path.to_path_buf(),
             lock: None,
             meta: None,
             clean: false,
             broker_epoch: None,
-            lines: Mutex::default(),
             starts: Mutex::default(),
             futures: BTreeMap::new(),
             folded_names: None,
@@ -159,7 +159,7 @@ impl LogDir {
         }
         lines.mark_missing(&existing);
         self.partitions_loaded = existing.len();
-        self.lines = Mutex::new(lines);
+        *self.lines() = lines;
         let marker = self.path.join(clean_shutdown::FILE);
         if let Some(bytes) = read_all(&*self.disk, &marker, CHECKPOINT_BYTES_MAX)? {
             let text = String::from_utf8_lossy(&bytes);
@@ -306,7 +306,7 @@ impl LogDir {
     }
 
     fn lines(&self) -> MutexGuard<'_, CheckpointOffsets> {
-        self.lines.lock().expect("no panic while held")
+        self.checkpoints.lines()
     }
 
     /// The offsets in the checkpoints, for opening a partition's log.
@@ -341,46 +341,16 @@ impl LogDir {
         self.lines().was_lost(partition)
     }
 
-    /// The first dirty offset of a compacted log in the checkpoint. An offset beyond `log_end` is removed instead,
-    /// because the records that are appended up to it would count as clean.
-    pub fn cleaned_to(
-        &self,
-        partition: &TopicPartition,
-        log_end: Offset,
-    ) -> Result<Option<Offset>, Fault> {
-        let mut lines = self.lines();
-        let offset = lines.offset_of(Checkpoint::CleanedTo, partition);
-        if offset.is_none_or(|offset| offset <= log_end) || planted(Plant::OldCleanerOffset) {
-            return Ok(offset);
-        }
-        lines.remove(Checkpoint::CleanedTo, partition);
-        match self.remove_lines(Checkpoint::CleanedTo, |name| name == partition) {
-            Err(fault) if !fault.is_transient() => Err(fault),
-            // A log has to open on a full disk too. The next checkpoint omits the line.
-            _ => Ok(None),
-        }
+    /// The first dirty offset of a compacted log in the checkpoint. Call [`LogDir::limit_checkpoints`] first.
+    pub fn cleaned_to(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.lines().offset_of(Checkpoint::CleanedTo, partition)
     }
 
-    /// Lowers a recovery point beyond `log_end` in the checkpoint, because the records that are appended up to it would
-    /// count as flushed. A crash during a truncation leaves one.
-    pub fn limit_recovery_point(
-        &self,
-        partition: &TopicPartition,
-        log_end: Offset,
-    ) -> Result<(), Fault> {
-        let lines = self.lines();
-        let point = lines.offset_of(Checkpoint::RecoveryPoint, partition);
-        if point <= Some(log_end) || planted(Plant::OldRecoveryPoint) {
-            return Ok(());
-        }
-        let mut points = self.read_lines(Checkpoint::RecoveryPoint)?;
-        points
-            .entry(partition.clone())
-            .and_modify(|point| *point = log_end);
-        match self.write_lines(Checkpoint::RecoveryPoint, &points) {
-            Err(fault) if !fault.is_transient() => Err(fault),
-            // On a full disk, the next checkpoint corrects the line.
-            _ => Ok(()),
+    /// Compares a log that has just opened with its recovery point and its cleaner offset. If it ends below one, it
+    /// corrects the files before its first append.
+    pub fn limit_checkpoints(&self, log: &mut Log) {
+        if self.lines().limit_to_log_end(log.partition(), log.log_end()) {
+            log.wrong_checkpoints = Some(Arc::clone(&self.checkpoints));
         }
     }
 
@@ -429,56 +399,7 @@ impl LogDir {
     /// Removes the lines of an earlier log with this name from the checkpoints, durably. The caller does this before it
     /// creates a log. Without such lines, nothing happens.
     pub fn remove_stale_lines(&self, partition: &TopicPartition) -> Result<(), Fault> {
-        let mut lines = self.lines();
-        if !lines.is_stale(partition) {
-            return Ok(());
-        }
-        for checkpoint in Checkpoint::ALL {
-            let count =
-                self.remove_lines(checkpoint, |name| lines.is_stale_in(checkpoint, name))?;
-            lines.written(checkpoint, count);
-        }
-        Ok(())
-    }
-
-    /// Rewrites a checkpoint without these partitions, if it has any. Returns the number of remaining lines.
-    fn remove_lines(
-        &self,
-        checkpoint: Checkpoint,
-        is_removed: impl Fn(&TopicPartition) -> bool,
-    ) -> Result<usize, Fault> {
-        let mut offsets = self.read_lines(checkpoint)?;
-        let before = offsets.len();
-        offsets.retain(|name, _| !is_removed(name));
-        if offsets.len() < before {
-            reached("a checkpoint has a line that does not belong to its log");
-            self.write_lines(checkpoint, &offsets)?;
-        }
-        Ok(offsets.len())
-    }
-
-    /// A damaged checkpoint has no lines.
-    fn read_lines(
-        &self,
-        checkpoint: Checkpoint,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, Fault> {
-        let path = self.path.join(checkpoint.file());
-        let text = match read_text(&*self.disk, &path) {
-            Err(error) if error.kind() != io::ErrorKind::InvalidData => {
-                return Err(Fault::new(&self.path, error));
-            }
-            text => text.ok().flatten().unwrap_or_default(),
-        };
-        Ok(parse_offsets(&text).unwrap_or_default())
-    }
-
-    fn write_lines(
-        &self,
-        checkpoint: Checkpoint,
-        offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), Fault> {
-        let rows = offsets.iter().map(|(name, offset)| (name, *offset));
-        self.write(checkpoint.file(), &format_offsets(rows))
+        self.checkpoints.remove_stale_lines(partition)
     }
 
     /// The partitions in the directory by name, without the metadata log.
@@ -681,7 +602,7 @@ impl LogDir {
         &self,
         offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
     ) -> Result<(), Fault> {
-        self.write_offsets(Checkpoint::RecoveryPoint, offsets)
+        self.checkpoints.write(Checkpoint::RecoveryPoint, offsets)
     }
 
     /// Writes the log start offset checkpoint, durably. It has the logs that start within their first segment.
@@ -689,7 +610,7 @@ impl LogDir {
         &self,
         offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
     ) -> Result<(), Fault> {
-        self.write_offsets(Checkpoint::LogStart, offsets)
+        self.checkpoints.write(Checkpoint::LogStart, offsets)
     }
 
     /// Writes the high watermark checkpoint, durably.
@@ -697,7 +618,7 @@ impl LogDir {
         &self,
         offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
     ) -> Result<(), Fault> {
-        self.write_offsets(Checkpoint::HighWatermark, offsets)
+        self.checkpoints.write(Checkpoint::HighWatermark, offsets)
     }
 
     /// Writes the cleaner checkpoint, durably.
@@ -705,24 +626,7 @@ impl LogDir {
         &self,
         offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
     ) -> Result<(), Fault> {
-        self.write_offsets(Checkpoint::CleanedTo, offsets)
-    }
-
-    /// Writes a checkpoint. It keeps the lines of logs that were not opened yet.
-    fn write_offsets<'a>(
-        &self,
-        checkpoint: Checkpoint,
-        offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
-    ) -> Result<(), Fault> {
-        let mut lines = self.lines();
-        let mut all: Vec<(&TopicPartition, Offset)> = lines.unopened(checkpoint).collect();
-        offsets.for_each(|line| all.push(line));
-        let count = all.len();
-        if count > 0 || lines.is_filled(checkpoint) {
-            self.write(checkpoint.file(), &format_offsets(all.into_iter()))?;
-        }
-        lines.written(checkpoint, count);
-        Ok(())
+        self.checkpoints.write(Checkpoint::CleanedTo, offsets)
     }
 
     /// Writes the owner of the directory, durably.
@@ -750,7 +654,7 @@ impl LogDir {
     }
 }
 
-fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
+pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     let Some(bytes) = read_all(disk, path, CHECKPOINT_BYTES_MAX)? else {
         return Ok(None);
     };

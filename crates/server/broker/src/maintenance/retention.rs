@@ -1,7 +1,7 @@
 //! Applies retention to one log, in the periodic check and before a cleaning.
 
 use milena_base::Now;
-use milena_log::{Fault, RetentionResult};
+use milena_log::{Fault, RetentionResult, SegmentRemoval};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
@@ -20,7 +20,7 @@ pub(super) fn apply(
     let io_guard = broker.partitions.begin_io(hosted);
     let result = hosted
         .partition
-        .with_log(|log| log.retention(now, high_watermark));
+        .with_log(|log| log.begin_retention(now, high_watermark));
     drop(io_guard);
 
     let retention = result.transpose()?.unwrap_or_default();
@@ -28,7 +28,27 @@ pub(super) fn apply(
     if retention.segments > 0 {
         broker.waiting.wake(hosted.partition.id, out);
     }
+    if let Some(removal) = &retention.removal {
+        remove_segments(broker, hosted, removal, now)?;
+    }
     Ok(retention)
+}
+
+/// Appends continue meanwhile. Each step is registered by itself, so that a long series does not look like a hung disk.
+fn remove_segments(
+    broker: &Broker,
+    hosted: &Hosted,
+    removal: &SegmentRemoval,
+    now: Now,
+) -> Result<(), Fault> {
+    let health = &broker.partitions.dirs.get(hosted.dir()).health;
+    while !removal.is_done() {
+        let _io_guard = health.begin_sync();
+        removal.step()?;
+    }
+    let _io_guard = broker.partitions.begin_io(hosted);
+    let ended = hosted.partition.with_log(|log| log.end_removal(now.mono));
+    ended.unwrap_or(Ok(()))
 }
 
 fn log_result(hosted: &Hosted, retention: &RetentionResult) {

@@ -338,9 +338,9 @@ impl Dirs {
                 "recovered"
             );
         }
-        dir.limit_recovery_point(partition, log.log_end())?;
+        dir.limit_checkpoints(&mut log);
         Ok(OpenLog {
-            cleaned_to: dir.cleaned_to(partition, log.log_end())?,
+            cleaned_to: dir.cleaned_to(partition),
             log,
             high_watermark: dir.high_watermark(partition).unwrap_or(Offset::ZERO),
         })

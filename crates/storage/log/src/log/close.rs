@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use milena_base::{Now, Offset};
+use milena_base::{Instant, Now, Offset};
 use milena_disk::{commit_staged, stage};
 
 use crate::error::{Fault, unless_full};
@@ -50,6 +50,7 @@ impl Log {
     /// Whether a clean stop has to write anything. It does not if there was no append since the last clean stop.
     pub fn is_dirty(&self) -> bool {
         self.recovery_point() < self.log_end()
+            || self.removal.is_some()
             || self.needs_sync()
             || self.indexes_dirty
             || !self.is_id_written
@@ -130,7 +131,8 @@ impl Log {
     fn write_final_state(&mut self) -> Result<bool, Fault> {
         self.check_writable()?;
         // A recovery that begins at the snapshot relies on the indexes below it.
-        let is_complete = self.write_deferred_indexes()?
+        let is_complete = unless_fault_is_full(self.complete_removal(Instant::ZERO))?
+            && self.write_deferred_indexes()?
             && self.guard(unless_full(self.active.seal()))?
             && self.take_snapshot()?;
         // The transaction index may be a new file.

@@ -65,6 +65,10 @@ impl Log {
     /// Writes the files that have to be durable before the next record.
     pub(super) fn write_due_files(&mut self) -> Result<(), Fault> {
         self.write_topic_id()?;
+        if let Some(checkpoints) = &self.wrong_checkpoints {
+            checkpoints.correct_shortened(self.partition())?;
+            self.wrong_checkpoints = None;
+        }
         if self.are_epochs_due {
             self.write_epochs()?;
             self.are_epochs_due = false;

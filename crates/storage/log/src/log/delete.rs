@@ -1,5 +1,6 @@
 //! Deletes the oldest records: by age, by size, and below the log start offset. Only whole segments are deleted. A
-//! segment first disappears for readers, then its files are renamed, and after a delay they are removed.
+//! segment first disappears for readers, then its files are renamed ([`removal`](super::removal)), and after a delay they
+//! are removed.
 //!
 //! In a tiered log, local retention deletes only uploaded segments, and the log start offset stays.
 
@@ -9,18 +10,18 @@ use std::sync::Arc;
 use milena_base::{Instant, Now, Offset, Timestamp};
 
 use crate::error::Fault;
-use crate::log::{Deletion, Flush, Log, Segments};
-use crate::names::FileKind;
+use crate::log::removal::EpochsNeed;
+use crate::log::{Deletion, Flush, Log, SegmentRemoval, Segments};
 use crate::options::Cleanup;
 use crate::proof::LogStartProof;
-use crate::segment::{Segment, rename_to_deleted};
+use crate::segment::Segment;
 
 /// A timestamp is reported only if it is further ahead than this. Records arrive while a check of many logs is running,
 /// and the clocks of producers differ a little.
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
 /// One retention check reads the headers of about this many bytes of batches to confirm the dates of segments.
 const DATE_CHECK_BYTES_MAX: u32 = 4 << 20;
-/// One retention check deletes at most this many segments, because each takes a sync under the partition's lock.
+/// One retention check deletes at most this many segments, because each takes a sync.
 const SEGMENTS_PER_CHECK_MAX: usize = 32;
 
 /// The result of a retention check.
@@ -32,6 +33,8 @@ pub struct RetentionResult {
     pub bytes: u64,
     /// The flush of the active segment, if it was closed because all segments had to go.
     pub rolled: Option<Flush>,
+    /// What [`Log::begin_retention`] leaves to its caller.
+    pub removal: Option<Arc<SegmentRemoval>>,
     /// The log start offset after the deletion.
     pub log_start: Offset,
     /// Why the segments were deleted: the configuration key and its limit.
@@ -98,6 +101,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<Dropped>, Fault> {
         self.check_writable()?;
+        self.complete_removal(now.mono)?;
         if self.oldest_droppable(high_watermark)?.is_none() {
             return Ok(None);
         }
@@ -113,7 +117,8 @@ impl Log {
         } else {
             Removal::Records
         };
-        self.drop_oldest(1, removal, now.mono)?;
+        self.drop_oldest(1, removal)?;
+        self.complete_removal(now.mono)?;
         Ok(Some(dropped))
     }
 
@@ -125,6 +130,32 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<RetentionResult, Fault> {
         self.check_writable()?;
+        self.complete_removal(now.mono)?;
+        let result = self.drop_due(now, high_watermark)?;
+        self.complete_removal(now.mono)?;
+        Ok(result)
+    }
+
+    /// Like [`Log::retention`], but the caller renames the log files, without the partition's lock. While an earlier
+    /// removal is unfinished, this only returns that one.
+    pub fn begin_retention(
+        &mut self,
+        now: Now,
+        high_watermark: Offset,
+    ) -> Result<RetentionResult, Fault> {
+        self.check_writable()?;
+        let mut result = match self.removal {
+            Some(_) => RetentionResult {
+                is_unfinished: true,
+                ..RetentionResult::default()
+            },
+            None => self.drop_due(now, high_watermark)?,
+        };
+        result.removal.clone_from(&self.removal);
+        Ok(result)
+    }
+
+    fn drop_due(&mut self, now: Now, high_watermark: Offset) -> Result<RetentionResult, Fault> {
         let mut result = RetentionResult::default();
         let start = self.log_start();
         let reason = || format!("they are below the log start offset {start}");
@@ -292,12 +323,12 @@ impl Log {
             .iter()
             .map(|segment| u64::from(segment.size()))
             .sum::<u64>();
-        self.drop_oldest(count, removal, now.mono)?;
+        self.drop_oldest(count, removal)?;
         result.log_start = self.log_start();
         Ok(())
     }
 
-    fn drop_oldest(&mut self, count: usize, removal: Removal, now: Instant) -> Result<(), Fault> {
+    fn drop_oldest(&mut self, count: usize, removal: Removal) -> Result<(), Fault> {
         let mut segments = Segments::clone(&self.shared.segments.load());
         let removed: Segments = segments.drain(..count).collect();
         let start = segments
@@ -306,35 +337,42 @@ impl Log {
         let hole = removed
             .last()
             .and_then(|last| self.hole_before(last, start));
-        // Otherwise a power cut could take the remaining segments' names, and leave no trace of the log end offset.
-        self.sync_file_names()?;
-        if start > self.recovered_from() {
-            // A recovery takes the latest leader epochs from the batches, which are about to be deleted.
-            self.write_epochs_unless_full()?;
-        }
+        let epochs_need = self.epochs_need(start, removal);
         match removal {
             Removal::Records => {
+                self.keep_epochs_until_stored(start);
                 match hole {
                     // The missing records are newer than the expired ones, so other replicas must keep them.
                     Some(hole) => self.start_after_hole(hole.offsets),
                     None => self.raise_log_start(start),
                 }
-                if self.options.may_be_tiered || self.options.tiering.is_some() {
-                    // After a crash, a tiered log starts at its first leader epoch, and would expect these records in
-                    // remote storage.
-                    self.write_epochs_unless_full()?;
-                }
             }
             Removal::LocalCopy => self.raise_local_start(start)?,
         }
         self.shared.segments.store(Arc::new(segments));
-        self.delete_files(&removed, now)?;
-        if removed.len() > 1 {
-            // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there. Until
-            // they are deleted, however, a gap among them means that unflushed records were lost.
-            self.allow_gaps(start)?;
-        }
+        self.plan_removal(removed, epochs_need);
         Ok(())
+    }
+
+    /// A recovery takes the latest leader epochs from the batches, which are about to be deleted. And after a crash, a
+    /// tiered log starts at its first leader epoch, and expects all records from there on in remote storage.
+    fn epochs_need(&self, start: Offset, removal: Removal) -> EpochsNeed {
+        match removal {
+            Removal::LocalCopy => EpochsNeed::Required,
+            _ if self.may_be_tiered() || start > self.recovered_from() => EpochsNeed::Preferred,
+            _ => EpochsNeed::None,
+        }
+    }
+
+    fn may_be_tiered(&self) -> bool {
+        self.options.may_be_tiered || self.options.tiering.is_some()
+    }
+
+    /// Until the files are renamed, a crash brings the records back, and their leader epochs must return with them.
+    fn keep_epochs_until_stored(&mut self, start: Offset) {
+        if start > self.log_start() && !self.may_be_tiered() {
+            self.epochs_before_deletion = Some(self.epochs_to_store());
+        }
     }
 
     /// Raises the log start offset. The caller knows that the new one is not above the high watermark. Returns whether
@@ -365,43 +403,6 @@ impl Log {
         }
         self.snapshots.set_start(offset);
         self.publish_first_unstable();
-    }
-
-    /// Renames the files of deleted segments and their producer snapshots. The log files are renamed first, durably.
-    /// Otherwise a power cut could bring a log file back without its transaction index, and aborted records would look
-    /// committed. An index without its log file does no harm, since the next start removes it.
-    pub(crate) fn delete_files(
-        &mut self,
-        removed: &[Arc<Segment>],
-        now: Instant,
-    ) -> Result<(), Fault> {
-        let env = Arc::clone(&self.shared.env);
-        let mut paths = Vec::new();
-        self.shared.unflushed.remove(removed);
-        for segment in removed {
-            segment.close_files();
-            let renamed = rename_to_deleted(&env, segment.base(), &[FileKind::Log]);
-            let renamed = self.guard(renamed)?;
-            // A power cut could otherwise bring a segment back without its successor, and readers would skip that one.
-            if !renamed.is_empty() {
-                let synced = env.disk.sync_dir(&env.dir());
-                self.guard(synced)?;
-            }
-            paths.extend(renamed);
-        }
-        for segment in removed {
-            segment.remove_abort_mark();
-            let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);
-            paths.extend(self.guard(renamed)?);
-            let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());
-            paths.extend(self.guard(snapshot)?);
-        }
-        if !paths.is_empty() {
-            self.shared.unflushed.dir.mark_changed();
-            let due = now + self.options.file_delete_delay;
-            self.deletions.push(Deletion { due, paths });
-        }
-        Ok(())
     }
 
     /// Takes the renamed files whose delay has ended. The caller removes them, without the lock. After a crash, the

@@ -111,7 +111,7 @@ fn lock(version: &Mutex<u64>) -> MutexGuard<'_, u64> {
 }
 
 /// Several flushes may run at the same time. An earlier version of the checkpoint never replaces a later one.
-fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
+pub(super) fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
     let mut written = lock(written);
     if *written < version {
         env.change_files(|dir| {
@@ -163,21 +163,6 @@ impl Log {
         let text = self.epochs_text();
         let written = write_epochs(&self.shared.env, &text, version, &self.epochs_written);
         self.guard(written)?;
-        self.epochs_version.durable = version;
-        Ok(())
-    }
-
-    /// Writes the leader epoch checkpoint if it has changed and there is space for it.
-    pub(crate) fn write_epochs_unless_full(&mut self) -> Result<(), Fault> {
-        if !self.epochs_version.is_dirty() {
-            return Ok(());
-        }
-        let version = self.epochs_version.current;
-        let text = self.epochs_text();
-        match write_epochs(&self.shared.env, &text, version, &self.epochs_written) {
-            Err(error) if milena_disk::is_full(&error) => return Ok(()),
-            written => self.guard(written)?,
-        }
         self.epochs_version.durable = version;
         Ok(())
     }

@@ -54,6 +54,14 @@ pub(in crate::log) fn allow_gaps_before_load(env: &Env, offset: Offset) -> io::R
 impl Log {
     /// Allows gaps up to `offset`, durably. The records below `offset` have to be durable or deleted.
     pub(crate) fn write_gaps_allowed_to(&mut self, offset: Offset) -> Result<(), Fault> {
+        self.rename_gap_marker(offset)?;
+        self.sync_file_names()?;
+        self.shared.holes.set_gaps_allowed_to(offset);
+        Ok(())
+    }
+
+    /// The new name is durable after the next flush.
+    pub(super) fn rename_gap_marker(&mut self, offset: Offset) -> Result<(), Fault> {
         let kept = self.keep_purge_offset();
         self.guard(kept)?;
 
@@ -75,8 +83,6 @@ impl Log {
         };
         self.guard(result)?;
         self.shared.unflushed.dir.mark_changed();
-        self.sync_file_names()?;
-        self.shared.holes.set_gaps_allowed_to(offset);
         Ok(())
     }
 

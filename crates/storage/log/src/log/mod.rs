@@ -18,6 +18,7 @@ mod proven_start;
 mod purge;
 mod rebuilt_indexes;
 mod recover;
+mod removal;
 mod repair;
 mod replace;
 mod roll;
@@ -39,6 +40,7 @@ use arc_swap::ArcSwap;
 use milena_base::{Epoch, ErrorCode, Instant, Offset, Plant, TopicPartition, Uuid, planted};
 use milena_disk::{Generation, commit_staged, replace, stage};
 
+use crate::checkpoint_files::CheckpointFiles;
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{AppendError, Fault};
 use crate::names::PARTITION_METADATA;
@@ -55,6 +57,7 @@ pub use flush::Flush;
 use holes::HoleRules;
 pub use open::{OpenHints, Opened};
 use purge::PurgeOffset;
+pub use removal::SegmentRemoval;
 pub use repair::{RepairError, RepairStep, SegmentRepair};
 pub use scanning::SegmentScan;
 use tiered::Tiers;
@@ -190,6 +193,8 @@ pub struct Log {
     epochs_written: Arc<Mutex<u64>>,
     /// Whether the leader epoch checkpoint has to be written before the next record.
     are_epochs_due: bool,
+    /// The checkpoints that must be corrected before the next record, because they name offsets beyond this log.
+    pub(crate) wrong_checkpoints: Option<Arc<CheckpointFiles>>,
     /// See [`Log::expect_epochs`].
     expected_epochs: Vec<EpochEntry>,
     /// The leader epochs before a deletion that is not stored yet ([`stored_start`]).
@@ -201,6 +206,8 @@ pub struct Log {
     /// The indexes of the active segment are durable below this offset.
     indexed_to: Offset,
     last_flush: Instant,
+    /// Segments that have left the list, but still have their files.
+    removal: Option<Arc<SegmentRemoval>>,
     pub(crate) deletions: Vec<Deletion>,
     kept_tails: Vec<kept_tails::KeptTail>,
     /// The last segment for which timestamps in the future were reported.

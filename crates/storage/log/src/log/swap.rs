@@ -64,6 +64,8 @@ impl Log {
         kept: Option<KeptTail>,
         now: Now,
     ) -> Result<(), Fault> {
+        // The new segment may lack the tombstones of records that a crash could still bring back.
+        self.complete_removal(now.mono)?;
         let mut segments = Segments::clone(&self.shared.segments.load());
         let target = swap.target;
         let swapped = self.swap_files(&segments[swap.old.clone()], &target, kept, now);

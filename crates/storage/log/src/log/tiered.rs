@@ -305,18 +305,14 @@ impl Log {
         }
     }
 
-    /// Raises the local start offset to a segment's base offset, once the state below it is durable.
+    /// Raises the local start offset to a segment's base offset, which must have a producer snapshot. The removal of the
+    /// earlier segments first makes that durable.
     pub(super) fn raise_local_start(&mut self, base: Offset) -> Result<(), Fault> {
         reached("the local copy of an uploaded segment is deleted");
-        let shared = Arc::clone(&self.shared);
-        let synced = self.producers_at(base);
-        let synced = synced.and_then(|_| shared.unflushed.snapshots.sync(&shared.env, base));
-        self.guard(synced)?;
-        if self.epochs_version.is_dirty() {
-            self.write_epochs()?;
-        }
-        self.sync_file_names()?;
-        shared.tiers.offloaded_to.store(base.0, Ordering::Release);
+        let producers = self.producers_at(base);
+        self.guard(producers)?;
+        let tiers = &self.shared.tiers;
+        tiers.offloaded_to.store(base.0, Ordering::Release);
         Ok(())
     }
 

@@ -34,6 +34,7 @@ impl Log {
             self.update_epochs(|epochs| epochs.truncate_from_end(offset));
             return Ok(false);
         }
+        self.complete_removal(now.mono)?;
         let offset = self.truncation_target(offset);
         if self.reader().is_remote(offset) && offset > self.log_start() {
             return self.truncate_remote_to(offset, now).map(|()| true);
@@ -195,7 +196,7 @@ impl Log {
             if records == RemovedRecords::Keep {
                 self.keep_segment(segment, now.wall)?;
             }
-            self.delete_files(std::slice::from_ref(segment), now.mono)?;
+            self.delete_files(segment, now.mono)?;
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! The number of files that a log keeps open, and of syncs for each file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{Epoch, Offset, TopicPartition};
-use milena_disk::{Disk, Op, SimDisk};
-use milena_log::{AppendOrigin, Log, OpenHints};
+use milena_base::{Epoch, Instant, Offset, TopicPartition};
+use milena_disk::{Disk, FileLimits, Op, SimDisk};
+use milena_log::{AppendOrigin, DeletionRequest, Log, OpenHints};
 
 use crate::harness::*;
 
@@ -27,11 +27,84 @@ fn open(disk: &SimDisk, partition: i32, hints: OpenHints) -> Log {
     opened.expect("the log opens").0
 }
 
+fn limit_files(disk: &SimDisk, shared: usize, backlog: usize) {
+    let limits = FileLimits {
+        shared,
+        guaranteed: 0,
+        backlog,
+    };
+    disk.open_files().set_limits(limits, Box::new(|| ()));
+}
+
+#[test]
+fn an_append_leaves_the_syncs_of_other_files_to_the_background() {
+    let disk = SimDisk::new(1);
+    disk.create_dir_all(Path::new("/data")).expect("it is made");
+    limit_files(&disk, OPEN_MAX, 100);
+    let mut logs: Vec<Log> = (0..20).map(|p| open(&disk, p, OpenHints::NEW)).collect();
+    for log in &mut logs {
+        append(log, batch(1, 60, 500));
+    }
+    assert_eq!(disk.calls(Op::Sync), 0);
+
+    disk.open_files().close_excess();
+    assert!(disk.open_files().count() < OPEN_MAX);
+    assert!(disk.calls(Op::Sync) > 20 - OPEN_MAX as u64);
+}
+
+#[test]
+fn retention_syncs_nothing_while_it_has_the_log() {
+    let disk = SimDisk::new(1);
+    let fixture = LogFixture::simulated(&disk, small_options());
+    let mut log = fixture.open_new();
+    for _ in 0..5 {
+        append(&mut log, batch(1, 60, 500));
+        drop(log.roll(at(1_000)).expect("it rolls"));
+    }
+    log.advance_log_start(&DeletionRequest(Offset(4)));
+    let syncs = || disk.calls(Op::Sync) + disk.calls(Op::SyncDir);
+
+    let before = syncs();
+    let result = log.begin_retention(at(1_000), Offset(5)).unwrap();
+    assert_eq!((result.segments, syncs()), (4, before));
+    let removal = result.removal.unwrap();
+    while !removal.is_done() {
+        append(&mut log, batch(1, 1, 500));
+        removal.step().unwrap();
+    }
+    let before = syncs();
+    log.end_removal(at(1_000).mono).unwrap();
+    assert_eq!(syncs(), before);
+    let paths = log.take_due_deletions(Instant::NEVER);
+    let is_log = |path: &&PathBuf| path.to_string_lossy().ends_with(".log.deleted");
+    assert_eq!(paths.iter().filter(is_log).count(), 4);
+}
+
+#[test]
+fn a_truncation_completes_an_unfinished_removal() {
+    let disk = SimDisk::new(1);
+    let fixture = LogFixture::simulated(&disk, small_options());
+    let mut log = fixture.open_new();
+    for _ in 0..3 {
+        append(&mut log, batch(1, 60, 500));
+        drop(log.roll(at(1_000)).expect("it rolls"));
+    }
+    log.advance_log_start(&DeletionRequest(Offset(2)));
+    let result = log.begin_retention(at(1_000), Offset(3)).unwrap();
+
+    // The new segment has the name of one that the removal has not reached.
+    log.truncate_fully_and_start_at(Offset::ZERO, at(1_000)).unwrap();
+    append(&mut log, batch(1, 60, 500));
+    assert!(result.removal.unwrap().is_done());
+    log.end_removal(at(1_000).mono).unwrap();
+    assert_eq!(read(&log.reader(), 0, 10_000, Offset(1)), [0]);
+}
+
 #[test]
 fn many_logs_accept_records_with_few_open_files() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data")).expect("it is made");
-    disk.open_files().set_max(OPEN_MAX);
+    limit_files(&disk, OPEN_MAX, 0);
     let mut logs: Vec<Log> = (0..LOGS).map(|p| open(&disk, p, OpenHints::NEW)).collect();
     for round in 0..5 {
         for log in &mut logs {
@@ -51,7 +124,7 @@ fn many_logs_accept_records_with_few_open_files() {
 fn a_file_is_synced_before_it_is_closed_to_open_another() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data")).expect("it is made");
-    disk.open_files().set_max(1);
+    limit_files(&disk, 1, 0);
     let mut logs: Vec<Log> = (0..3).map(|p| open(&disk, p, OpenHints::NEW)).collect();
     for log in &mut logs {
         append(log, batch(1, 60, 500));

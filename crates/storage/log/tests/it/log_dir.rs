@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use milena_base::{Offset, TopicPartition, Uuid};
 use milena_disk::{Disk, SimDisk, read_all};
-use milena_log::LogDir;
 use milena_log::checkpoint::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use milena_log::names::DirectoryKind;
+use milena_log::{Log, LogDir, OpenHints};
+
+use crate::harness::{append, at, batch, small_options};
 
 const FILES: [&str; 4] = [
     RECOVERY_POINT_CHECKPOINT,
@@ -37,7 +39,7 @@ fn checkpointed_offsets(dir: &LogDir, topic: &str) -> [Offset; 4] {
         hints.recovery_point,
         hints.log_start.max(Offset::ZERO),
         or_none(dir.high_watermark(&name)),
-        or_none(dir.cleaned_to(&name, Offset::MAX).unwrap()),
+        or_none(dir.cleaned_to(&name)),
     ]
 }
 
@@ -100,19 +102,27 @@ fn checkpoints_of_a_deleted_topic_do_not_apply_to_a_new_one_with_its_name() {
 }
 
 #[test]
-fn a_recovery_point_beyond_the_end_of_its_log_is_lowered() {
-    let disk = disk_with_checkpoints(&["short", "whole"], &["short", "whole"]);
+fn the_first_append_corrects_the_checkpoints_of_all_shortened_logs() {
+    let names = ["short", "shorter", "whole"];
+    let disk = disk_with_checkpoints(&names, &names);
     let dir = load(&disk);
-    dir.limit_recovery_point(&partition("short"), Offset(4))
-        .unwrap();
-    dir.limit_recovery_point(&partition("whole"), Offset(5))
-        .unwrap();
+    let mut logs = ["short", "shorter"].map(|topic| {
+        let name = partition(topic);
+        let path = dir.partition_path(&name);
+        let opened = Log::open(disk.clone(), &path, name, small_options(), OpenHints::NEW, at(0));
+        let mut log = opened.unwrap().0;
+        dir.limit_checkpoints(&mut log);
+        assert_eq!(dir.cleaned_to(log.partition()), None);
+        log
+    });
+    assert_eq!(checkpoints_naming(&disk, "shorter"), FILES);
+
+    append(&mut logs[0], batch(1, 60, 500));
     drop(dir);
     let dir = load(&disk);
-    assert_eq!(
-        checkpointed_offsets(&dir, "short"),
-        [4, 5, 5, 5].map(Offset)
-    );
+    for topic in ["short", "shorter"] {
+        assert_eq!(checkpointed_offsets(&dir, topic), [0, 5, 5, 0].map(Offset));
+    }
     assert_eq!(checkpointed_offsets(&dir, "whole"), FIVE);
 }
 

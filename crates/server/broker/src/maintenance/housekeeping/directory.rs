@@ -46,7 +46,7 @@ const INDIVIDUAL_SYNCS_MAX: usize = 32;
 /// The number of logs that one step visits or opens.
 const STEP_LOGS_MAX: usize = 256;
 /// A step ends with the log that takes it to this many deleted segments, each of which needs a sync.
-const STEP_DELETIONS_MAX: usize = 256;
+const STEP_DELETIONS_MAX: usize = 16;
 /// The number of new logs that one step writes. It is larger, because they share two syncs of the file system.
 const STEP_NEW_LOGS_MAX: usize = 4096;
 /// The delay before a job tries a stalled or full directory again.
