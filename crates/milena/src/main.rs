@@ -8,7 +8,6 @@
 mod balancer;
 mod console_token;
 mod help;
-mod java_tls;
 mod local;
 mod log;
 mod log_file;

@@ -28,7 +28,7 @@ use tracing::{info, warn};
 use crate::balancer::Balancer;
 use crate::local;
 use crate::log::{Log, has_separate_streams};
-use crate::{console_token, java_tls, log_file, registry, strimzi};
+use crate::{console_token, log_file, registry, strimzi};
 
 /// Where a broker without a properties file keeps its data, under the current directory.
 pub const DEFAULT_DATA_DIR: &str = "milena-data";
@@ -223,7 +223,6 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
             settings::add_sibling_brokers(path, &mut start);
         }
         let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
-        java_tls::check(&config)?;
         return serve(config, unresolved, Some(migration), log).map_err(|error| error.to_string());
     }
 
@@ -232,7 +231,6 @@ fn run(arguments: &ServerArguments, log: Log) -> Result<(), String> {
     for warning in warnings {
         warn!("{}", warning.0);
     }
-    java_tls::check(&config)?;
     if arguments.file.is_none() {
         format_if_new(&config)?;
     }
@@ -252,7 +250,6 @@ pub fn dry_run(config: &NodeConfig, unresolved: Properties) -> Result<(), Refusa
     if let Some(plugin) = strimzi::required_plugin(&unresolved) {
         return Err(Refusal::Properties(plugin));
     }
-    java_tls::check(config).map_err(Refusal::Certificates)?;
     milena_node::dry_run(config, unresolved).map_err(|error| match error {
         ServerError::Tls(_) => Refusal::Certificates(error.to_string()),
         ServerError::RemoteStorage(_) => Refusal::RemoteStorage(error.to_string()),

@@ -364,6 +364,45 @@ fn a_java_option_for_revocation_prevents_a_start() {
     );
 }
 
+#[test]
+fn a_dynamic_config_cannot_accept_what_a_java_option_rejects() {
+    const OPTION: &str = "-Djdk.tls.disabledAlgorithms=TLSv1.2";
+    const REASON: &str = "in KAFKA_OPTS rejects TLSv1.2";
+    let authority = Authority::new();
+    let (node_dir, keystore) = node_dir(&authority);
+    let allow_1_2 = |address: &str, key: &str| {
+        let mut wire = Wire::connect_tls(address, &authority.client(Some(&keystore)));
+        wire.alter_config(BROKER, "1", key, Some("TLSv1.2,TLSv1.3"))
+    };
+    let node_dir = node_dir
+        .with("ssl.enabled.protocols", "TLSv1.3")
+        .with_variable("KAFKA_OPTS", OPTION);
+    let node = node_dir.start();
+    let keys = [
+        "listener.name.ssl.ssl.enabled.protocols",
+        "ssl.enabled.protocols",
+    ];
+    for key in keys {
+        let (code, reason) = allow_1_2(&node.address, key);
+        assert_eq!(code, ErrorCode::InvalidRequest.code(), "{key}");
+        assert!(reason.expect("a reason").contains(REASON));
+    }
+    node.stop();
+
+    // The config is stored while the option is absent.
+    let node_dir = node_dir.with_variable("KAFKA_OPTS", "");
+    let node = node_dir.start();
+    assert_eq!(allow_1_2(&node.address, keys[0]).0, 0);
+    node.stop();
+    let log = node_dir
+        .with_variable("KAFKA_OPTS", OPTION)
+        .start_expecting_failure();
+    assert!(
+        log.contains("a dynamic config") && log.contains(REASON),
+        "{log}"
+    );
+}
+
 /// Writes `tls.key` and `tls.crt`, as cert-manager does.
 fn write_separate_files(authority: &Authority, dir: &Path) {
     let pem = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));

@@ -345,14 +345,14 @@ fn check_security(
     let is_default = *target == ConfigResource::default_broker();
     let changes_key_containing =
         |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
-    if is_default || !(changes_key_containing(".ssl.") || changes_key_containing("sasl.")) {
+    if is_default || !(changes_key_containing("ssl.") || changes_key_containing("sasl.")) {
         return Ok(());
     }
     let cluster_defaults = overrides(&view.image(), &ConfigResource::default_broker());
     let new_configs = alter::apply(current, changes);
     let (layers, _) = view.layers().with_dynamic(&cluster_defaults, &new_configs);
     let config = layers.current();
-    let checked = if changes_key_containing(".ssl.") {
+    let checked = if changes_key_containing("ssl.") {
         security.check_certificates(config)
     } else {
         Ok(())

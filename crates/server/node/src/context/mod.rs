@@ -51,6 +51,7 @@ use crate::os::socket::SocketOptions;
 use crate::os::thread;
 use crate::peers::{CallSender, LinkEvent, PeerContext};
 use crate::tls::certificates::Certificates;
+use crate::tls::java_options;
 
 /// A pattern that matches the posts to all mailboxes.
 macro_rules! any_mailbox {
@@ -223,6 +224,22 @@ impl NodeContext {
             .set(self.certificates.presented_certificates());
     }
 
+    /// Admits clients, unless the stored TLS settings conflict with Java's options. Falling back to the properties file
+    /// could be weaker still, as with a stored `ssl.client.auth=required`.
+    fn begin_serving(&self) {
+        if !self.is_unfenced()
+            && let Err(error) = java_options::check(self.broker.view.layers().current())
+        {
+            let reason = format!("a dynamic config cannot be applied to {error}");
+            return self.dispatch_action(Action::Halt(reason));
+        }
+
+        // The first client must see the stores from the dynamic configs, not those from the properties file.
+        self.refresh_certificates();
+        self.unfenced.send_replace(true);
+        ignore_send_error(self.senders.node_events.send(NodeEvent::Ready));
+    }
+
     pub fn close_connection(&self, client: &ClientConnection) {
         let id = client.connection;
         self.connections.close(id);
@@ -378,12 +395,7 @@ impl NodeContext {
             Action::Remote(task) => self.run_remote_storage_task(task),
             Action::WaiterDeadline => ignore_send_error(senders.expiration_wakeups.send(true)),
             Action::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
-            Action::Unfenced => {
-                // The first client must see the stores from the dynamic configs, not those from the properties file.
-                self.refresh_certificates();
-                self.unfenced.send_replace(true);
-                ignore_send_error(senders.node_events.send(NodeEvent::Ready));
-            }
+            Action::Unfenced => self.begin_serving(),
             Action::ShutdownApproved => {
                 ignore_send_error(senders.node_events.send(NodeEvent::ShutdownApproved))
             }

@@ -13,6 +13,7 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
 use crate::tls::error::{ListenerTlsError, TlsConfigError};
+use crate::tls::java_options;
 use crate::tls::tls_settings::{ListenerTlsSettings, ProviderReferences, TlsSnapshot, read};
 
 /// A key and its certificate may be written one after the other, so a failure is logged only after this many polls.
@@ -144,6 +145,7 @@ impl ReloadState {
                             snapshot: TlsSnapshot|
          -> Result<TlsUpdate<T>, TlsConfigError> {
             let stores = stores?;
+            java_options::check_listener(listener.config, listener.name)?;
             let tls = T::build(&|key| listener.value_of(key), &stores)?;
             if is_serving {
                 self.check_replacement(listener, &stores, T::REQUIRES_SAME_NAMES)?;
@@ -415,6 +417,7 @@ impl Certificates {
         config: &NodeConfig,
         unresolved_properties: Properties,
     ) -> Result<Certificates, ListenerTlsError> {
+        java_options::check(config)?;
         let references = &Arc::new(ProviderReferences::new(unresolved_properties, config));
         let has_tls = |name: &str| {
             let protocol = config.security_protocols().get(name);
@@ -459,6 +462,7 @@ impl Certificates {
         name: &str,
         key: &str,
     ) -> Result<Option<String>, TlsConfigError> {
+        java_options::check_listener(config, name)?;
         let listener = ListenerTlsSettings {
             config,
             references: &self.references,
@@ -503,6 +507,8 @@ impl Certificates {
     /// Checks a dynamic configuration change for the listeners that it affects. A change that sets the current values
     /// again affects none: it requests a reload, so all files are checked.
     pub fn validate_change(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
+        // This also covers the console and the registry, which build their own configurations.
+        java_options::check(config).map_err(|error| *error.source)?;
         let clients = || {
             self.broker_client_tls
                 .iter()

@@ -6,6 +6,9 @@ pub enum TlsConfigError {
     /// A config provider failed. Only its message is kept, because snapshots are cloned and compared.
     #[error("{0}")]
     UnresolvedReference(String),
+    /// The settings accept something that one of Java's options rejects.
+    #[error("{0}")]
+    JavaOption(String),
     #[error(transparent)]
     Invalid(#[from] milena_tls::Error),
 }

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod error;
 pub mod handshake;
+pub mod java_options;
 mod tls_settings;
 
 use std::io::{self, BufRead, IoSlice, Write};

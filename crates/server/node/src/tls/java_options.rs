@@ -1,10 +1,12 @@
-//! Refuses to start a node that would accept a certificate, protocol or cipher which its Java options reject.
+//! Refuses the settings with which a node would accept a certificate, protocol or cipher that its Java options reject.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use milena_config::{JAVA_OPTION_VARIABLES, NodeConfig, SecurityProtocol, keys};
+use milena_config::{JAVA_OPTION_VARIABLES, NodeConfig, Properties, SecurityProtocol, keys};
 use milena_tls::Accepted;
-use milena_tools::settings;
+
+use crate::tls::error::{ListenerTlsError, TlsConfigError};
 
 /// The other variables that reach the JVM of Kafka's scripts.
 const OTHER_VARIABLES: [&str; 5] = [
@@ -23,36 +25,58 @@ const OPTION_FILES_DEPTH_MAX: u32 = 2;
 /// The value of each property, and where it is set.
 type JavaProperties = BTreeMap<String, (String, String)>;
 
-pub fn check(config: &NodeConfig) -> Result<(), String> {
-    let properties = java_properties();
-    for (listener, is_client) in tls_listeners(config).chain(web_listeners(config)) {
-        if let Some((included, origin)) = properties.get(INCLUDE) {
-            return Err(format!(
-                "{origin} includes {included}, which Milena cannot compare with its TLS listeners. Replace that \
-                 statement with the included properties, or remove -D{SECURITY_FILE}"
-            ));
-        }
+/// Like a JVM, the process reads its options once.
+static PROPERTIES: LazyLock<JavaProperties> = LazyLock::new(java_properties);
 
-        // The start reports invalid settings.
-        let setting = |key: &str| {
-            // The console never requests a certificate.
-            let is_ignored = listener == "console" && key == "ssl.client.auth";
-            config.at_listener(listener, key).filter(|_| !is_ignored)
-        };
-        let Ok(accepted) = Accepted::new(&setting, is_client) else {
-            continue;
-        };
-        for (name, (value, origin)) in &properties {
-            if let Some(subject) = accepted.conflict(name, value) {
-                return Err(format!(
-                    "{name} in {origin} rejects {subject}, which the listener {listener} would accept, because Milena does \
-                     not apply that option. Use ssl.enabled.protocols or ssl.cipher.suites if they can express it. To \
-                     accept the difference, remove the option"
-                ));
-            }
+/// Checks all listeners with TLS.
+pub fn check(config: &NodeConfig) -> Result<(), ListenerTlsError> {
+    listeners(config).try_for_each(|(listener, is_client)| {
+        compare(config, listener, is_client).map_err(|source| ListenerTlsError {
+            listener: listener.to_owned(),
+            source: Box::new(source),
+        })
+    })
+}
+
+/// Checks one listener, so that its conflict does not keep the others from renewing their certificates.
+pub fn check_listener(config: &NodeConfig, name: &str) -> Result<(), TlsConfigError> {
+    let found = listeners(config).find(|(listener, _)| listener.eq_ignore_ascii_case(name));
+    found.map_or(Ok(()), |(listener, is_client)| {
+        compare(config, listener, is_client)
+    })
+}
+
+fn compare(config: &NodeConfig, listener: &str, is_client: bool) -> Result<(), TlsConfigError> {
+    if let Some((included, origin)) = PROPERTIES.get(INCLUDE) {
+        return Err(TlsConfigError::JavaOption(format!(
+            "{origin} includes {included}, which Milena cannot compare with its TLS listeners. Replace that \
+             statement with the included properties, or remove -D{SECURITY_FILE}"
+        )));
+    }
+
+    let setting = |key: &str| {
+        // The console never requests a certificate.
+        let is_ignored = listener == "console" && key == "ssl.client.auth";
+        config.at_listener(listener, key).filter(|_| !is_ignored)
+    };
+    // Building the listener's configuration reports invalid settings.
+    let Ok(accepted) = Accepted::new(&setting, is_client) else {
+        return Ok(());
+    };
+    for (name, (value, origin)) in &*PROPERTIES {
+        if let Some(subject) = accepted.conflict(name, value) {
+            return Err(TlsConfigError::JavaOption(format!(
+                "{name} in {origin} rejects {subject}, which the listener would accept, because Milena does not apply \
+                 that option. Use ssl.enabled.protocols or ssl.cipher.suites if they can express it. To accept the \
+                 difference, remove the option"
+            )));
         }
     }
     Ok(())
+}
+
+fn listeners(config: &NodeConfig) -> impl Iterator<Item = (&str, bool)> {
+    tls_listeners(config).chain(web_listeners(config))
 }
 
 /// The listeners with TLS that the node serves or connects to, and whether it connects to them.
@@ -132,10 +156,8 @@ fn java_properties() -> JavaProperties {
     // Java ignores a file that it cannot read.
     if let Some((location, _)) = properties.get(SECURITY_FILE).cloned() {
         let path = location.trim_start_matches('=').trim_start_matches("file:");
-        for (name, value) in settings::read(path.as_ref())
-            .iter()
-            .flat_map(|it| it.as_map())
-        {
+        let file = Properties::parse(&std::fs::read(path).unwrap_or_default());
+        for (name, value) in file.iter().flat_map(|it| it.as_map()) {
             properties.insert(name.clone(), (value.clone(), path.into()));
         }
     }
