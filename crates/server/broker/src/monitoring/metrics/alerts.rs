@@ -1,5 +1,5 @@
-//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks, lost dead letters, and
-//! tombstones that wait for a replica.
+//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks, waiting and lost dead
+//! letters, and tombstones that wait for a replica.
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
@@ -15,6 +15,11 @@ static DAYS_UNTIL_FULL: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_log_directory_full_in_days",
     "Days until the disk of a log directory is full, at the rate of the last day. Infinite if it is not filling.",
+);
+static DEAD_LETTERS_WAITING: Family = Family::without_bean(
+    Kind::Gauge,
+    "kafka_consumergroup_dead_letters_waiting",
+    "Dead letters that wait because their topic is missing, is not enabled or rejects them. The doctor gives the reason.",
 );
 static DEAD_LETTERS_LOST: Family = Family::without_bean(
     Kind::Counter,
@@ -100,10 +105,15 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             }
         }
     }
-    let lost = counts.dead_letters.lost_records.all();
-    if !lost.is_empty() && sink.family(&DEAD_LETTERS_LOST) {
-        for (group, records) in lost {
-            sink.series(&[("consumergroup", Label::Text(&group))], records as f64);
+    let dead_letters = &counts.dead_letters;
+    for (family, by_group) in [
+        (&DEAD_LETTERS_WAITING, dead_letters.waiting_records.all()),
+        (&DEAD_LETTERS_LOST, dead_letters.lost_records.all()),
+    ] {
+        if !by_group.is_empty() && sink.family(family) {
+            for (group, records) in by_group {
+                sink.series(&[("consumergroup", Label::Text(&group))], records as f64);
+            }
         }
     }
 }

@@ -30,6 +30,7 @@ use tracing::{error, warn};
 
 use super::leader::ShareLeader;
 use crate::counters::client_problems::ClientProblems;
+use crate::counters::dead_letters::HeldCount;
 use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -60,6 +61,8 @@ pub(super) struct DeadLetterWrite {
     backoff: Duration,
     /// The result of the last attempt.
     outcome: Option<ErrorCode>,
+    /// The remaining records, in the metric of those that wait for an operator.
+    waiting_count: Option<HeldCount>,
 }
 
 impl fmt::Debug for DeadLetterWrite {
@@ -88,6 +91,7 @@ impl Deferred for DeadLetterWrite {
             Some(ErrorCode::None) => {
                 self.next_offset = self.last_sent_offset + 1;
                 self.backoff = BACKOFF_MIN;
+                self.waiting_count = None;
                 self.problems()
                     .end_dead_letter_wait(&self.leader.share_partition.group);
                 // One oversized record must not cost the following ones their contents.
@@ -125,6 +129,7 @@ impl DeadLetterWrite {
             copies_record: true,
             backoff: BACKOFF_MIN,
             outcome: None,
+            waiting_count: None,
         };
         out.actions.push(Action::Deferred(Box::new(write)));
     }
@@ -331,12 +336,20 @@ impl DeadLetterWrite {
         waiting.park_without_recheck(retry, None, Vec::new(), now.mono + backoff, out);
     }
 
+    fn remaining_records(&self) -> u64 {
+        (self.letter.last + 1 - self.next_offset).max(0) as u64
+    }
+
     fn problems(&self) -> &ClientProblems {
         &self.leader.waiting.partitions.view.counts.client_problems
     }
 
-    fn await_operator(self: Box<Self>, reason: &str, now: Now, out: &mut Outbox) {
+    fn await_operator(mut self: Box<Self>, reason: &str, now: Now, out: &mut Outbox) {
         let group = &self.leader.share_partition.group;
+        let counts = &self.leader.waiting.partitions.view.counts.dead_letters;
+        let records = self.remaining_records();
+        self.waiting_count
+            .get_or_insert_with(|| counts.waiting_records.hold(group, records));
         if self
             .problems()
             .record_dead_letter_wait(group, reason, now.mono)
@@ -353,11 +366,10 @@ impl DeadLetterWrite {
         let first = self.next_offset;
         let last = self.letter.last;
         let counts = &self.leader.waiting.partitions.view.counts;
-        let records = (last + 1 - first).max(0) as u64;
         counts
             .dead_letters
             .lost_records
-            .add(&share_partition.group, records);
+            .add(&share_partition.group, self.remaining_records());
         error!(group = %share_partition.group, partition = %name, first, last, "Dead letters are dropped, because the group no longer has a topic for them.");
         self.problems().end_dead_letter_wait(&share_partition.group);
         self.leader.dead_letter_written(self.letter.clone(), out);

@@ -174,6 +174,14 @@ fn dead_letters_wait_for_their_topic_until_the_group_has_none() {
                 .reason
                 .contains("dlq.t does not exist")
         );
+        let waiting = |node: &TestNode| {
+            let series = crate::metrics::collect_metrics(node).series.into_iter();
+            let waiting = series.filter(|(name, _)| name.contains("dead_letters_waiting"));
+            Vec::from_iter(waiting.map(|(_, records)| records))
+        };
+        // A retry does not count the record again.
+        node.advance_ms(1_500);
+        assert_eq!(waiting(&node), [1.0]);
 
         if creates_topic {
             create_topic(
@@ -186,6 +194,7 @@ fn dead_letters_wait_for_their_topic_until_the_group_has_none() {
         }
         node.advance_ms(10_000);
         assert_eq!(problems(&mut node), []);
+        assert!(waiting(&node).is_empty());
         assert!(!creates_topic || batches(fetch_bytes(&mut node, "dlq.t")).count() == 1);
     }
 }
