@@ -155,6 +155,25 @@ fn its_topic_is_deleted_only_with_all_others_or_by_a_setting() {
 }
 
 #[test]
+fn a_deleted_mark_of_its_topic_is_restored() {
+    let [port] = free_ports();
+    let node_dir = with_registry(NodeDir::new(), port);
+    let node = node_dir.start();
+    assert_eq!(register(port, "s", "", "a")["id"], 1);
+    for _ in 0..2 {
+        run(
+            &node,
+            "kafka-configs",
+            "--alter --topic _schemas --delete-config schema.registry.owned",
+        );
+        until("the topic is marked again", || {
+            let configs = run(&node, "kafka-configs", "--describe --all --topic _schemas");
+            configs.contains("schema.registry.owned=true").then_some(())
+        });
+    }
+}
+
+#[test]
 fn its_topic_gets_replicas_on_brokers_that_are_down() {
     let ports = free_ports::<3>();
     let next_port = std::cell::RefCell::new(ports.into_iter());

@@ -28,6 +28,8 @@ const REPLAY_WAIT: Duration = Duration::from_secs(2);
 /// After a panic, the topic is replayed again after this time. A stored record may be the cause, so stopping the process
 /// would stop every node that runs a registry.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// How often the mark of the topic is checked between changes.
+const PROTECTION_INTERVAL: Duration = Duration::from_secs(5);
 const QUEUE_LENGTH: usize = 1024;
 
 type Reply<T> = oneshot::Sender<std::result::Result<T, KafkaError>>;
@@ -67,6 +69,7 @@ impl Store {
                 tokio::select! {
                     () = follow(topic(), &settings, &publisher, &exists) => {}
                     () = serve_end_requests(topic(), &mut end_queue, &exists) => {}
+                    () = keep_protected(topic(), publisher.subscribe()) => {}
                     () = execute(topic(), &settings, &mut command_queue) => {}
                 }
             })
@@ -206,10 +209,6 @@ async fn follow(
                     .is_some()
                 {
                     audit::start(snapshot.state.clone());
-                    // A failure is retried before the next change.
-                    if snapshot.writer.is_some() {
-                        topic.protect().await.ok();
-                    }
                 }
             }
             Ok(false) => exists.notified().await,
@@ -264,6 +263,17 @@ async fn read_more(
         })?;
     }
     Ok(true)
+}
+
+/// Marks a topic that a Milena registry has written, and marks it again after a tool has replaced all its configs.
+/// Each change checks the mark too, but the topic can also be deleted between two changes.
+async fn keep_protected(mut topic: Topic, mut snapshots: watch::Receiver<Arc<Snapshot>>) {
+    while snapshots.wait_for(|it| it.writer.is_some()).await.is_ok() {
+        topic.invalidate();
+        // The replay reports an unavailable topic.
+        topic.protect().await.ok();
+        sleep(PROTECTION_INTERVAL).await;
+    }
 }
 
 /// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.

@@ -52,8 +52,8 @@ pub struct Topic {
     /// `None` if the metadata has to be requested again.
     id: Option<Uuid>,
     found_at: Instant,
-    /// The topic for which [`Topic::protect`] has had a result.
-    protected: Option<Uuid>,
+    /// The topic that [`Topic::protect`] could not mark. It is not tried again, because brokers log each refusal.
+    unmarkable: Option<Uuid>,
     pub cluster_id: String,
 }
 
@@ -64,7 +64,7 @@ impl Topic {
             name: Str::copy(name),
             id: None,
             found_at: Instant::now(),
-            protected: None,
+            unmarkable: None,
             cluster_id: String::new(),
         }
     }
@@ -232,7 +232,7 @@ impl Topic {
     pub async fn protect(&mut self) -> Result<(), Error> {
         let missing = || Error::NotKnown("the topic is being created".into());
         let id = Some(self.find().await?.ok_or_else(missing)?);
-        if self.protected == id {
+        if self.unmarkable == id {
             return Ok(());
         }
 
@@ -246,7 +246,8 @@ impl Topic {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
                 self.set_config("flush.messages", "1").await
             }
-            result => result,
+            Ok(()) => return Ok(()),
+            failure => failure,
         };
         match result {
             Err(error @ Error::Refused { .. }) if !error.is_retriable() => {
@@ -257,7 +258,7 @@ impl Topic {
             }
             result => result?,
         }
-        self.protected = id;
+        self.unmarkable = id;
         Ok(())
     }
 
