@@ -131,7 +131,7 @@ fn set_log_dirs(
     }
     let root = Path::new("/");
     warnings.extend(hidden_volumes::redirect(keys, root, &data_dir::mounts()));
-    warnings.extend(data_dir::unused_warnings(&keys["log.dirs"], environment));
+    warnings.extend(data_dir::check_unused(keys, environment)?);
     Ok(warnings)
 }
 

@@ -15,6 +15,8 @@ const USER: u32 = 1000;
 const GROUP: u32 = 0;
 /// Without `log.dirs`, Apache's image stores data in one of these, depending on whether it uses its default file.
 const KAFKA_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-combined-logs"];
+/// With `true`, a node starts with empty directories although it ignores other data.
+const START_EMPTY: &str = "MILENA_START_EMPTY";
 
 /// A user and a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +79,27 @@ pub fn any_in_use(dirs: &str) -> bool {
     dirs.split(',').any(|dir| is_in_use(Path::new(dir.trim())))
 }
 
-/// Returns the warnings for data and volumes that a node with these directories does not use.
-pub fn unused_warnings(dirs: &str, environment: &Environment) -> Vec<String> {
+/// Returns the warnings for data and volumes that a node with these keys does not use.
+///
+/// # Errors
+/// The node would begin empty beside such data. Clients would then write a second history of the same topics.
+pub fn check_unused(keys: &Keys, environment: &Environment) -> Result<Vec<String>, String> {
     let known = Image::ALL.map(|image| image.data_dir(&host_name(environment)));
     let known: Vec<&str> = known.iter().map(String::as_str).chain(KAFKA_DIRS).collect();
-    unused_among(&known, dirs, &mounts())
+    check_among(&known, keys, environment, &mounts())
 }
 
-fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
-    let used: Vec<&str> = dirs.split(',').map(str::trim).collect();
+fn check_among(
+    known: &[&str],
+    keys: &Keys,
+    environment: &Environment,
+    mounts: &str,
+) -> Result<Vec<String>, String> {
+    let dirs = &keys["log.dirs"];
+    let used = dirs.split(',').chain(get(keys, "metadata.log.dir"));
+    let used: Vec<&str> = used.map(str::trim).collect();
+    let may_ignore_data = used.iter().any(|dir| is_in_use(Path::new(dir)))
+        || get(environment, START_EMPTY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let has_volume = used.iter().any(|dir| has_data_volume(dir, mounts));
     let mut warnings = Vec::new();
     for dir in known {
@@ -96,6 +110,12 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
             continue;
         }
         if is_in_use(Path::new(dir)) {
+            if !may_ignore_data {
+                return Err(format!(
+                    "the node would start empty, because log.dirs is {dirs}, although {dir} has data. To use that data, \
+                     set log.dirs to {dir}. To start without it, set {START_EMPTY}=true"
+                ));
+            }
             warnings.push(format!(
                 "the data in {dir} is ignored, because log.dirs is {dirs}"
             ));
@@ -105,7 +125,7 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
             ));
         }
     }
-    warnings
+    Ok(warnings)
 }
 
 /// Creates the directory if it is missing, and returns its owner. An empty directory of root was created by the
@@ -240,6 +260,12 @@ pub fn find_earlier_data(data: &Path) -> Result<Option<PathBuf>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::variables::pairs;
+
+    fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
+        let keys = pairs(&format!("log.dirs={dirs}"));
+        check_among(known, &keys, &Environment::new(), mounts).unwrap()
+    }
 
     #[test]
     fn the_data_of_an_earlier_container_is_found() {
@@ -343,10 +369,37 @@ mod tests {
         fs::create_dir(&second).unwrap();
         fs::write(Path::new(&second).join("meta.properties"), "").unwrap();
         assert_eq!(choose(&candidates, &volume_at(&first)), second);
+    }
 
-        assert_eq!(unused_among(&candidates, &second, ""), [""; 0]);
-        let warnings = unused_among(&candidates, &first, "");
-        assert!(warnings[0].starts_with(&format!("the data in {second} is ignored")));
+    #[test]
+    fn a_node_starts_empty_beside_data_only_on_request() {
+        let temp = tempfile::tempdir().unwrap();
+        let [old, new] = ["a", "b"].map(|name| temp.path().join(name).display().to_string());
+        let format = |dir: &str| {
+            fs::create_dir(dir).unwrap();
+            fs::write(Path::new(dir).join("meta.properties"), "").unwrap();
+        };
+        let check =
+            |keys: &str, variables| check_among(&[&old], &pairs(keys), &pairs(variables), "");
+        let keys = &format!("log.dirs={new}");
+        assert_eq!(check(keys, ""), Ok(vec![]));
+
+        format(&old);
+        assert!(check(keys, "").unwrap_err().contains(START_EMPTY));
+        assert_eq!(check(&format!("log.dirs={old}"), ""), Ok(vec![]));
+        assert_eq!(
+            check(&format!("{keys} metadata.log.dir={old}"), ""),
+            Ok(vec![])
+        );
+        let warning = format!("the data in {old} is ignored, because log.dirs is {new}");
+        assert_eq!(
+            check(keys, "MILENA_START_EMPTY=true"),
+            Ok(vec![warning.clone()])
+        );
+
+        // A node that has its own data restarts without the variable.
+        format(&new);
+        assert_eq!(check(keys, ""), Ok(vec![warning]));
     }
 
     #[test]
