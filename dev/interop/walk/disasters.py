@@ -243,7 +243,8 @@ def recover_quorum(world: World, random: Random) -> str:
     lists = [cluster.folder / f"logs-{node.id}.txt" for node in (survivor, *others)]
     for node, file in zip((survivor, *others), lists):
         file.write_text(world.shell.run("recover-quorum", "-c", node.properties, "--list-logs"))
-    output = world.shell.run("recover-quorum", "-c", survivor.properties, "--logs", ",".join(map(str, lists)), "--confirm", cluster.id)
+    accepted = ["--ignore-newer-backup"]  # The survivor may have stopped before the last backup.
+    output = world.shell.run("recover-quorum", "-c", survivor.properties, "--logs", ",".join(map(str, lists)), *accepted, "--confirm", cluster.id)
     for node in others:
         metadata = node.metadata / "__cluster_metadata-0"
         shutil.rmtree(metadata)

@@ -126,6 +126,7 @@ fn a_running_copy_is_detected_and_both_histories_stay_restorable() {
         "{printed}"
     );
     assert!(printed.contains("has a newer backup"), "{printed}");
+    assert!(printed.contains("add --ignore-newer-backup"), "{printed}");
     let copied = other.start();
     write(&mut Wire::connect(&copied.address), "table", 10..15);
     let ids = wait_for_generations(&other, 2);

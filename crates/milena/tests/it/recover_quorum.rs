@@ -16,6 +16,7 @@ use crate::balance;
 use crate::cluster::{all_caught_up, create, describe, node_dir, static_voters, until};
 use crate::lost_metadata::copy;
 use crate::node::{Node, NodeDir};
+use crate::restore::{wait_for_backup, with_backups};
 use crate::tools::tool;
 use crate::wire::{Wire, batch};
 
@@ -345,6 +346,79 @@ fn topics_and_replicas_that_the_metadata_lacks_are_served_again() {
         (write(&nodes[2], "moved"), write(&nodes[2], "late")),
         (2, 1)
     );
+}
+
+/// Checks that a recovery is refused until it has this flag.
+fn assert_needs_flag(node_dir: &NodeDir, flag: &str) {
+    let files = || fs::read_dir(node_dir.data().join(LOG)).unwrap().count();
+    let before = files();
+    let (succeeded, printed) = recover(node_dir, &["--confirm", &cluster_id()]);
+    assert!(
+        !succeeded && printed.contains(&format!("add {flag}.")),
+        "{printed}"
+    );
+    assert_eq!(files(), before);
+    succeed(node_dir, &["--confirm", &cluster_id(), flag]);
+}
+
+#[test]
+fn a_damaged_log_needs_a_flag_but_a_torn_tail_does_not() {
+    let ports = free_ports::<1>();
+    let mut node_dir = member(1, "broker,controller", &ports);
+    let node = node_dir.start();
+    assert_eq!(create(&node.address, "t"), 0);
+    node.stop();
+    use_controller(&mut node_dir, ports[0]);
+    let segment = node_dir.data().join(LOG).join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+
+    fs::write(&segment, [&bytes[..], b"torn"].concat()).unwrap();
+    let printed = succeed(&node_dir, &["--dry-run"]);
+    assert!(
+        printed.contains("never flushed") && !printed.contains("Refused"),
+        "{printed}"
+    );
+
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert_needs_flag(&node_dir, "--accept-damaged-log");
+}
+
+#[test]
+fn a_newer_backup_and_an_unchecked_bucket_each_need_a_flag() {
+    let bucket = tempfile::tempdir().unwrap();
+    let ports = free_ports::<1>();
+    let mut node_dir = with_backups(member(1, "broker,controller", &ports), bucket.path());
+    let log = node_dir.data().join(LOG);
+    let old_log = node_dir.path().join("old-log");
+    for topic in ["early", "late"] {
+        let node = node_dir.start();
+        assert_eq!(create(&node.address, topic), 0);
+        wait_for_backup(bucket.path());
+        node.stop();
+        if topic == "early" {
+            copy(&log, &old_log);
+        }
+    }
+    use_controller(&mut node_dir, ports[0]);
+    let printed = succeed(&node_dir, &["--dry-run"]);
+    assert!(!printed.contains("Refused"), "{printed}");
+
+    let restore_old_log = || {
+        fs::remove_dir_all(&log).unwrap();
+        copy(&old_log, &log);
+    };
+    restore_old_log();
+    let printed = succeed(&node_dir, &["--dry-run", "--read-only"]);
+    assert!(
+        printed.contains("lacks: late") && !printed.contains("Refused"),
+        "{printed}"
+    );
+    assert_needs_flag(&node_dir, "--ignore-newer-backup");
+
+    restore_old_log();
+    node_dir.properties.set("remote.storage.url", "");
+    assert_needs_flag(&node_dir, "--ignore-bucket-errors");
 }
 
 #[test]

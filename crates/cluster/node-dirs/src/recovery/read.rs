@@ -35,6 +35,8 @@ pub struct LogContents {
     pub zookeeper_migration_state: Option<i8>,
     /// Why the log could not be read beyond `end`, if it has further bytes.
     pub damage: Option<String>,
+    /// Whether those bytes are known to follow the flushed records, as after a crash, so that no node relied on them.
+    pub has_torn_tail: bool,
 }
 
 /// Reads the metadata partition in `dir` up to its first invalid batch that the latest snapshot does not cover.
@@ -58,6 +60,12 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
     for (base, path) in &segments[covered.saturating_sub(1)..] {
         reader.contents.damage = reader.segment(disk, path, *base, flushed)?;
         if reader.contents.damage.is_some() {
+            // Apache Kafka stores no flushed offset.
+            let is_unflushed =
+                Offset::ZERO < flushed.offset && flushed.offset <= reader.contents.end.offset;
+            let is_last = segments.last().is_some_and(|(last, _)| last == base);
+            reader.contents.has_torn_tail =
+                is_unflushed && is_last && *base <= reader.contents.end.offset;
             break;
         }
     }

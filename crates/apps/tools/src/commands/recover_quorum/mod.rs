@@ -1,6 +1,7 @@
 //! `milena recover-quorum`: makes a stopped node the only voter of a quorum that has lost its majority.
 
 mod bucket;
+mod risks;
 
 use std::io::IsTerminal;
 use std::path::Path;
@@ -17,6 +18,7 @@ use milena_node_dirs::recovery::{
 };
 
 use self::bucket::Bucket;
+use self::risks::{Risk, Risks};
 use crate::shared::ownership::OwnershipGuard;
 use crate::shared::running_nodes;
 
@@ -54,6 +56,18 @@ pub const SPEC: Spec = Spec {
         switch(
             "again",
             "Recover although the bucket shows that another node was already recovered or restored.",
+        ),
+        switch(
+            "accept-damaged-log",
+            "Recover although the metadata log is damaged. Its records from the damage on are lost.",
+        ),
+        switch(
+            "ignore-newer-backup",
+            "Recover although remote storage has a backup with newer metadata.",
+        ),
+        switch(
+            "ignore-bucket-errors",
+            "Recover although remote storage cannot be checked for newer backups and for other recoveries.",
         ),
         value(
             "confirm",
@@ -111,21 +125,26 @@ struct Request<'a> {
     is_read_only: bool,
     skips_probe: bool,
     is_repeated: bool,
+    risks: Risks,
 }
 
 impl<'a> Action<'a> {
     fn parse(options: &'a Options) -> Result<Action<'a>, String> {
         let modes = ["list-logs", "restore-strays"];
         if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
-            let mut others = modes.iter().chain(&[
+            let of_recovery = [
                 "dry-run",
                 "logs",
                 "confirm",
                 "read-only",
                 "skip-probe",
                 "again",
-            ]);
-            if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
+            ];
+            let mut others = modes
+                .into_iter()
+                .chain(of_recovery)
+                .chain(Risk::ALL.map(Risk::flag));
+            if let Some(other) = others.find(|other| other != mode && options.has(other)) {
                 return Err(format!("--{mode} cannot be combined with --{other}."));
             }
             let topic = options.value("restore-strays")?;
@@ -138,6 +157,7 @@ impl<'a> Action<'a> {
             is_read_only: options.has("read-only"),
             skips_probe: options.has("skip-probe"),
             is_repeated: options.has("again"),
+            risks: Risks::from_flags(options),
         }))
     }
 }
@@ -148,7 +168,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
     let _owners = OwnershipGuard::new(&config);
-    let request = match Action::parse(&options)? {
+    let mut request = match Action::parse(&options)? {
         Action::ListLogs => return run_on_broker(&config, None),
         Action::RestoreStrays(topic) => return run_on_broker(&config, Some(topic)),
         Action::Recover(request) => request,
@@ -160,8 +180,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     for note in recovery.adopt(&lists).map_err(|e| e.to_string())? {
         out(format_args!("{note}\n"));
     }
-    let bucket = Bucket::read(&config, &recovery);
-    bucket.iter().for_each(|bucket| bucket.compare(&recovery));
+    recovery.is_read_only |= request.is_read_only;
+    let bucket = find_risks(&config, &recovery, &mut request.risks);
     if request.is_dry_run {
         out("Nothing was changed.\n");
         return Ok(0);
@@ -170,28 +190,58 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
+/// Returns the bucket, if there is one and it can be read.
+fn find_risks(config: &NodeConfig, recovery: &Recovery, risks: &mut Risks) -> Option<Bucket> {
+    match &recovery.contents.damage {
+        Some(damage) if recovery.contents.has_torn_tail => out(format_args!(
+            "The end of the log was never flushed, and is ignored: {damage}.\n"
+        )),
+        Some(damage) => {
+            let finding = format!(
+                "{damage}. The rest of the log is lost, unless another node has an intact copy"
+            );
+            risks.add(Risk::DamagedLog, &finding);
+        }
+        None => {}
+    }
+
+    if recovery.is_read_only {
+        risks.accept_those_of_a_copy();
+    }
+    let bucket = Bucket::read(config, recovery).unwrap_or_else(|reason| {
+        bucket::add_unchecked(risks, &reason);
+        None
+    });
+    bucket.inspect(|bucket| bucket.compare(recovery, risks))
+}
+
 fn recover(
-    mut recovery: Recovery,
+    recovery: Recovery,
     config: &NodeConfig,
-    request: Request<'_>,
+    mut request: Request<'_>,
     bucket: Option<Bucket>,
 ) -> Result<(), String> {
     recovery.new_voters(config).map_err(|e| e.to_string())?;
-    recovery.is_read_only |= request.is_read_only;
     let is_read_only = recovery.is_read_only;
     if !is_read_only && !request.skips_probe {
         require_stopped(&recovery, config)?;
     }
     if let Some(bucket) = bucket.as_ref().filter(|_| !is_read_only) {
-        bucket.require_stopped()?;
+        bucket.require_stopped(&mut request.risks)?;
     }
+    request.risks.require_accepted()?;
     out(if is_read_only { COPY_WARNING } else { WARNING });
     confirm(request.confirmation?, &recovery.cluster_id)?;
     let generation = Generation::from_image(&recovery.contents.image);
     let now = Timestamp(milena_client::now_millis());
     let apply = || recovery.apply(config, now).map_err(|e| e.to_string());
     let recovered = match bucket.filter(|_| !is_read_only) {
-        Some(bucket) => bucket.recover_once(generation, (config, request.is_repeated), apply)?,
+        Some(bucket) => bucket.recover_once(
+            generation,
+            (config, request.is_repeated),
+            &mut request.risks,
+            apply,
+        )?,
         None => apply()?,
     };
     report(config, &recovered, is_read_only);
@@ -276,11 +326,6 @@ fn describe(recovery: &Recovery) {
         contents.image.cluster.brokers.len(),
         contents.image.topics.len(),
     ));
-    if let Some(damage) = &contents.damage {
-        out(format_args!(
-            "Warning: {damage}. The rest of the log is ignored.\n"
-        ));
-    }
 }
 
 fn confirm(confirmation: Option<&str>, cluster_id: &str) -> Result<(), String> {
