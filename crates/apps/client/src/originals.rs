@@ -14,7 +14,7 @@ use milena_base::{ErrorCode, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records, Str, TopicPartition};
-use milena_records::{AbortedFilter, batches};
+use milena_records::{AbortedFilter, Limits, Record, batches};
 use tokio::time::timeout;
 
 use crate::consumer::list_offsets;
@@ -133,6 +133,20 @@ impl Originals {
         self.retry_time = (self.retry_time / 2).max(Duration::from_secs(1));
         self.partitions.insert(index, None);
         Outcome::Unreadable
+    }
+
+    /// Fetches the record that is at this position now, even an aborted one. `None` if it cannot be read.
+    pub async fn record(&self, client: &mut Client, index: i32, offset: i64) -> Option<Record> {
+        let partition = (self.topic.clone(), index);
+        let pending = send_fetch(client, &partition, offset, FETCH_BYTES_MIN)
+            .await
+            .ok()?;
+        let Some(Records::Bytes(bytes)) = receive_fetch(pending).await.ok()?.records else {
+            return None;
+        };
+        let batch = batches(bytes).next()?.ok()?;
+        let mut records = batch.records(Limits::default()).map_while(Result::ok);
+        records.find(|record| record.offset.0 == offset)
     }
 
     /// Prepares the calls of [`Originals::outcome`] for these positions. It stops at an error, which those calls retry.

@@ -263,7 +263,7 @@ fn a_run_ends_at_its_first_end_offsets() {
     // The records exceed one fetch, so a later fetch also returns the new one.
     produce(
         &node,
-        (0..8).map(|_| letter("orders", 0, "x".repeat(700_000))),
+        (0..8).map(|number| letter("orders", 0, number.to_string().repeat(700_000))),
     );
     let mut terminal = run_slowly(&node, "4");
     eventually("the first copy", || {

@@ -97,20 +97,20 @@ fn an_aborted_original_is_never_sent_and_an_unchecked_one_only_by_a_flag() {
     assert_eq!(committed(&mut wire, "orders")[2..], ["4", "0", "99"]);
 
     allow_only(&node, "orders", &["Write"]);
-    let unreadable = format!("{EXECUTE} --to payments");
+    let unreadable = format!("{EXECUTE} --to payments --skip-unusable");
     check(
         &node,
         &unreadable,
         1,
-        "For 4 dead letters, the original cannot be read",
+        "For 3 dead letters, the original cannot be read",
     );
     check(
         &node,
         &format!("{unreadable} --send-unchecked"),
         0,
-        "Sent 5 ",
+        "Sent 4 ",
     );
-    assert_eq!(wire.log_end("payments"), 5);
+    assert_eq!(wire.log_end("payments"), 4);
 }
 
 #[test]
@@ -129,6 +129,62 @@ fn an_original_behind_an_open_transaction_waits_for_its_end() {
         (last_stable(&mut wire, "orders") == 4).then_some(())
     });
     check(&node, EXECUTE, 1, "whose original was aborted");
+}
+
+#[test]
+fn a_record_with_two_dead_letters_is_sent_once() {
+    let (node, mut wire) = start();
+    produce(&node, [0, 1, 0].map(|offset| letter("orders", 0, offset)));
+    check(
+        &node,
+        EXECUTE,
+        1,
+        "as an earlier one cannot be sent: partition 0, offsets 2 ",
+    );
+    assert_eq!(wire.log_end("orders"), 0);
+    check(&node, &format!("{EXECUTE} --skip-unusable"), 0, "Sent 2 ");
+    assert_eq!(committed(&mut wire, "orders"), ["0", "1"]);
+}
+
+#[test]
+fn the_records_of_a_recreated_origin_are_not_taken_for_originals() {
+    let (node, mut wire) = start();
+    let old_letter = |origin, offset| Record {
+        timestamp: Some(now_ms() - HOUR_MS),
+        ..letter(origin, 0, offset)
+    };
+    produce(
+        &node,
+        [
+            old_letter("orders", 0),
+            old_letter("orders", 2),
+            old_letter("payments", 0),
+        ],
+    );
+    let mut shop = Producer::start(&node, "shop", TV2, 900_000);
+    for (end, commits) in [(2, true), (4, false)] {
+        shop.send_ok("orders", "other");
+        assert_eq!(shop.end(commits), 0);
+        eventually("the marker", || {
+            (last_stable(&mut wire, "orders") == end).then_some(())
+        });
+    }
+    check(
+        &node,
+        "--origin orders --execute",
+        1,
+        "created again or is not the origin. For 2 dead letters",
+    );
+    check(&node, EXECUTE, 0, "Sent 2 ");
+
+    // A later timestamp alone is no evidence.
+    let original = Record {
+        topic: "payments".into(),
+        value: Some("0".into()),
+        ..Record::default()
+    };
+    produce(&node, [original]);
+    check(&node, "--origin payments --execute", 0, "Sent 1 ");
 }
 
 #[test]
@@ -291,6 +347,7 @@ fn old_dead_letters_are_summarized_and_can_keep_their_timestamps() {
         &node,
         times.map(|time| Record {
             timestamp: Some(time),
+            key: Some(time.to_string().into()),
             ..letter("orders", 0, 8)
         }),
     );
@@ -298,7 +355,7 @@ fn old_dead_letters_are_summarized_and_can_keep_their_timestamps() {
         &node,
         "",
         0,
-        r"Age: 3 h to 5 h Error of 2: Timeout, for example: row\n8 Repeated: 1 dead letter ",
+        r"Age: 3 h to 5 h Error of 2: Timeout, for example: row\n8 ",
     );
     check(&node, "", 0, "add --keep-timestamps");
     check(

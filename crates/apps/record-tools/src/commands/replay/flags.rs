@@ -46,8 +46,8 @@ const SPEC: Spec = Spec {
         ),
         switch(
             "skip-unusable",
-            "Skip the dead letters that lack an origin or a value, whose original was aborted, or that the target would \
-             reject. Otherwise they prevent the replay.",
+            "Skip the dead letters that lack an origin or a value, whose original was aborted, that repeat an earlier one, \
+             or that the target would reject. Otherwise they prevent the replay.",
         ),
         switch(
             "overwrite-keys",
@@ -59,7 +59,7 @@ const SPEC: Spec = Spec {
         ),
         switch(
             "send-without-original",
-            "Send dead letters whose original is deleted or unknown. It may have been aborted.",
+            "Send dead letters whose original is deleted or unknown, or whose origin was created again. It may have been aborted.",
         ),
         switch(
             "send-old",

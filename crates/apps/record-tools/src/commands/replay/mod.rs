@@ -9,6 +9,7 @@
 
 mod effects;
 mod flags;
+mod identity;
 mod position;
 mod preview;
 mod reader;

@@ -48,6 +48,12 @@ fn print_origin(command: &Command, name: &str, origin: &OriginSurvey, is_selecte
     if origin.pending > 0 {
         out(format_args!("From {name}:\n{}", origin.summary.describe()));
     }
+    if let unchecked @ 1.. = origin.repetitions.unchecked {
+        out(format_args!(
+            "  Not checked for repetitions: {}\n",
+            dead_letters(unchecked)
+        ));
+    }
     if let Ok(target) = &origin.target {
         out(origin.effects.describe(command, target));
         out(origin.risks.describe_refused(command, target));

@@ -16,16 +16,19 @@ pub enum Risk {
     UndecidedOriginal,
     UnreadableOriginal,
     MissingOriginal,
+    /// The origin has other records at the offsets of the originals.
+    ReplacedOrigin,
     /// The dead letter may have been sent under a position that has expired.
     ExpiredPosition,
 }
 
 impl Risk {
-    pub const ALL: [Risk; 5] = [
+    pub const ALL: [Risk; 6] = [
         Risk::CompactedTarget,
         Risk::UndecidedOriginal,
         Risk::UnreadableOriginal,
         Risk::MissingOriginal,
+        Risk::ReplacedOrigin,
         Risk::ExpiredPosition,
     ];
 
@@ -42,7 +45,7 @@ impl Risk {
         match self {
             Risk::CompactedTarget => "overwrite-keys",
             Risk::UndecidedOriginal | Risk::UnreadableOriginal => "send-unchecked",
-            Risk::MissingOriginal => "send-without-original",
+            Risk::MissingOriginal | Risk::ReplacedOrigin => "send-without-original",
             Risk::ExpiredPosition => "send-old",
         }
     }
@@ -77,6 +80,10 @@ impl Risk {
                     "For {letters}, the original is deleted or its offset is unknown. {IF_ABORTED}"
                 )
             }
+            (Risk::ReplacedOrigin, _) => format!(
+                "{origin} has another record at the offset of an original, so it was created again or is not the origin. \
+                 For {letters}, the original may therefore be unknown. {IF_ABORTED}"
+            ),
             (Risk::ExpiredPosition, _) => format!(
                 "No position is stored, and a replay more than offsets.retention.minutes ago may already have sent \
                  {letters}. Set the offsets of the group {} if it has",

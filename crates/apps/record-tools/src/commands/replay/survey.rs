@@ -11,6 +11,7 @@ use milena_protocol::Str;
 use super::Offsets;
 use super::effects::Effects;
 use super::flags::{Action, Command};
+use super::identity::{Repetitions, Replacement};
 use super::position::SavedPosition;
 use super::reader::{Reader, Source};
 use super::risks::{Risk, Risks};
@@ -20,7 +21,7 @@ use super::unusable::{Defect, Unusable};
 
 /// Forged headers can name any number of topics.
 const ORIGINS_MAX: usize = 100;
-/// Each takes about 30 bytes.
+/// Each takes about 40 bytes.
 const REMEMBERED_ORIGINALS_MAX: u64 = 1_000_000;
 const WINDOW_RECORDS_MAX: usize = 1000;
 const WINDOW_BYTES_MAX: usize = 4 << 20;
@@ -53,6 +54,8 @@ pub struct OriginSurvey {
     pub target: Result<Target, Error>,
     pub position: Result<SavedPosition, Error>,
     originals: Originals,
+    replacement: Replacement,
+    pub repetitions: Repetitions,
     /// Those that an earlier run has sent or skipped.
     pub done: u64,
     pub pending: u64,
@@ -75,6 +78,7 @@ impl OriginSurvey {
         client: &mut Client,
         command: &Command,
         record: &ConsumerRecord,
+        has_memory: bool,
     ) -> Result<(), Defect> {
         let defect = Defect::in_contents(command, record);
         let Ok(target) = &self.target else {
@@ -87,14 +91,10 @@ impl OriginSurvey {
             return Err(defect);
         }
 
-        let original = match dead_letter::origin(record) {
-            Some(origin) => {
-                self.originals
-                    .outcome(client, origin.partition, origin.offset)
-                    .await
-            }
-            None => Outcome::Missing,
-        };
+        let original = self
+            .replacement
+            .outcome(client, &mut self.originals, record)
+            .await;
         if original == Outcome::Aborted {
             return Err(Defect::Aborted);
         }
@@ -107,6 +107,9 @@ impl OriginSurvey {
         {
             return Err(defect);
         }
+        if self.repetitions.is_repeated(record, has_memory) {
+            return Err(Defect::Repeated);
+        }
         self.effects.add_copy(target, &copy);
 
         let may_be_compacted = !target.rules.as_ref().is_ok_and(|it| !it.is_compacted);
@@ -116,7 +119,12 @@ impl OriginSurvey {
             .is_ok_and(|it| it.may_have_expired(record));
         let risks = [
             (may_be_compacted && copy.key.is_some()).then_some(Risk::CompactedTarget),
-            Risk::of_original(original),
+            match original {
+                Outcome::Committed | Outcome::Missing if self.replacement.is_detected() => {
+                    Some(Risk::ReplacedOrigin)
+                }
+                _ => Risk::of_original(original),
+            },
             may_be_sent.then_some(Risk::ExpiredPosition),
         ];
         risks
@@ -135,7 +143,8 @@ pub struct Survey {
     pub unusable: Unusable,
     with_headers: u64,
     without_headers: u64,
-    summarized: u64,
+    /// The dead letters of all origins that are to be sent.
+    pending: u64,
 }
 
 impl Survey {
@@ -150,6 +159,8 @@ impl Survey {
             target,
             position,
             originals: Originals::new(client, name.clone()).await,
+            replacement: Replacement::default(),
+            repetitions: Repetitions::default(),
             done: 0,
             pending: 0,
             unusable: 0,
@@ -248,18 +259,17 @@ impl Survey {
             self.of_further_origins += 1;
             return;
         };
+        let has_memory = self.pending < REMEMBERED_ORIGINALS_MAX;
         if origin.is_done(record) {
             origin.done += 1;
-        } else if let Err(defect) = origin.check(client, command, record).await {
+        } else if let Err(defect) = origin.check(client, command, record, has_memory).await {
             origin.unusable += 1;
             self.unusable.add(defect, record);
         } else {
             origin.pending += 1;
+            self.pending += 1;
             if matches!(command.action, Action::Preview(_)) {
-                self.summarized += 1;
-                origin
-                    .summary
-                    .add(record, self.summarized <= REMEMBERED_ORIGINALS_MAX);
+                origin.summary.add(record);
             }
         }
     }

@@ -20,6 +20,8 @@ pub enum Defect {
     TooLargeToRead,
     InvalidHeader,
     Aborted,
+    /// Two groups have failed on one record, or a write of its dead letter was retried.
+    Repeated,
     TooLargeForTarget,
     NoKey,
     RejectedTimestamp,
@@ -49,6 +51,7 @@ impl Defect {
             Defect::TooLargeToRead => "of more than 32 MiB",
             Defect::InvalidHeader => "with a header name that is not UTF-8",
             Defect::Aborted => "whose original was aborted",
+            Defect::Repeated => "with the same original and contents as an earlier one",
             Defect::TooLargeForTarget => "above the size limit",
             Defect::NoKey => "without the key that a compacted target requires",
             Defect::RejectedTimestamp => "with a timestamp that the target rejects",
@@ -61,6 +64,7 @@ impl Defect {
                 "Kafka Connect writes the origin only with errors.deadletterqueue.context.headers.enable=true. To send \
                  records without such headers, add --default-origin TOPIC.",
             ),
+            Defect::Repeated => Some("With --skip-unusable, each of these records is sent once."),
             Defect::TooLargeForTarget => Some(
                 "Set compression.type in --command-config, or raise the target's max.message.bytes. Its segment.bytes \
                  and the property max.request.size are limits too.",
