@@ -61,7 +61,7 @@ def synchronize(world: World) -> None:
 def promote(world: World, standby: Standby) -> None:
     """A planned promotion, after which the target is the production cluster."""
     source = world.site
-    world.shell.insist(*command(source, standby.site), "--promote")
+    world.shell.insist(*command(source, standby.site), "--promote", "--without-share-groups")
     seen = standby.site.verify(lambda seen: check_promoted(source.model, seen))
     switch(world, standby, seen)
 

@@ -51,8 +51,7 @@ pub struct ForcedPromotion {
 }
 
 /// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing. Unless
-/// topics are selected or `abandons_source` is set, it refuses if the source still serves any of them. `registry` is
-/// the target's.
+/// `abandons_source` is set, it refuses if the source still serves any of them. `registry` is the target's.
 pub async fn force_promote(
     config: &Config,
     registry: Option<&Registry>,
@@ -85,18 +84,20 @@ pub async fn force_promote(
             && topic.is_some_and(|topic| !source.is_other_topic(topic.id))
     });
     let served: Vec<Str> = served.map(|(name, _)| name.clone()).collect();
-    if config.topics.is_none() && !abandons_source {
+    if !abandons_source {
         let has_leader = |name: &&Str| session.source.leader(name, 0).is_ok();
         let live = match served.iter().find(has_leader) {
-            None if cluster_id.is_none() => {
+            // A heartbeat shows that the source responds, but not that it still has the selected topics.
+            None if cluster_id.is_none() && config.topics.is_none() => {
                 find_copied(&mut session.target, &names, started_at).await
             }
             live => live.cloned(),
         };
         if let Some(name) = live {
             return Err(refused(format!(
-                "the source still serves {name}, and a promotion ends its mirror permanently. Select the lost topics \
-                 with --topics, omit --force for a planned promotion, or add --abandon-source"
+                "the source still serves {name}, and a forced promotion ends its mirror without copying the rest. \
+                 Select only the lost topics with --topics, omit --force for a planned promotion, or add \
+                 --abandon-source"
             )));
         }
     }

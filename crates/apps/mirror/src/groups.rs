@@ -12,8 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::ErrorCode;
 use milena_client::offsets::{self, NAMED_VERSION_MAX};
 use milena_client::{Client, Connection, Error as ClientError, Node, Pending, Target, groups};
+use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::list_groups_response::ListedGroup;
-use milena_protocol::{ListGroupsRequest, OffsetFetchRequest, Str, TopicPartition};
+use milena_protocol::{
+    DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest, Str, TopicPartition,
+};
 use tokio::time::Instant;
 
 use crate::Error;
@@ -52,6 +55,10 @@ impl Group {
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub groups: Vec<Group>,
+    /// The selected share groups, whose state is not copied.
+    pub share_groups: Vec<Str>,
+    /// Whether all groups are selected, but ACLs may hide some of them.
+    pub may_lack_groups: bool,
     /// The names of all groups, including those that are not selected.
     pub names: Vec<Str>,
     /// The failures that make the list incomplete.
@@ -162,10 +169,11 @@ impl Listing {
             .extend(listed.iter().map(|group| group.group_id.detached()));
         listed.retain(|group| selection.has_group(&group.group_id));
         for group in listed.extract_if(.., |group| group.group_type.eq_ignore_ascii_case("share")) {
-            let id = group.group_id;
+            let id = group.group_id.detached();
             self.warnings.push(format!(
                 "The share group {id} is not copied: set its offsets after the promotion"
             ));
+            self.share_groups.push(id);
         }
 
         for listed in listed.chunks(REQUESTS_IN_FLIGHT_MAX) {
@@ -202,6 +210,7 @@ impl Listing {
         } else if selection.has_all_groups() {
             let warning = "The mirror may describe only some of the source's groups, and cannot see the others";
             self.warnings.extend(is_restricted.then(|| warning.into()));
+            self.may_lack_groups = is_restricted;
         } else if found.is_empty() {
             self.errors.push("--groups matches no group of the source. Correct it, or pass --groups '' to copy none".into());
         } else {
@@ -290,6 +299,33 @@ async fn receive_commits(pending: Pending<OffsetFetchRequest>) -> Result<Commits
         commits.insert(key, Commit { offset, metadata });
     }
     Ok(commits)
+}
+
+/// Whether a share group of the source has state in any of these topics.
+pub(crate) async fn has_share_state(
+    source: &mut Client,
+    group: &Str,
+    topics: &[Str],
+) -> Result<bool, ClientError> {
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.clone(),
+            topics: None,
+        }],
+    };
+    let attempt = async |source: &mut Client, node: &Node| {
+        let connection = source.connection(Target::Node(node.id)).await?;
+        let mut has_state = false;
+        for group in connection.call(&request).await?.groups {
+            ClientError::check(group.error_code, group.error_message.as_deref())?;
+            has_state |= group
+                .topics
+                .iter()
+                .any(|it| topics.contains(&it.topic_name));
+        }
+        Ok(has_state)
+    };
+    groups::at_coordinator(source, group, "listShareGroupOffsets", attempt).await
 }
 
 /// The groups that have members in the source and read any of these topics.

@@ -68,7 +68,7 @@ pub use gaps::Gap;
 pub use inspect::{status, verify};
 pub use milena_replicator as replicator;
 pub use plan::dry_run;
-pub use promotion::{Promoted, promote, promote_after};
+pub use promotion::{AcceptedLosses, Promoted, promote, promote_after};
 pub use report::{Event, Report};
 pub use returns::{Expiry, is_returned_config, update_configs};
 pub use schemas::Registry;

@@ -1,7 +1,7 @@
 //! The notes: facts that a mirror stores in a compacted topic of the target.
 //!
 //! Unlike the ledger, they never expire, have no size limit, and each has one writer. The topic is created with the
-//! first note, so a mirror without `--acls` and without an outage needs none.
+//! first note, so a mirror needs none unless it copies ACLs or a global config, or has had an outage.
 
 use std::collections::BTreeMap;
 
@@ -29,15 +29,18 @@ pub(crate) enum Subject {
     Acl(String, Acl),
     /// A partition of the target, whose records `--verify` has passed up to the note's offset.
     Verified(Uuid, i32),
+    /// A context of the target's registry, and the global config that was copied to it, as JSON.
+    GlobalConfig(String, String),
 }
 
-/// The offset of each note. It is 0 for an ACL.
+/// The offset of each note. It is 0 for an ACL and a config.
 pub(crate) type Notes = BTreeMap<Subject, i64>;
 
 impl Subject {
     fn from_json(stored: NoteKeyJson) -> Option<Subject> {
         Some(match stored {
             NoteKeyJson::Verified(id, partition) => Subject::Verified(id.parse().ok()?, partition),
+            NoteKeyJson::Config(context, config) => Subject::GlobalConfig(context, config),
             NoteKeyJson::Acl(cluster, codes, texts) => {
                 let [resource_type, pattern_type, operation, permission_type] = codes;
                 let [resource_name, principal, host] = texts.map(Str::from);
@@ -58,6 +61,9 @@ impl Subject {
     fn to_json(&self) -> NoteKeyJson {
         match self {
             Subject::Verified(id, partition) => NoteKeyJson::Verified(id.to_string(), *partition),
+            Subject::GlobalConfig(context, config) => {
+                NoteKeyJson::Config(context.clone(), config.clone())
+            }
             Subject::Acl(cluster, acl) => NoteKeyJson::Acl(
                 cluster.clone(),
                 [
@@ -74,6 +80,17 @@ impl Subject {
 
 pub(crate) async fn load(target: &mut Client) -> Result<Notes, Error> {
     read(target).await.map_err(explain)
+}
+
+/// Whether a note exists. Without the permission to read it, the result is false.
+pub(crate) async fn has_if_permitted(
+    target: &mut Client,
+    subject: &Subject,
+) -> Result<bool, Error> {
+    match read(target).await {
+        Err(error) if is_denied(&error) => Ok(false),
+        notes => Ok(notes.map_err(explain)?.contains_key(subject)),
+    }
 }
 
 async fn read(target: &mut Client) -> Result<Notes, ClientError> {
@@ -111,6 +128,18 @@ pub(crate) async fn store(
     write(config.client(Side::Target), changes)
         .await
         .map_err(explain)
+}
+
+/// Like [`store`], but does nothing without the permission.
+pub(crate) async fn store_if_permitted(
+    config: &Config,
+    subject: Subject,
+    offset: Option<i64>,
+) -> Result<(), Error> {
+    match write(config.client(Side::Target), vec![(subject, offset)]).await {
+        Err(error) if is_denied(&error) => Ok(()),
+        result => result.map_err(explain),
+    }
 }
 
 async fn write(
@@ -169,9 +198,12 @@ async fn create(target: &mut Client) -> Result<(), ClientError> {
         .try_for_each(|it| ClientError::check(it.error_code, it.error_message.as_deref()))
 }
 
+fn is_denied(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::TopicAuthorizationFailed)
+}
+
 fn explain(error: ClientError) -> Error {
-    let is_denied = error.code() == Some(ErrorCode::TopicAuthorizationFailed);
-    let hint = if is_denied {
+    let hint = if is_denied(&error) {
         ". It needs CREATE, READ and WRITE on that topic"
     } else {
         ""

@@ -19,6 +19,7 @@ use milena_protocol::{Str, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::catalog::{Action, Catalog, Listed};
+use crate::groups::Listing;
 use crate::leaders::{self, Unreachable};
 use crate::marks::{self, Position};
 use crate::offsets::{OffsetCopier, Replaces};
@@ -35,6 +36,15 @@ const QUIET_PERIOD: Duration = Duration::from_secs(2);
 const SCHEMA_WAITS_MAX: u32 = 240;
 
 type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The losses that the user accepts in a planned promotion. Each prevents it otherwise.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AcceptedLosses {
+    /// A compacted topic may keep keys that the source has deleted.
+    pub tombstones: bool,
+    /// Share groups have no state in the target.
+    pub share_groups: bool,
+}
 
 /// A partition that is writable now.
 #[derive(Clone, Debug, Default)]
@@ -70,8 +80,11 @@ fn growing(topic: &str, index: i32) -> Error {
 
 /// Copies the rest and promotes the selected topics. For those that were promoted before, it checks the source's end
 /// again and adds the offsets of missing groups, because the earlier command may not have got that far.
-pub fn promote(config: &Config) -> Compiled<'_, Result<Vec<Promoted>, Error>> {
-    promote_after(config, Box::pin(async { Ok(()) }))
+pub fn promote(
+    config: &Config,
+    accepted: AcceptedLosses,
+) -> Compiled<'_, Result<Vec<Promoted>, Error>> {
+    run(config, accepted, Box::pin(async { Ok(()) }))
 }
 
 /// Like [`promote`], but runs `last_step` when everything is copied. If that fails, nothing is promoted.
@@ -79,11 +92,19 @@ pub fn promote_after<'a>(
     config: &'a Config,
     last_step: Compiled<'a, Result<(), Error>>,
 ) -> Compiled<'a, Result<Vec<Promoted>, Error>> {
+    run(config, AcceptedLosses::default(), last_step)
+}
+
+fn run<'a>(
+    config: &'a Config,
+    accepted: AcceptedLosses,
+    last_step: Compiled<'a, Result<(), Error>>,
+) -> Compiled<'a, Result<Vec<Promoted>, Error>> {
     Box::pin(async move {
         let shared = Shared::for_copying(config, Purpose::Promote);
         let mut session = Session::new(&shared);
         shared
-            .copy_during(Box::pin(session.promote(last_step)))
+            .copy_during(Box::pin(session.promote(accepted, last_step)))
             .await
     })
 }
@@ -91,6 +112,7 @@ pub fn promote_after<'a>(
 impl Session<'_> {
     async fn promote(
         &mut self,
+        accepted: AcceptedLosses,
         last_step: Compiled<'_, Result<(), Error>>,
     ) -> Result<Vec<Promoted>, Error> {
         let catalog = self.prepare_all().await?;
@@ -101,7 +123,7 @@ impl Session<'_> {
             return Err(refused(error));
         }
         let mut promoted = self
-            .promote_mirrors(&catalog, &mut copier, last_step)
+            .promote_mirrors(&catalog, &mut copier, accepted, last_step)
             .await?;
         let earlier = self.recheck_promoted(&catalog).await?;
         // If the target lacks any record, a group's results may be among those, so its offsets would skip work.
@@ -136,6 +158,7 @@ impl Session<'_> {
         &mut self,
         catalog: &Catalog,
         copier: &mut OffsetCopier<'_>,
+        accepted: AcceptedLosses,
         last_step: Compiled<'_, Result<(), Error>>,
     ) -> Result<Vec<Promoted>, Error> {
         let names: Vec<Str> = catalog
@@ -153,6 +176,8 @@ impl Session<'_> {
         // Fix the offsets at which the copies end.
         let end_offsets = self.check_at_rest(copier, &names, None).await?;
         let quiet_until = Instant::now() + QUIET_PERIOD;
+        self.check_uncopied_groups(&copier.list(false).await, &names, accepted)
+            .await?;
         let source = |name: &Str| catalog.topics.get(name)?.0.source.as_ref();
         self.shared.driver.change(|replicator| {
             replicator.allow_final_gaps(|name| source(name).is_some_and(Listed::may_end_in_gap));
@@ -160,10 +185,10 @@ impl Session<'_> {
         });
 
         // The first round can take long under a rate limit, and no record advances meanwhile.
-        self.shared.copy_global_settings().await.map_err(refused)?;
+        self.copy_global_settings().await?;
         self.copy_schemas().await?;
         self.copy_to(&end_offsets).await?;
-        self.check_tombstones(&names).await?;
+        self.check_tombstones(&names, accepted).await?;
         let mut report = self.shared.report();
         self.find_lost_records(&mut report).await?;
         check_report(&report)?;
@@ -196,8 +221,53 @@ impl Session<'_> {
         Ok(with_source_ends(promoted, after))
     }
 
+    /// Fails if a group may read these topics, and would start in the target without its position.
+    async fn check_uncopied_groups(
+        &mut self,
+        listing: &Listing,
+        names: &[Str],
+        accepted: AcceptedLosses,
+    ) -> Result<(), Error> {
+        if let Some(error) = listing.errors.first() {
+            return Err(refused(error));
+        }
+        if listing.may_lack_groups {
+            return Err(refused(
+                "the mirror may describe only some of the source's groups, so the others would have no offsets in the \
+                 target. Give it DESCRIBE on all groups, or name those that move with --groups",
+            ));
+        }
+        if accepted.share_groups {
+            return Ok(());
+        }
+
+        let mut affected = Vec::new();
+        for group in &listing.share_groups {
+            // A group whose state cannot be read may have some.
+            if groups::has_share_state(&mut self.source, group, names)
+                .await
+                .unwrap_or(true)
+            {
+                affected.push(group.as_str());
+            }
+        }
+        if affected.is_empty() {
+            return Ok(());
+        }
+        Err(refused(format!(
+            "the state of share groups is not copied, so these would skip or repeat records: {}. Note their offsets with \
+             kafka-share-groups.sh --describe, promote with --without-share-groups, and reset their offsets in the \
+             target before their consumers start",
+            affected.join(", ")
+        )))
+    }
+
     /// Fails if the copy of a compacted topic may have missed a tombstone.
-    async fn check_tombstones(&mut self, names: &[Str]) -> Result<(), Error> {
+    async fn check_tombstones(
+        &mut self,
+        names: &[Str],
+        accepted: AcceptedLosses,
+    ) -> Result<(), Error> {
         let shared = self.shared;
         let is_compacted = |name: &Str| {
             shared
@@ -208,18 +278,32 @@ impl Session<'_> {
         if shared.config.undo.is_some() || !names.iter().any(is_compacted) {
             return Ok(());
         }
-        shared
-            .check_timeliness(&mut self.target)
-            .await
-            .map_err(refused)?;
-        match tombstones::describe_late(&shared.late_topics()) {
+        let checked = shared.check_timeliness(&mut self.target).await;
+        let finding = match checked {
+            Ok(()) => tombstones::describe_late(&shared.late_topics()),
+            Err(error) if accepted.tombstones => Some(error.to_string()),
+            Err(error) => return Err(refused(error)),
+        };
+        match finding {
             None => Ok(()),
+            Some(reason) if accepted.tombstones => {
+                shared.warn(reason);
+                Ok(())
+            }
             Some(reason) => Err(refused(format!(
                 "{reason}. Run --verify, and then this command again. If that fails, delete the topic in the target to \
-                 copy it again, or accept those keys with --promote --force --topics. That skips the final copy, so \
-                 first keep the mirror running until --status shows no lag"
+                 copy it again, or accept those keys with --accept-deleted-keys"
             ))),
         }
+    }
+
+    async fn copy_global_settings(&mut self) -> Result<(), Error> {
+        self.shared
+            .copy_global_configs(&mut self.target)
+            .await
+            .map_err(refused)?;
+        self.shared.warn_of_global_settings().await;
+        Ok(())
     }
 
     async fn copy_schemas(&self) -> Result<(), Error> {

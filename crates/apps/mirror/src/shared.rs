@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use milena_base::{Timestamp, Uuid};
-use milena_client::now_millis;
+use milena_client::{Client, now_millis};
 use milena_protocol::Str;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,7 @@ use crate::catalog::NOT_STARTED;
 use crate::driver::Driver;
 use crate::gaps::{Gap, Gaps};
 use crate::ledger::{self, Ledger};
-use crate::replicator::{Mode, PartitionOffsets, Progress, Replicator, State, StopReason};
+use crate::replicator::{Mode, PartitionOffsets, Progress, Replicator, Side, State, StopReason};
 use crate::report::UNCOMPARED;
 use crate::schemas::{SchemaCopier, SchemaRound, compare_global_settings, copy_global_configs};
 use crate::settings::{Purpose, Selection};
@@ -342,16 +342,17 @@ impl<'a> Shared<'a> {
             match std::future::pending::<Infallible>().await {}
         };
         let mut due = Instant::now();
-        let mut settings_due = due;
+        let mut comparison_due = due;
+        let mut target = self.config.client(Side::Target);
         loop {
-            if Instant::now() >= settings_due && self.is_active.get() {
-                self.copy_global_settings()
-                    .await
-                    .inspect_err(|error| self.warn(error.to_string()))
-                    .ok();
-                settings_due = Instant::now() + WARNING_INTERVAL;
-            }
             let is_due = Instant::now() >= due && self.is_active.get();
+            if is_due && let Err(error) = self.copy_global_configs(&mut target).await {
+                self.warn(error.to_string());
+            }
+            if is_due && Instant::now() >= comparison_due {
+                self.warn_of_global_settings().await;
+                comparison_due = Instant::now() + WARNING_INTERVAL;
+            }
             if !is_due && !self.driver.read(Replicator::awaits_release) {
                 sleep(SETUP_PAUSE).await;
                 continue;
@@ -382,13 +383,14 @@ impl<'a> Shared<'a> {
         }
     }
 
-    /// Gives the target's registry the global configs that it lacks, and warns of the other differences.
-    pub async fn copy_global_settings(&self) -> Result<(), Error> {
-        if let Some(registries) = &self.config.registries {
-            copy_global_configs(registries).await?;
-        }
-        self.warn_of_global_settings().await;
-        Ok(())
+    pub async fn copy_global_configs(&self, target: &mut Client) -> Result<(), Error> {
+        let Some((registries, copier)) = self.config.registries.as_ref().zip(self.schemas.as_ref())
+        else {
+            return Ok(());
+        };
+        // In a promotion, two tasks call this, and each must see the other's notes.
+        let _guard = copier.lock().await;
+        copy_global_configs(self.config, registries, target).await
     }
 
     pub async fn warn_of_global_settings(&self) {

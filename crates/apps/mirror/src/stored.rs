@@ -106,6 +106,8 @@ pub(crate) enum NoteKeyJson {
     Acl(String, [i8; 4], [String; 3]),
     /// The id of the target's topic, and the partition.
     Verified(String, i32),
+    /// The registry's context, and its config as JSON with sorted members.
+    Config(String, String),
 }
 
 #[derive(Deserialize, Serialize)]

@@ -2,16 +2,18 @@
 //!
 //! These settings, such as the compatibility level, decide which schemas producers can register after a move. A
 //! subject's config is copied (see `subjects.rs`). The global ones also apply to the target's own subjects, so they
-//! are copied only if the target has none.
+//! are copied only if the target has none, or still has an earlier copy. A note records which config was copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::percent;
+use milena_client::Client;
 use milena_http_client::Method;
 use serde_json::{Map, Value};
 
 use super::Registry;
 use crate::Error;
+use crate::notes::{self, Subject};
 
 /// The members of a response to `GET /config` that are set. It is empty if the subject has no config.
 pub(super) type Config = Map<String, Value>;
@@ -58,13 +60,13 @@ impl Registry {
         if config.is_empty() {
             return self.call(Method::DELETE, &path, None).await.map(drop);
         }
+        self.put_config(&path, &current, config).await
+    }
+
+    async fn put_config(&self, path: &str, current: &Config, config: &Config) -> Result<(), Error> {
         // A request keeps the members that it omits.
         let mut request = Config::from_iter(current.keys().map(|key| (key.clone(), Value::Null)));
         request.extend(config.clone());
-        self.put_config(&path, request).await
-    }
-
-    async fn put_config(&self, path: &str, mut request: Config) -> Result<(), Error> {
         // A request has another name for the level than a response.
         if let Some(level) = request.remove("compatibilityLevel") {
             request.insert("compatibility".into(), level);
@@ -110,19 +112,43 @@ fn scope_path(context: &str) -> String {
     }
 }
 
-/// Copies the config of each context that differs, unless one was set in the target.
-pub(crate) async fn copy_global_configs([source, target]: &[Registry; 2]) -> Result<(), Error> {
+/// Copies the config of each context that differs, unless a user has set one in the target. If the mirror may not
+/// access its notes, it cannot recognize an earlier copy, and leaves that alone too.
+pub(crate) async fn copy_global_configs(
+    mirror: &crate::Config,
+    [source, target]: &[Registry; 2],
+    cluster: &mut Client,
+) -> Result<(), Error> {
     for context in source.contexts().await? {
         let config = source.defaults(&context, &["config"]).await?;
+        let current = target.defaults(&context, &["config"]).await?;
+        if config == current {
+            continue;
+        }
+
         let path = format!("/config{}", scope_path(&context));
         // Other registries ignore the parameter, so their default level counts as set.
-        if config != target.defaults(&context, &["config"]).await?
-            && members(target.get(&format!("{path}?storedOnly=true")).await?).is_empty()
-        {
-            target.put_config(&path, config).await?;
+        let stored = members(target.get(&format!("{path}?storedOnly=true")).await?);
+        let outdated = note(&context, &current);
+        if !stored.is_empty() && !notes::has_if_permitted(cluster, &outdated).await? {
+            continue;
+        }
+
+        // Wherever the mirror is killed, the target's config has a note.
+        notes::store_if_permitted(mirror, note(&context, &config), Some(0)).await?;
+        target.put_config(&path, &stored, &config).await?;
+        if !stored.is_empty() {
+            notes::store_if_permitted(mirror, outdated, None).await?;
         }
     }
     Ok(())
+}
+
+fn note(context: &str, config: &Config) -> Subject {
+    // Registries return the members in different orders.
+    let mut config = Value::Object(config.clone());
+    config.sort_all_objects();
+    Subject::GlobalConfig(context.into(), config.to_string())
 }
 
 /// A warning for each global setting that differs, or one if they cannot be read.

@@ -106,6 +106,34 @@ fn the_configs_of_subjects_are_followed_and_global_ones_fill_those_that_are_unse
 }
 
 #[test]
+fn a_copied_global_config_follows_the_source_until_the_target_gets_its_own() {
+    let (pair, ports @ [from, to], flags) = with_registries();
+    set_config(
+        from,
+        "",
+        json!({"compatibility": "NONE", "compatibilityGroup": "major"}),
+    );
+    let mut mirror = pair.mirror(&flags);
+    wait_until_equal(ports, "/config");
+    set_config(
+        from,
+        "",
+        json!({"compatibility": "FORWARD", "compatibilityGroup": null}),
+    );
+    wait_until_equal(ports, "/config");
+    mirror.kill();
+
+    set_config(from, "", json!({"compatibility": "FULL"}));
+    let _mirror = pair.mirror(&flags);
+    wait_until_equal(ports, "/config");
+    set_config(to, "", json!({"compatibility": "NONE"}));
+    assert_contains(
+        &pair.run(&format!("--promote {flags}"), 0),
+        "is FULL in the source, but NONE in the target",
+    );
+}
+
+#[test]
 fn aliases_are_copied_with_the_versions_that_they_hide() {
     let (pair, ports @ [from, to], flags) = with_registries();
     for subject in ["early", "late", "new"] {

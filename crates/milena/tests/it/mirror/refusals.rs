@@ -64,9 +64,73 @@ fn a_late_copy_of_a_compacted_topic_is_promoted_only_after_it_has_passed_a_verif
     );
     pair.run("--promote --topics sound", 0);
     assert_contains(
+        &pair.run("--promote --force --topics stale", 1),
+        "the source still serves stale",
+    );
+
+    write(&mut source, "stale", "last");
+    assert_contains(
+        &pair.run("--promote --accept-deleted-keys --topics stale", 0),
+        "delete.retention.ms: stale",
+    );
+    assert_eq!(pair.wires().1.log_end("stale"), source.log_end("stale"));
+    assert_contains(
         &pair.run("--promote --force --topics stale", 0),
         "delete.retention.ms: stale.",
     );
+}
+
+#[test]
+fn a_topic_of_a_share_group_is_promoted_only_with_a_flag() {
+    let pair = Pair::start(|dir, _| {
+        dir.with("share.coordinator.state.topic.replication.factor", "1")
+            .with("share.coordinator.state.topic.min.isr", "1")
+            .with("share.coordinator.state.topic.num.partitions", "1")
+    });
+    let (mut source, _) = pair.wires();
+    for topic in ["t", "other"] {
+        source.create_topic(topic, 1, &[]);
+        write(&mut source, topic, "a");
+    }
+    let reset = "--reset-offsets --group workers --topic t --to-earliest --execute";
+    run(&pair.source, "kafka-share-groups", reset);
+
+    assert_contains(
+        &pair.run("--promote", 1),
+        "skip or repeat records: workers.",
+    );
+    super::assert_read_only(&pair);
+    pair.run("--promote --topics other", 0);
+    pair.run("--promote --without-share-groups", 0);
+    run(&pair.target, "kafka-share-groups", reset);
+}
+
+#[test]
+fn groups_that_acls_may_hide_prevent_a_promotion_until_groups_are_named() {
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let pair = Pair::start(|dir, _| {
+        dir.with("authorizer.class.name", authorizer)
+            .with("allow.everyone.if.no.acl.found", "true")
+    });
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a");
+    super::commit(&mut source, "g", 1);
+    for (user, group) in [("ANONYMOUS", "g"), ("admin", "*")] {
+        run(
+            &pair.source,
+            "kafka-acls",
+            &format!("--add --allow-principal User:{user} --operation Read --group {group}"),
+        );
+    }
+    let _mirror = pair.mirror("");
+    pair.wait_for_status(0, "The last cut");
+
+    assert_contains(
+        &pair.run("--promote", 1),
+        "name those that move with --groups",
+    );
+    pair.run("--promote --groups g", 0);
 }
 
 #[test]

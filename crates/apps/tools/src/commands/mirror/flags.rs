@@ -8,7 +8,7 @@ use milena_cli::output::{Stop, help_to_stdout};
 use milena_cli::schemas;
 use milena_client::ClientConfig;
 use milena_mirror::replicator::Limits;
-use milena_mirror::{Config, Pattern, Registry};
+use milena_mirror::{AcceptedLosses, Config, Pattern, Registry};
 
 use super::{metrics, running};
 
@@ -107,12 +107,20 @@ const SPEC: Spec = Spec {
             "Once the source's clients are stopped: copy the rest, and make the topics writable. This is permanent.",
         ),
         switch(
+            "accept-deleted-keys",
+            "With --promote: accept that a compacted topic which was copied too late keeps keys that the source has deleted.",
+        ),
+        switch(
+            "without-share-groups",
+            "With --promote: accept that share groups have no state in the target until you reset their offsets.",
+        ),
+        switch(
             "force",
             "With --promote, for a lost source: make the topics writable as they are.",
         ),
         switch(
             "abandon-source",
-            "With --force and without --topics: promote even the topics that the source still serves.",
+            "With --force: promote even the topics that the source still serves.",
         ),
         switch(
             "json",
@@ -127,7 +135,7 @@ pub(super) enum Action {
     DryRun,
     Status,
     Verify,
-    Promote,
+    Promote(AcceptedLosses),
     ForcePromote { abandons_source: bool },
 }
 
@@ -190,10 +198,17 @@ fn action(options: &Options) -> Result<Action, String> {
     if abandons_source && !options.has("force") {
         return Err("--abandon-source requires --promote --force".into());
     }
+    let accepted = AcceptedLosses {
+        tombstones: options.has("accept-deleted-keys"),
+        share_groups: options.has("without-share-groups"),
+    };
+    if accepted != AcceptedLosses::default() && !options.has("promote") {
+        return Err("--accept-deleted-keys and --without-share-groups require --promote".into());
+    }
     options.exclude("reconfigure", &["status", "verify", "force"])?;
     let actions = [
         ("force", Action::ForcePromote { abandons_source }),
-        ("promote", Action::Promote),
+        ("promote", Action::Promote(accepted)),
         ("dry-run", Action::DryRun),
         ("status", Action::Status),
         ("verify", Action::Verify),

@@ -60,8 +60,8 @@ async fn execute(command: &Command) -> Result<bool, Error> {
             print(&report, tables::verification);
             Ok(tables::is_verified(&report))
         }
-        Action::Promote => {
-            let promoted = milena_mirror::promote(config).await?;
+        Action::Promote(accepted) => {
+            let promoted = milena_mirror::promote(config, accepted).await?;
             Ok(print_promotion(command, &promoted, None))
         }
         Action::ForcePromote { abandons_source } => {
