@@ -120,6 +120,8 @@ impl Formatter {
             Formatter::Internal(internal) => {
                 if let Some(json) = internal.json(record) {
                     out.extend_from_slice(json.to_string().as_bytes());
+                    // Kafka 4.4.0 prints all records on one line (KAFKA-21559).
+                    out.push(b'\n');
                 }
                 Ok(())
             }
@@ -355,4 +357,35 @@ pub fn formatter_properties(options: &Options) -> Result<Properties, String> {
     properties.extend(connect::parse_pairs(&options.values("property")));
     properties.extend(connect::parse_pairs(&options.values("formatter-property")));
     Ok(properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_record_of_an_internal_topic_has_its_own_line() {
+        let tombstone = ConsumerRecord {
+            topic: "__consumer_offsets".into(),
+            partition: 0,
+            offset: 0,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            key: Some(Bytes::from_static(b"\0\x02\0\x01g")),
+            value: None,
+            headers: Vec::new(),
+            leader_epoch: 0,
+            transactional_producer: None,
+            delivery_count: None,
+            omitted_bytes: None,
+        };
+        let print = |internal| {
+            let mut out = Vec::new();
+            let formatter = Formatter::Internal(internal);
+            formatter.write(&tombstone, &mut out).unwrap();
+            String::from_utf8(out).unwrap()
+        };
+        assert!(print(Internal::GroupMetadata).ends_with("\"value\":null}\n"));
+        assert_eq!(print(Internal::Offsets), "");
+    }
 }
