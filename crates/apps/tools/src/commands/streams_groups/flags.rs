@@ -119,6 +119,11 @@ fn check_internal_topics(options: &Options) -> Result<(), String> {
                     .into(),
             );
         }
+    } else if options.has("delete-internal-topic") && options.has("delete") {
+        return Err(
+            "Option [delete-internal-topic] is only for [reset-offsets]. With [delete], use [delete-all-internal-topics]."
+                .into(),
+        );
     } else if options.has("delete-internal-topic") && !executes {
         return Err(
             "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.".into(),
