@@ -1,8 +1,8 @@
 //! Rejects a change of a share partition that arrives after its own retry.
 //!
-//! The stored epochs do not suffice. A deletion has none, a repeated reset has the same one, and they restart if a group is
-//! created again. If the retry went to a later coordinator epoch, the late request names an earlier one. Otherwise this
-//! shard has seen the retry's higher number. Nothing needs to be stored.
+//! The stored epochs do not suffice. A deletion has none, and they restart if a group is created again. If the retry
+//! went to a later coordinator epoch, the late request names an earlier one. Otherwise this shard has seen the retry's
+//! higher number. Nothing needs to be stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -52,9 +52,12 @@ fn initialize(
     Ok((result, Some(ShareRecord::Snapshot(key.clone(), snapshot))))
 }
 
-/// Whether the request was already applied. A late copy must not discard what was acknowledged since. The epoch alone
-/// does not tell, because the group coordinator of Kafka 4.4.0 resets offsets without raising it.
+/// Whether the request was already applied. A retry must not discard what was acknowledged since (KAFKA-21516).
+///
+/// Milena's group coordinator, which numbers its attempts, raises the epoch for each reset. That of Kafka 4.4.0 does
+/// not, so another start offset in its request is a reset.
 fn is_repeated(data: &PartitionData, state: &ShareState) -> bool {
+    let is_from_milena = data.attempt.number > 0;
     let keeps_start = data.start_offset == -1 || data.start_offset == state.start_offset();
-    data.state_epoch == state.state_epoch() && keeps_start
+    data.state_epoch == state.state_epoch() && (is_from_milena || keeps_start)
 }
