@@ -42,6 +42,12 @@ impl StateBatch {
         0 <= self.first && self.first <= self.last && self.last < i64::MAX
     }
 
+    /// Whether a leader may store this batch. One that is stored already only needs a valid range.
+    pub(crate) fn is_writable(&self) -> bool {
+        let states = DeliveryState::Available as i8..=DeliveryState::Archived as i8;
+        self.is_valid() && self.count >= 0 && states.contains(&self.state)
+    }
+
     /// Whether the records will never be delivered again and need no dead letter.
     pub(crate) fn is_finished(&self) -> bool {
         self.state == DeliveryState::Acknowledged as i8

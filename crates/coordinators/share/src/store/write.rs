@@ -27,8 +27,10 @@ fn write(
     check_numbers(key.partition, &[data.leader_epoch, data.state_epoch])?;
     let invalid = |reason| (ErrorCode::InvalidRequest, Some(reason));
     let batches: Vec<StateBatch> = data.state_batches.iter().map(Into::into).collect();
-    if !batches.iter().all(StateBatch::is_valid) {
-        return Err(invalid("A state batch has an invalid offset range."));
+    if !batches.iter().all(StateBatch::is_writable) {
+        return Err(invalid(
+            "A state batch has an invalid offset range, delivery count or state.",
+        ));
     }
     let reason = "The share partition cannot be written because its group has not initialized it.";
     let state = shard
