@@ -1,5 +1,6 @@
 //! Share sessions: the partitions that a member fetches from this broker, and its connection. A session ends when its
-//! connection closes, and the member's records are then released.
+//! connection closes, and the member's records are then released. Other connections cannot use it, so a late request on
+//! an abandoned connection does not affect the session that the member has begun since.
 //!
 //! A request names only the partitions that it adds or removes. Its *epoch* numbers the requests of a session, so a
 //! lost or repeated one is detected: 0 begins a session, each further request has the next number, and −1 ends it.
@@ -48,7 +49,6 @@ struct Session {
     /// The number of fetches that could acquire records, by which the partitions take turns. The epoch would skip
     /// turns, because acknowledgements advance it too (KAFKA-21344).
     turns: usize,
-    /// The connection of the last fetch.
     connection: ConnectionId,
     held_bytes: HeldBytes,
 }
@@ -84,17 +84,27 @@ impl SessionTable {
             .collect()
     }
 
-    fn advance_epoch(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
+    fn find(
+        &mut self,
+        member: &Member,
+        connection: ConnectionId,
+    ) -> Result<&mut Session, ErrorCode> {
         let session = self.sessions.get_mut(member);
-        let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
-        if session.epoch != epoch {
+        let session = session.filter(|session| session.connection == connection);
+        session.ok_or(ErrorCode::ShareSessionNotFound)
+    }
+}
+
+impl Session {
+    fn advance_epoch(&mut self, epoch: i32) -> Result<(), ErrorCode> {
+        if self.epoch != epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        session.epoch = match epoch {
+        self.epoch = match epoch {
             i32::MAX => 1,
             epoch => epoch + 1,
         };
-        Ok(session)
+        Ok(())
     }
 }
 
@@ -164,8 +174,7 @@ impl Sessions {
     ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
         let mut table = self.table();
         match change.epoch {
-            FINAL_EPOCH if table.sessions.contains_key(member) => return Ok(Vec::new()),
-            FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
+            FINAL_EPOCH => return table.find(member, change.connection).map(|_| Vec::new()),
             INITIAL_EPOCH => {
                 table.end_session(member);
                 if table.sessions.len() - table.disconnected.len() >= self.sessions_max {
@@ -188,7 +197,8 @@ impl Sessions {
             _ => {}
         }
 
-        let session = table.advance_epoch(member, change.epoch)?;
+        let session = table.find(member, change.connection)?;
+        session.advance_epoch(change.epoch)?;
         if !change.added.is_empty() || !change.forgotten.is_empty() {
             let partitions = change.apply(&session.partitions)?;
             if !session
@@ -200,8 +210,6 @@ impl Sessions {
             session.partitions = partitions;
         }
 
-        let previous_connection = std::mem::replace(&mut session.connection, change.connection);
-
         // A fetch stops once it has enough records, so each one starts with another partition.
         let mut rotated = session.partitions.clone();
         if !rotated.is_empty() {
@@ -209,26 +217,21 @@ impl Sessions {
             rotated.rotate_left(first);
         }
         session.turns += usize::from(change.requests_records);
-
-        if previous_connection != change.connection {
-            table
-                .by_connection
-                .remove(&(previous_connection, member.clone()));
-            let entry = (change.connection, member.clone());
-            table.by_connection.insert(entry);
-            table.disconnected.remove(member);
-        }
         Ok(rotated)
     }
 
     /// Advances the session for a ShareAcknowledge request.
-    pub fn acknowledge(&self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
+    pub fn acknowledge(
+        &self,
+        member: &Member,
+        epoch: i32,
+        connection: ConnectionId,
+    ) -> Result<(), ErrorCode> {
         let mut table = self.table();
         match epoch {
             INITIAL_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
-            FINAL_EPOCH if table.sessions.contains_key(member) => Ok(()),
-            FINAL_EPOCH => Err(ErrorCode::ShareSessionNotFound),
-            epoch => table.advance_epoch(member, epoch).map(|_| ()),
+            FINAL_EPOCH => table.find(member, connection).map(|_| ()),
+            epoch => table.find(member, connection)?.advance_epoch(epoch),
         }
     }
 
@@ -311,7 +314,7 @@ mod tests {
         let ids = [0, 1, 2].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let first_partitions = [0, 3, 6, 9].map(|epoch| {
             let fetched = sessions.apply_fetch(&a, &session_update(epoch, &ids));
-            sessions.acknowledge(&a, epoch + 1).unwrap();
+            sessions.acknowledge(&a, epoch + 1, CONNECTION).unwrap();
             let renewal = SessionUpdate {
                 requests_records: false,
                 ..session_update(epoch + 2, &[])
@@ -336,9 +339,9 @@ mod tests {
         assert_eq!(fetch("a", 0, 1), None);
         assert_eq!(fetch("b", 0, 2), refused);
 
-        // A session that continues on another connection counts again.
+        // A member that begins a session on another connection counts again.
         assert!(sessions.on_disconnect(ConnectionId(1)));
-        assert_eq!(fetch("a", 1, 3), None);
+        assert_eq!(fetch("a", 0, 3), None);
         assert_eq!(fetch("b", 0, 2), refused);
 
         assert!(sessions.on_disconnect(ConnectionId(3)));
@@ -346,6 +349,24 @@ mod tests {
         assert_eq!(fetch("c", 0, 4), refused);
         sessions.end_session(&member("a"));
         assert_eq!(fetch("c", 0, 4), refused);
+    }
+
+    #[test]
+    fn another_connection_can_neither_continue_nor_end_a_session() {
+        let sessions = Sessions::new(1, BytePool::new(u64::MAX));
+        let a = member("a");
+        sessions.apply_fetch(&a, &session_update(0, &[])).unwrap();
+        let connection = ConnectionId(1);
+        let not_found = Some(ErrorCode::ShareSessionNotFound);
+        for epoch in [1, FINAL_EPOCH] {
+            let update = SessionUpdate {
+                connection,
+                ..session_update(epoch, &[])
+            };
+            assert_eq!(sessions.apply_fetch(&a, &update).err(), not_found);
+            assert_eq!(sessions.acknowledge(&a, epoch, connection).err(), not_found);
+        }
+        assert_eq!(sessions.acknowledge(&a, 1, CONNECTION), Ok(()));
     }
 
     #[test]
@@ -407,10 +428,10 @@ mod tests {
             Ok(vec![partition_1, partition_0])
         );
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(sessions.acknowledge(&a, 2), Ok(()));
+        assert_eq!(sessions.acknowledge(&a, 2, CONNECTION), Ok(()));
         assert_eq!(fetch(&a, 3, &[]), Ok(vec![partition_0, partition_1]));
         assert_eq!(
-            sessions.acknowledge(&a, 0),
+            sessions.acknowledge(&a, 0, CONNECTION),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
 
