@@ -76,6 +76,10 @@ impl Instances {
         client: &Client<'_>,
         now: Instant,
     ) -> Result<ClientSubscription, ErrorCode> {
+        // Every push with this reserved id would be rejected.
+        if requested_id == Uuid::ONE {
+            return Err(ErrorCode::InvalidRequest);
+        }
         let id = if requested_id.is_zero() {
             Uuid::random(&mut self.prng)
         } else {

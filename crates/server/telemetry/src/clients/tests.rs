@@ -151,6 +151,8 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
         ..push
     };
     assert_eq!(send(&anonymous, 6600), Err(ErrorCode::InvalidRequest));
+    let reserved = metrics.subscription(Uuid::ONE, &client, at(6600));
+    assert_eq!(reserved.err(), Some(ErrorCode::InvalidRequest));
 
     let last = Push {
         is_last: true,
