@@ -24,7 +24,7 @@ enum Case {
     Upper,
 }
 
-/// The rules in order. The first one that matches applies.
+/// The rules in order. The first one that matches and yields a name applies.
 pub struct Mapping(Vec<Rule>);
 
 impl Mapping {
@@ -68,6 +68,10 @@ impl Rule {
         // Kafka 4.4.0 searches the subject a second time. That can find a shorter match or several, and the name then
         // contains parts of the subject that the rule does not select.
         let name = expand(replacement, &whole.captures(subject)?);
+        // All subjects without the selected part would share the empty name.
+        if name.is_empty() {
+            return None;
+        }
         Some(match case {
             Case::Unchanged => name,
             Case::Lower => name.to_lowercase(),
@@ -155,6 +159,7 @@ mod tests {
             ("RULE:CN=(.*?),OU=(a|ab)/$1/", "CN=x,OU=ab", "x"),
             ("RULE:(.*)/user-$1/", "CN=x", "user-CN=x"),
             ("RULE:CN=(.*?)/<$1>/", "CN=x", "<x>"),
+            ("RULE:CN=(.*),O=x/$1/,DEFAULT", "CN=,O=x", "CN=,O=x"),
         ] {
             let mapping = Mapping::parse(rule).expect("a valid rule");
             assert_eq!(mapping.name(subject).as_deref(), Ok(name));
