@@ -26,4 +26,15 @@ impl Nonces {
         let bytes = ScramMechanism::Sha256.hmac(&self.key, &[&count.to_be_bytes()]);
         BASE64_URL_SAFE_NO_PAD.encode(&bytes[..24])
     }
+
+    /// Returns the salt of a SCRAM user that does not exist. It is the same for each call, and has the form of the
+    /// salts that the tools create.
+    pub(crate) fn decoy_salt(&self, mechanism: ScramMechanism, user: &str) -> String {
+        let bytes = mechanism.hmac(&self.key, &[b"decoy salt of ", user.as_bytes()]);
+        let digit = |byte: &u8| char::from_digit(u32::from(*byte) % 36, 36);
+        bytes[..ScramMechanism::SALT_BYTES]
+            .iter()
+            .filter_map(digit)
+            .collect()
+    }
 }

@@ -11,10 +11,6 @@ impl Secret {
     pub fn reveal(&self) -> &str {
         &self.0
     }
-
-    pub fn matches(&self, other: &[u8]) -> bool {
-        constant_time_eq(self.0.as_bytes(), other)
-    }
 }
 
 impl From<String> for Secret {

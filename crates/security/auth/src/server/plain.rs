@@ -3,23 +3,30 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use milena_base::ScramMechanism;
 
 use super::exchange::{
     Authenticated, Exchange, ExchangeContext, Failure, Step, check_authorization_id,
 };
 use super::passwords::Fit;
+use crate::Principal;
 use crate::jaas::Entry;
-use crate::{Principal, Secret};
+use crate::secret::constant_time_eq;
 
-/// The passwords, by user name.
-pub struct Users(BTreeMap<String, Secret>);
+/// The digests of the passwords, by user name. They all have one length, so the time of a comparison reveals neither a
+/// password's length nor whether the user exists.
+pub struct Users(BTreeMap<String, Vec<u8>>);
+
+fn digest(password: &str) -> Vec<u8> {
+    ScramMechanism::Sha256.hash(password.as_bytes())
+}
 
 impl Users {
     pub fn from_entry(entry: &Entry) -> Users {
         let users = entry.options_of("user_");
         Users(
             users
-                .map(|(name, password)| (name.to_owned(), password.clone()))
+                .map(|(name, password)| (name.to_owned(), digest(password.reveal())))
                 .collect(),
         )
     }
@@ -29,11 +36,10 @@ impl Users {
     }
 
     pub(super) fn fit(&self, user: &str, password: &str) -> Fit {
-        Fit::from_check(
-            self.0
-                .get(user)
-                .map(|stored| stored.matches(password.as_bytes())),
-        )
+        let given = digest(password);
+        let stored = self.0.get(user);
+        let is_equal = constant_time_eq(stored.map_or(&[0; 32], Vec::as_slice), &given);
+        Fit::from_check(stored.map(|_| is_equal))
     }
 }
 
@@ -53,12 +59,12 @@ impl Exchange for PlainExchange {
         if name.is_empty() || password.is_empty() {
             return Err(Failure::generic("the message has no name or no password"));
         }
-        let stored = self.0.0.get(name);
-        if !stored.is_some_and(|stored| stored.matches(password.as_bytes())) {
-            let reason = match stored {
-                Some(_) => format!("wrong password for {name:?}"),
-                None => format!("there is no user {name:?}"),
-            };
+        let refusal = match self.0.fit(name, password) {
+            Fit::Correct => None,
+            Fit::WrongPassword => Some(format!("wrong password for {name:?}")),
+            Fit::UnknownUser => Some(format!("there is no user {name:?}")),
+        };
+        if let Some(reason) = refusal {
             return Err(Failure {
                 client_message: Some("Authentication failed: Invalid username or password".into()),
                 reason,

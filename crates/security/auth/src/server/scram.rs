@@ -1,4 +1,7 @@
 //! The server's side of SCRAM. The users are stored in the metadata, as are delegation tokens, which also use SCRAM.
+//!
+//! An unknown name gets a challenge too, and fails at the proof, like a wrong password. An earlier failure would reveal
+//! which users exist.
 
 use milena_base::{ScramMechanism, Timestamp};
 use milena_protocol::Str;
@@ -21,7 +24,8 @@ struct First {
     message: String,
     client_nonce: String,
     nonce: String,
-    credential: Credential,
+    /// The failure is withheld until the client has sent its proof.
+    credential: Result<Credential, Failure>,
 }
 
 impl First {
@@ -96,16 +100,31 @@ impl ScramExchange {
         let first =
             first.ok_or_else(|| Failure::generic("the client's first message is malformed"))?;
         let credential = if first.by_token {
-            self.token_credential(&first.name, context)?
+            self.token_credential(&first.name, context)
         } else {
-            self.user_credential(&first.name, context)?
+            self.user_credential(&first.name, context)
         };
         check_authorization_id(first.authorization_id, &first.name)?;
-        let nonce = format!("{}{}", first.nonce, context.logins.nonces.generate());
-        let salt = scram::encode(&credential.salt);
+        let nonces = &context.logins.nonces;
+        let nonce = format!("{}{}", first.nonce, nonces.generate());
+        let (salt, iterations) = match &credential {
+            Ok(credential) => (scram::encode(&credential.salt), credential.iterations),
+            Err(_) => {
+                // A token has a new salt in each login, and a user always the same.
+                let salt = if first.by_token {
+                    nonces.generate()
+                } else {
+                    nonces.decoy_salt(self.mechanism, &first.name)
+                };
+                (
+                    scram::encode(salt.as_bytes()),
+                    ScramMechanism::ITERATIONS_MIN,
+                )
+            }
+        };
         Ok(First {
             client_bare: first.bare.to_owned(),
-            message: format!("r={nonce},s={salt},i={}", credential.iterations),
+            message: format!("r={nonce},s={salt},i={iterations}"),
             client_nonce: first.nonce.to_owned(),
             nonce,
             credential,
@@ -175,9 +194,12 @@ impl ScramExchange {
                 "the client's final message does not repeat the server's nonce",
             ));
         }
-        let credential = first.credential;
+        let credential = first.credential?;
         let auth_message = format!("{},{},{without_proof}", first.client_bare, first.message);
         let sign = |key: &[u8]| self.mechanism.hmac(key, &[auth_message.as_bytes()]);
+        if proof.len() != credential.stored_key.len() {
+            return Err(unreadable());
+        }
         let client_key = scram::xor(&proof, &sign(&credential.stored_key));
         if !constant_time_eq(&self.mechanism.hash(&client_key), &credential.stored_key) {
             let name = &credential.principal;

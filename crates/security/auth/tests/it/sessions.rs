@@ -108,10 +108,35 @@ fn a_deleted_user_and_a_removed_token_cannot_log_in() {
 }
 
 #[test]
-fn scram_accepts_the_nonce_of_older_librdkafka_and_no_other() {
+fn scram_challenges_an_unknown_user_with_a_constant_salt() {
+    let mut host = Host::new();
+    let mut salt_and_iterations = |user: &str| {
+        host.connect();
+        host.handshake("SCRAM-SHA-512", 1);
+        let first = format!("n,,n={user},r=abc");
+        let AuthResult::Next(challenge, _) = host.authenticate(first.as_bytes()) else {
+            panic!("no challenge");
+        };
+        let (_, rest) = str::from_utf8(&challenge).unwrap().split_once(',').unwrap();
+        rest.to_owned()
+    };
+    let first = salt_and_iterations("nobody");
+    assert!(first.ends_with(",i=4096"));
+    assert_eq!(salt_and_iterations("nobody"), first);
+    assert_ne!(salt_and_iterations("other"), first);
+}
+
+#[test]
+fn scram_accepts_the_nonce_of_older_librdkafka_and_only_an_exact_proof() {
     let mechanism = ScramMechanism::from_name("SCRAM-SHA-512").unwrap();
     let salted = mechanism.salted_password(b"carol-pw", b"salt", 4096);
-    for (prefix, is_accepted) in [("", true), ("abc", true), ("x", false), ("abcabc", false)] {
+    for (prefix, extra_bytes, is_accepted) in [
+        ("", 0, true),
+        ("abc", 0, true),
+        ("x", 0, false),
+        ("abcabc", 0, false),
+        ("", 1, false),
+    ] {
         let host = Host::new();
         host.handshake("SCRAM-SHA-512", 1);
         let AuthResult::Next(challenge, _) = host.authenticate(b"n,,n=carol,r=abc") else {
@@ -123,7 +148,8 @@ fn scram_accepts_the_nonce_of_older_librdkafka_and_no_other() {
         let signed = format!("n=carol,r=abc,{challenge},{without_proof}");
         let signature = mechanism.hmac(&mechanism.stored_key(&salted), &[signed.as_bytes()]);
         let key = mechanism.client_key(&salted);
-        let proof: Vec<u8> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
+        let mut proof: Vec<u8> = key.iter().zip(signature).map(|(a, b)| a ^ b).collect();
+        proof.extend(vec![0; extra_bytes]);
         let message = format!("{without_proof},p={}", STANDARD.encode(proof));
         let result = host.authenticate(message.as_bytes());
         assert_eq!(
