@@ -17,7 +17,7 @@ use milena_protocol::list_offsets_response::{
 use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse};
 use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 
-use super::{Broker, Caller, Outbox, Reply};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::partitions::Partitions;
 use crate::partitions::gate::OffsetSource;
 use crate::quorum::log_ends::DEBUGGING_REPLICA;
@@ -31,12 +31,7 @@ pub(super) fn handle(
     request: ListOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let requester = match (request.replica_id, request.isolation_level) {
-        (0.., _) => LookupRequester::Follower,
-        (DEBUGGING_REPLICA, _) => LookupRequester::Debugger,
-        (_, 1) => LookupRequester::Consumer(Isolation::ReadCommitted),
-        (_, _) => LookupRequester::Consumer(Isolation::ReadUncommitted),
-    };
+    let requester = requester_of(&request);
     let duplicates = duplicate_partitions(&request);
     let mut rejected_duplicates = BTreeSet::new();
     let mut searches = Vec::new();
@@ -52,7 +47,7 @@ pub(super) fn handle(
             });
         }
         let partitions = &mut topics[position].partitions;
-        let allowed = caller.authorize_describe(&topic.name);
+        let allowed = authorize(caller, requester, &topic.name);
         let topic_id = broker.view.topic_id(&topic.name);
         for partition in &topic.partitions {
             let index = partition.partition_index;
@@ -89,7 +84,27 @@ pub(super) fn handle(
     if searches.is_empty() {
         return caller.respond(&response);
     }
-    park(broker, caller, response, searches, request.timeout_ms, out)
+    park(broker, caller, response, searches, &request, out)
+}
+
+fn requester_of(request: &ListOffsetsRequest) -> LookupRequester {
+    match (request.replica_id, request.isolation_level) {
+        (0.., _) => LookupRequester::Follower,
+        (DEBUGGING_REPLICA, _) => LookupRequester::Debugger,
+        (_, 1) => LookupRequester::Consumer(Isolation::ReadCommitted),
+        (_, _) => LookupRequester::Consumer(Isolation::ReadUncommitted),
+    }
+}
+
+/// A replica sees offsets above the high watermark, so it needs the permission of a follower, and none for the topic.
+fn authorize(caller: &Caller, requester: LookupRequester, topic: &str) -> Result<(), ErrorCode> {
+    if matches!(requester, LookupRequester::Consumer(_)) {
+        return caller.authorize_describe(topic);
+    }
+    match caller.authorize(Operation::ClusterAction, Resource::Cluster) {
+        Err(ErrorCode::ClusterAuthorizationFailed) => Err(ErrorCode::TopicAuthorizationFailed),
+        result => result,
+    }
 }
 
 /// The indexes of a topic and of one of its partitions in the response.
@@ -103,6 +118,7 @@ enum PartitionLookup {
 /// A request whose searches in remote storage are in progress.
 struct DelayedRemoteListOffsets {
     caller: Caller,
+    requester: LookupRequester,
     /// The response, in which unfinished searches have timed out, and their number.
     state: Mutex<(ListOffsetsResponse, usize)>,
     /// Counts the response's failed partitions.
@@ -123,7 +139,7 @@ impl DelayedRemoteListOffsets {
         let topic = &mut response.topics[topic_position];
         let index = topic.partitions[partition_position].partition_index;
         // The ACL may have been removed during the search.
-        let allowed = self.caller.authorize_describe(&topic.name);
+        let allowed = authorize(&self.caller, self.requester, &topic.name);
         let found = allowed
             .and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
         topic.partitions[partition_position] =
@@ -158,7 +174,7 @@ fn park(
     caller: &Caller,
     mut response: ListOffsetsResponse,
     searches: Vec<(ResponsePosition, RemoteLookup)>,
-    timeout_ms: i32,
+    request: &ListOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
     // The searches already have the result of a timeout, so they are told apart by that error.
@@ -174,8 +190,8 @@ fn park(
         return caller.respond(&response);
     };
 
-    let timeout_ms = if timeout_ms > 0 {
-        timeout_ms.into()
+    let timeout_ms = if request.timeout_ms > 0 {
+        request.timeout_ms.into()
     } else {
         broker
             .view
@@ -186,6 +202,7 @@ fn park(
     let deadline = caller.now.mono + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
     let delayed = Arc::new(DelayedRemoteListOffsets {
         caller: caller.for_parking(),
+        requester: requester_of(request),
         state: Mutex::new((response, searches.len())),
         _held_bytes: held_bytes,
     });

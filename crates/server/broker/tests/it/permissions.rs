@@ -39,6 +39,15 @@ impl Authorizer for DenyTopics {
     }
 }
 
+#[derive(Debug)]
+struct DenyCluster;
+
+impl Authorizer for DenyCluster {
+    fn allows(&self, _: &Principal, _: IpAddr, _: Operation, resource: Resource<'_>) -> bool {
+        !matches!(resource, Resource::Cluster)
+    }
+}
+
 /// Sends requests and checks their error codes.
 struct DenialChecker {
     node: TestNode,
@@ -223,6 +232,25 @@ fn check_record_apis(check: &mut DenialChecker) {
     check_offset_apis(check);
 }
 
+#[test]
+fn a_replica_lists_offsets_with_the_permission_of_a_follower() {
+    let mut check = deny_all_checker();
+    let request = |replica_id| {
+        let latest = request_with!(list_offsets_request::ListOffsetsPartition {
+            current_leader_epoch: -1,
+            timestamp: -1,
+        });
+        ListOffsetsRequest::for_replica(replica_id, [(TOPIC.into(), vec![latest])])
+    };
+    for replica_id in [2, -2] {
+        check.node.authorizer = Some(Arc::new(DenyCluster));
+        check.rejects(BROKERS, request(replica_id), &[TopicAuthorizationFailed]);
+        check.rejects(BROKERS, request(-1), &[]);
+        check.node.authorizer = Some(Arc::new(DenyTopics));
+        check.rejects(BROKERS, request(replica_id), &[]);
+    }
+}
+
 fn check_offset_apis(check: &mut DenialChecker) {
     let topic = request_with!(list_offsets_request::ListOffsetsTopic {
         name: TOPIC.into(),
@@ -231,6 +259,7 @@ fn check_offset_apis(check: &mut DenialChecker) {
     // The permission is checked before duplicates.
     for count in [1, 2] {
         let request = request_with!(ListOffsetsRequest {
+            replica_id: -1,
             topics: vec![topic.clone(); count]
         });
         check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
