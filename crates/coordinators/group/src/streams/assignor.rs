@@ -1,5 +1,8 @@
 //! The sticky assignor: tasks stay with their state as long as the load remains balanced. Source: Kafka's
 //! `StickyTaskAssignor`. Kafka breaks ties by hash map order; this implementation breaks them by id.
+//!
+//! Stateful tasks cost far more than stateless ones, so they are balanced first, among themselves. The stateless tasks
+//! then even out the totals (KAFKA-21060).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,14 +38,15 @@ pub fn assign(
         return Vec::new();
     }
     let mut assignor = StickyAssignor::new(members, subtopologies, standby_count);
-    let tasks = |stateful_only: bool| {
+    let tasks = |is_stateful: bool| {
         let selected = subtopologies.iter();
-        let selected = selected.filter(move |s| s.is_stateful || !stateful_only);
+        let selected = selected.filter(move |s| s.is_stateful == is_stateful);
         selected
             .flat_map(|s| (0..s.tasks).map(|partition| (s.id.clone(), partition)))
             .collect::<Vec<Task>>()
     };
-    assignor.assign_active(tasks(false));
+    assignor.assign_active(tasks(true), |it| &it.stateful_quota);
+    assignor.assign_active(tasks(false), |it| &it.active_quota);
     if standby_count > 0 {
         assignor.assign_standby(tasks(true), standby_count);
     }
@@ -133,6 +137,8 @@ struct StickyAssignor {
     active_owner: BTreeMap<Task, usize>,
     /// The members that have a copy of each task's state, best first.
     members_with_state: BTreeMap<Task, Vec<usize>>,
+    /// Applies only while the stateful active tasks are assigned, which are the first.
+    stateful_quota: Quota,
     active_quota: Quota,
     total_quota: Quota,
 }
@@ -165,13 +171,7 @@ impl StickyAssignor {
         let sum = |count: &dyn Fn(&SubtopologySpec) -> usize| subtopologies.iter().map(count).sum();
         let tasks = |s: &SubtopologySpec| usize::try_from(s.tasks).unwrap_or(0);
         let active: usize = sum(&tasks);
-        let standby_count: usize = sum(&|s| {
-            if s.is_stateful {
-                tasks(s) * standbys
-            } else {
-                0
-            }
-        });
+        let stateful: usize = sum(&|s| if s.is_stateful { tasks(s) } else { 0 });
         let mut assignor = StickyAssignor {
             processes,
             process_of,
@@ -180,8 +180,9 @@ impl StickyAssignor {
             targets: vec![TargetTasks::default(); members.len()],
             active_owner,
             members_with_state: rank_members_with_state(members),
+            stateful_quota: Quota::new(stateful, members.len()),
             active_quota: Quota::new(active, members.len()),
-            total_quota: Quota::new(active + standby_count, members.len()),
+            total_quota: Quota::new(active + stateful * standbys, members.len()),
         };
         let loads = (0..assignor.processes.len()).map(|process| assignor.process_load(process));
         assignor.processes_by_load = loads.collect();
@@ -220,24 +221,24 @@ impl StickyAssignor {
         };
         let count = self.task_counts[member];
         if is_active {
+            self.stateful_quota.update(count);
             self.active_quota.update(count);
         }
         self.total_quota.update(count);
     }
 
     /// Prefers the current owner, then a member with a copy of the state, then the least loaded member.
-    fn assign_active(&mut self, mut tasks: Vec<Task>) {
+    fn assign_active(&mut self, mut tasks: Vec<Task>, quota: fn(&Self) -> &Quota) {
         tasks.sort_by(|(a, x), (b, y)| x.cmp(y).then(a.cmp(b)));
         tasks.retain(|task| {
             let member = self.active_owner.get(task).copied();
-            let member =
-                member.filter(|member| self.task_counts[*member] < self.active_quota.per_member);
+            let member = member.filter(|member| self.task_counts[*member] < quota(self).per_member);
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.retain(|task| {
-            let member = self.best_member_with_state(task, &self.active_quota);
+            let member = self.best_member_with_state(task, quota(self));
             member
                 .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
@@ -369,6 +370,33 @@ fn rank_members_with_state(members: &[StreamsMemberSpec<'_>]) -> BTreeMap<Task, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stateful_tasks_are_balanced_among_themselves() {
+        let subtopologies =
+            [("stateful", true), ("stateless", false)].map(|(id, is_stateful)| SubtopologySpec {
+                id: id.into(),
+                tasks: 4,
+                is_stateful,
+            });
+        // Each member runs all tasks of one subtopology.
+        let tasks = subtopologies.each_ref().map(|it| MemberTasks {
+            active: (0..4).map(|index| ((it.id.clone(), index), 1)).collect(),
+            ..MemberTasks::default()
+        });
+        let process_ids = ["a", "b"].map(Str::from);
+        let offsets = BTreeMap::new();
+        let members = [0, 1].map(|index| StreamsMemberSpec {
+            process_id: &process_ids[index],
+            tasks: &tasks[index],
+            offsets: &offsets,
+        });
+
+        for target in assign(&members, &subtopologies, 0) {
+            let stateful = target.active.iter().filter(|(id, _)| id == "stateful");
+            assert_eq!((stateful.count(), target.active.len()), (2, 4));
+        }
+    }
 
     #[test]
     fn a_member_at_its_quota_hides_no_other_one_with_the_state() {
