@@ -535,6 +535,10 @@ impl Cleaning {
         copying: &mut Copying,
         retained: RetainedBatches,
     ) -> io::Result<()> {
+        // Compressing again can grow a group beyond the positions that an index and a recovery support (KAFKA-20036).
+        if i32::try_from(copying.target.size() as usize + retained.bytes).is_err() {
+            return Err(source::invalid("a cleaned segment would exceed 2 GiB"));
+        }
         self.stats.bytes_written += retained.bytes as u64;
         let parts: Vec<&[u8]> = retained.parts.iter().map(|part| &part[..]).collect();
         let interval = self.options.index_interval_bytes;
