@@ -20,7 +20,7 @@ use crate::damage::Damage;
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, ReadError};
 use crate::log::{Segments, Shared};
-use crate::segment::scan::{Scan, SmallWindow};
+use crate::segment::scan::{BatchView, Scan, SmallWindow};
 use crate::segment::{AbortedTxn, Segment};
 
 /// The largest decompressed size of a batch that a search by timestamp reads.
@@ -364,9 +364,14 @@ impl LogReader {
 
     /// The first record with the largest timestamp.
     pub fn max_timestamp(&self) -> Result<Option<FoundOffset>, ReadError> {
+        self.max_timestamp_before(Offset::MAX)
+    }
+
+    /// The first record with the largest timestamp in the batches that end before `end`.
+    pub fn max_timestamp_before(&self, end: Offset) -> Result<Option<FoundOffset>, ReadError> {
         let segments = self.shared.segments.load();
         let mut candidates = Vec::new();
-        for segment in segments.iter() {
+        for segment in segments.iter().filter(|segment| segment.base() < end) {
             let largest = self.checked(segment.largest_timestamp());
             if let Some((timestamp, offset)) = self.unless_deleted(segment, largest)?.flatten() {
                 candidates.push((timestamp, offset, segment));
@@ -381,7 +386,7 @@ impl LogReader {
                 break;
             }
             let found = self
-                .newest_record(segment, timestamp, offset)
+                .newest_record(segment, timestamp, offset, end)
                 .inspect_err(|error| suspect_if_corrupt(segment, error));
             let found = self.unless_deleted(segment, found)?.flatten();
             best = best.into_iter().chain(found).max_by_key(rank);
@@ -389,25 +394,35 @@ impl LogReader {
         Ok(best)
     }
 
-    /// The first record with the largest timestamp in a segment, whose batch at `offset` has the largest `timestamp`.
+    /// The first record before `end` with the largest timestamp in a segment, whose batch at `offset` has the largest
+    /// `timestamp`.
     fn newest_record(
         &self,
         segment: &Segment,
         timestamp: Timestamp,
         offset: Offset,
+        end: Offset,
     ) -> Result<Option<FoundOffset>, ReadError> {
         let find = |timestamp: Timestamp, offset: Offset| {
             let scan = self.checked(segment.scan_from(offset))?;
             self.find_record(scan, timestamp, |at, _| at == timestamp)
         };
-        if let Some(found) = find(timestamp, offset)? {
+        if offset < end
+            && let Some(found) = find(timestamp, offset)?.filter(|it| it.offset < end)
+        {
             return Ok(Some(found));
         }
 
         // Compaction keeps a producer's last batch even without records, and that batch keeps its timestamp.
-        let mut scan = self.checked(segment.scan_from(segment.base()))?;
+        let is_candidate = |batch: &BatchView| batch.last_offset < end && batch.has_records();
+        // The result is at least as new as a batch near the end, so the time index can skip the older ones.
+        let near_end = self.checked(segment.scan_from(offset.min(end - 1)))?.next();
+        let mut scan = self.checked(match self.checked(near_end)?.filter(is_candidate) {
+            Some(batch) => segment.scan_for_timestamp(batch.max_timestamp, segment.base()),
+            None => segment.scan_from(segment.base()),
+        })?;
         let mut newest = None;
-        while let Some(batch) = self.checked(scan.next())? {
+        while let Some(batch) = self.checked(scan.next())?.filter(|it| it.last_offset < end) {
             if batch.has_records() && batch.max_timestamp > Timestamp::NONE {
                 newest = newest.max(Some((batch.max_timestamp, Reverse(batch.base_offset))));
             }

@@ -119,7 +119,12 @@ impl Partition {
                 }));
             }
             Lookup::MaxTimestamp => {
-                let local = reader.max_timestamp()?;
+                let mut local = reader.max_timestamp()?;
+                // A newer record that is not readable yet must not hide the readable ones (KAFKA-21204).
+                if local.is_some_and(|local| local.offset >= bound) {
+                    none_or_unavailable()?;
+                    local = reader.max_timestamp_before(bound)?;
+                }
                 let is_larger = |local: &FoundOffset| {
                     remote.is_none_or(|remote| local.timestamp > remote.timestamp)
                 };

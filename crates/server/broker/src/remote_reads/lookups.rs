@@ -82,10 +82,7 @@ impl RemoteReads {
                     self.find_by_timestamp(partition.id, &log, time, local_start)
                         .await?
                 }
-                _ => {
-                    self.find_max_timestamp(partition.id, &log, local_start)
-                        .await?
-                }
+                _ => self.find_max_timestamp(&request, &log, local_start).await?,
             };
             let outcome = partition.look_up_with(
                 request.lookup,
@@ -122,13 +119,15 @@ impl RemoteReads {
         Ok(None)
     }
 
-    /// The first record below `local_start` with the largest timestamp, unless a local record has a larger one.
+    /// The first record below `local_start` with the largest timestamp, unless a readable local one is newer.
     async fn find_max_timestamp(
         &self,
-        id: TopicIdPartition,
+        request: &RemoteLookup,
         log: &LogReader,
         local_start: Offset,
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
+        let partition = &request.hosted.partition;
+        let id = partition.id;
         let mut from = log.log_start();
         let mut max_timestamp = Timestamp::NONE;
         while from < local_start {
@@ -137,7 +136,8 @@ impl RemoteReads {
             from = range.end;
         }
         // A failure of the local search is reported when the caller repeats it.
-        let local = log.max_timestamp().ok().flatten();
+        let local = partition.look_up(request.lookup, request.requester, request.leader_epoch);
+        let local = local.ok().flatten();
         if max_timestamp == Timestamp::NONE
             || local.is_some_and(|local| local.timestamp > max_timestamp)
         {

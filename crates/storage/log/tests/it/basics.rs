@@ -262,6 +262,12 @@ fn a_timestamp_finds_the_first_record_that_is_not_older() {
         (Offset(299), Timestamp(992))
     );
     assert_eq!(largest.leader_epoch, Some(Epoch(0)));
+    // A batch has three records, and counts only as a whole.
+    for end in 0..=300 {
+        let found = reader.max_timestamp_before(Offset(end)).expect("readable");
+        let expected = (end >= 3).then_some(Offset(end / 3 * 3 - 1));
+        assert_eq!(found.map(|found| found.offset), expected, "before {end}");
+    }
 }
 
 #[test]
