@@ -271,6 +271,14 @@ final class KnownDifferences {
                     "ListOffsets for the maximum timestamp after DeleteRecords",
                     "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
                     ReadConditions::namesDeletedRecord),
+            harmless(
+                    "The record with the maximum timestamp is not readable yet (KAFKA-21204)",
+                    "ListOffsets /topics/partitions/(timestamp|offset|leaderEpoch)",
+                    ReadConditions::findsReadableMaximum),
+            harmless(
+                    "ListOffsets has a follower's replica id, or the debugging one",
+                    "ListOffsets /topics/partitions/errorCode: .*TOPIC_AUTHORIZATION_FAILED.*",
+                    finding -> finding.exchange().isFromGuest() && finding.request().get("replicaId").asInt() != -1),
             diverging(
                     "A fetch without partitions requests a session",
                     "Fetch /sessionId",

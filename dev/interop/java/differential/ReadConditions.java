@@ -161,6 +161,15 @@ final class ReadConditions {
                         .anyMatch(offset -> 0 <= offset && offset < logStart);
     }
 
+    /** Only a consumer's lookup ends before the log does. */
+    static boolean findsReadableMaximum(Finding finding) {
+        return requestedTimes(finding).contains("-3")
+                && finding.request().get("replicaId").asInt() == -1
+                && ok(finding.theirEntry())
+                && finding.theirEntry().get("offset").asLong() == -1
+                && finding.ourEntry().get("offset").asLong() >= 0;
+    }
+
     private static List<String> requestedTimes(Finding finding) {
         return PartitionEntry.of(finding.exchange().shownRequest, finding.partition())
                 .map(lookup -> lookup.get("timestamp").asText())

@@ -25,6 +25,7 @@ operators see during a failure.
 | The `topic.policy.*` keys | are stored, and have no effect | are enforced by brokers and controllers |
 | An ACL for `Group:NAME` | matches no user | matches the users whose token lists the group, if `sasl.oauthbearer.groups.claim.name` is set. A new DENY is then rejected |
 | A rule of `ssl.principal.mapping.rules` is not anchored | can keep parts of the name that it did not match | applies the replacement once, to the whole name |
+| A rule of `ssl.principal.mapping.rules` yields an empty name | uses it | tries the next rule |
 | A SCRAM salt has more than 1,024 bytes | accepts it | rejects it |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |
@@ -47,6 +48,7 @@ operators see during a failure.
 | Partitions are added to `__consumer_offsets`, `__transaction_state`, `__share_group_state`, `__remote_log_metadata` or the schema registry's topic | adds them, after which groups lose their offsets, for example | returns INVALID_PARTITIONS, unless both the broker and the active controller are Apache Kafka's |
 | The topic of Milena's schema registry is deleted before other topics | deletes it | [returns POLICY_VIOLATION](docs/schema-registry.md#configuration) |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic, even if no offset was reset | deletes only internal topics of the group, after a reset |
+| `kafka-console-consumer` formats the records of an internal topic (KAFKA-21559) | prints all on one line | prints one line for each |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
 | The names of the broker loggers | are Java's classes and packages | are `root`, Milena's crates, and [a few of Kafka's](docs/configuration.md) |
@@ -187,6 +189,7 @@ operators see during a failure.
 | Compaction after DeleteRecords has removed an aborted transaction's records | eventually stops listing the transaction in fetch responses | can stop sooner or later, which affects no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
+| The record with the maximum timestamp is not readable yet (KAFKA-21204) | returns no offset in ListOffsets | returns the newest readable record |
 | ListOffsets for the latest tiered offset after all remote segments were deleted | returns the last offset that was uploaded | returns -1 |
 
 ### Classic and consumer groups
@@ -234,6 +237,8 @@ operators see during a failure.
 | A share partition's state cannot be loaded, because its coordinator stays unavailable | returns COORDINATOR_NOT_AVAILABLE, which Java's `poll` throws | returns NOT_LEADER_OR_FOLLOWER, so the consumer fetches again |
 | A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
 | The initialization of a share partition is repeated | resets its state | keeps its state |
+| A share session is used from another connection | allows it | returns SHARE_SESSION_NOT_FOUND |
+| WriteShareGroupState has a batch with a negative delivery count or an unknown state | stores it | returns INVALID_REQUEST |
 | AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted | can return UNKNOWN_SERVER_ERROR | deletes the group |
 | AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |
 | AlterShareGroupOffsets for a new group names only missing partitions | creates the share group, so a consumer cannot commit under its id | creates no group |
@@ -254,6 +259,7 @@ operators see during a failure.
 | An assignment waits for `streams.assignment.interval.ms` (KAFKA-21389) | returns the status ASSIGNMENT_DELAYED, which pauses running tasks | returns that status only during the initial rebalance delay |
 | Streams members list the topics of a copartition group in different orders (KAFKA-21302) | returns INVALID_REQUEST | accepts them as the same topology |
 | A static streams member returns in another process (KAFKA-21306, KAFKA-21401) | can give that process a task twice | withholds a task until the process has released it |
+| A topology has stateful and stateless tasks (KAFKA-21060) | balances only their sum | also balances the stateful ones |
 
 ### Listeners and security
 
@@ -267,6 +273,8 @@ operators see during a failure.
 | An IPv6 address as an ACL's host | must be written in full | may use any notation |
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
+| ListOffsets has a follower's replica id, or the debugging one | requires DESCRIBE on the topic | requires CLUSTER_ACTION instead |
+| A SCRAM login names an unknown user or token | fails at the first message, which reveals who exists | fails at the proof, like a wrong password |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
 | An unauthorized change of configs repeats a key or a resource, or sets a null value | returns INVALID_REQUEST | checks the permission first, and returns its error |
@@ -279,6 +287,7 @@ operators see during a failure.
 | PushTelemetry has null metrics, as from librdkafka 2.6 to 2.10.0 | closes the connection | reads them as empty |
 | A client metrics pattern contains `=` (KAFKA-21041) | returns INVALID_CONFIG, or ignores a trailing `=` | splits the entry at the first `=` |
 | A client's terminating push of metrics is rejected (KAFKA-20898) | rejects its next push too | accepts the next push |
+| GetTelemetrySubscriptions has the reserved instance id 1 | accepts it, but rejects each push | returns INVALID_REQUEST |
 
 ### Unusual requests
 
