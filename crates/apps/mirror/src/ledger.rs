@@ -403,6 +403,13 @@ impl Ledger {
         }
     }
 
+    pub fn begin(&mut self, partitions: Vec<TopicPartition>, start: &Timeliness) {
+        for key in partitions {
+            self.entries.entry(key.clone()).or_default().timeliness = Some(start.clone());
+            self.unwritten.insert(key);
+        }
+    }
+
     pub fn forget(&mut self, topic: &Str) {
         let partitions = (topic.clone(), 0)..(topic.clone(), i32::MAX);
         self.entries

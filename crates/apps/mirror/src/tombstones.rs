@@ -5,15 +5,20 @@
 //! start. Offsets that are copied later are *late*. A promotion is refused until `--verify` has passed beyond them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use milena_base::Timestamp;
 use milena_client::{Client, now_millis};
 use milena_protocol::Str;
+use tokio::time::timeout;
 
 use crate::notes::{self, Notes, Subject};
 use crate::replicator::Progress;
 use crate::shared::Shared;
 use crate::{Error, Report};
+
+/// How long a copy waits until its start is stored.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How promptly one partition was copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,6 +99,27 @@ pub fn describe_late(topics: &BTreeSet<Str>) -> Option<String> {
 }
 
 impl Shared<'_> {
+    /// Stores that the copies of these topics, with their numbers of partitions, begin now. Another process would otherwise
+    /// take the first records for late ones. That is only cautious, so a failure does not stop the copy.
+    pub async fn store_starts(
+        &self,
+        target: &mut Client,
+        topics: impl Iterator<Item = (&Str, i32)>,
+    ) {
+        let keys = topics.flat_map(|(name, count)| (0..count).map(|index| (name.clone(), index)));
+        let keys = Vec::from_iter(keys);
+        if keys.is_empty() {
+            return;
+        }
+        let store = async {
+            self.load_ledger(target).await?;
+            let start = Timeliness::starting_at(Timestamp(now_millis()));
+            self.ledger.borrow_mut().begin(keys, &start);
+            self.write_ledger(target).await
+        };
+        timeout(START_TIMEOUT, store).await.ok();
+    }
+
     /// The mirrored topics with late offsets.
     pub fn late_topics(&self) -> BTreeSet<Str> {
         let ledger = self.ledger.borrow();

@@ -65,6 +65,11 @@ impl Session<'_> {
                 .await?,
         );
         names.retain(|name| !failures.contains_key(name));
+        let counts = names.iter().filter_map(|name| {
+            Some((name, catalog.topics[name].0.source.as_ref()?.partitions))
+        });
+        self.shared.store_starts(&mut self.target, counts).await;
+
         let mut start = Changes::from([(MIRROR_STARTED.into(), Some("true".into()))]);
         if self.shared.selection().is_mode_chosen {
             let settings = self.settings_for_new_topics(catalog);
