@@ -224,15 +224,20 @@ impl BlobReader {
     }
 
     async fn take(&mut self, length: usize) -> Result<Bytes, RemoteError> {
-        if self.buffer.len() < length {
-            let range = self.position..self.position + self.download_bytes;
-            let more = self.shared.store.get_range(&self.object, range).await?;
-            self.position += more.len() as u64;
-            self.buffer = [&self.buffer[..], &more].concat().into();
+        if self.buffer.len() >= length {
+            return Ok(self.buffer.split_to(length));
         }
-        if self.buffer.len() < length {
+
+        let range = self.position..self.position + self.download_bytes;
+        let mut more = self.shared.store.get_range(&self.object, range).await?;
+        self.position += more.len() as u64;
+        let missing = length - self.buffer.len();
+        if more.len() < missing {
             return self.checked(invalid("it is truncated"));
         }
-        Ok(self.buffer.split_to(length))
+        // Only the bytes that span two downloads are copied.
+        let joined = [&self.buffer[..], &more.split_to(missing)].concat();
+        self.buffer = more;
+        Ok(joined.into())
     }
 }
