@@ -11,6 +11,10 @@
 //!
 //! Compaction can remove records that a stream has. So a log that becomes compacted gets a *break*, an empty piece without a
 //! tag, and only later pieces count from then on.
+//!
+//! A restore that accepts a loss leaves a gap inside a log, which no piece can close. The new generation covers it with
+//! a *filler*, which has the few batches that the log has there. A filler counts only in the generation that wrote it,
+//! so the earlier one still reports the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +28,8 @@ use crate::layout::{Layout, Piece, list};
 pub const ROOT: &str = "milena-streams/v1/";
 /// The link of a piece that continues no other.
 pub const NO_LINK: u32 = 0;
+/// The tag of a filler. No link leads to it.
+pub const FILLER_TAG: u32 = u32::MAX;
 /// Holds the time up to which the pieces of a log were verified.
 pub const VERIFIED: &str = "verified";
 
@@ -64,6 +70,10 @@ impl Piece {
 
     pub fn is_break(&self) -> bool {
         self.tag() == NO_LINK
+    }
+
+    pub fn is_filler(&self) -> bool {
+        self.tag() == FILLER_TAG
     }
 
     pub fn link(&self) -> u32 {
@@ -206,14 +216,16 @@ fn since_break(pieces: &[Piece], generation: u64) -> impl Iterator<Item = &Piece
 /// The last piece or anchor that a generation has written.
 pub fn tip(pieces: &[Piece], generation: u64) -> Option<&Piece> {
     let own = since_break(pieces, generation).filter(|it| it.generation() == Some(generation));
-    own.max_by_key(|it| (it.to, it.time))
+    own.filter(|it| !it.is_filler())
+        .max_by_key(|it| (it.to, it.time))
 }
 
 /// The pieces of a generation's history in order, without anchors. Before a missing piece, only those of this generation or
 /// of the one that wrote the next piece are known to belong to it.
 pub fn history(pieces: &[Piece], generation: u64) -> Vec<Piece> {
     let mut sorted = Vec::from_iter(since_break(pieces, generation));
-    sorted.sort_by_key(|it| (it.to, it.from, it.time));
+    sorted.retain(|it| !it.is_filler() || it.generation() == Some(generation));
+    sorted.sort_by_key(|it| (it.to, it.is_filler(), it.from, it.time));
     let previous = |next: &&Piece| {
         let earlier = &sorted[..sorted.partition_point(|it| it.to <= next.from)];
         let earlier = || {
@@ -224,7 +236,8 @@ pub fn history(pieces: &[Piece], generation: u64) -> Vec<Piece> {
                 .filter(|it| it.from < next.from)
         };
         let mut adjacent = earlier().take_while(|it| it.to == next.from);
-        adjacent.find(|it| it.tag() == next.link()).or_else(|| {
+        let is_linked = |it: &&Piece| it.is_filler() || it.tag() == next.link();
+        adjacent.find(is_linked).or_else(|| {
             let is_related =
                 |it: &&Piece| [Some(generation), next.generation()].contains(&it.generation());
             earlier()
@@ -307,6 +320,21 @@ mod tests {
     fn a_missing_piece_is_not_replaced_by_that_of_another_history() {
         let pieces = [(0, 5, 0, 1, 1), (5, 9, 1, 7, 2), (9, 12, 2, 3, 1)];
         assert_eq!(ends(&pieces, 1), [(5, 1), (12, 3)]);
+    }
+
+    #[test]
+    fn a_filler_replaces_a_piece_only_in_its_own_generation() {
+        let pieces = [
+            (0, 5, 0, 1, 1),
+            (5, 9, 1, 2, 1),
+            (9, 12, 2, 3, 1),
+            (5, 9, 1, FILLER_TAG, 2),
+            (12, 12, 3, 3, 2),
+        ];
+        assert_eq!(ends(&pieces, 1), [(5, 1), (9, 2), (12, 3)]);
+        assert_eq!(ends(&pieces, 2), [(5, 1), (9, FILLER_TAG), (12, 3)]);
+        // Its writer has stopped before the anchor.
+        assert_eq!(ends(&pieces[..4], 2), []);
     }
 
     #[test]

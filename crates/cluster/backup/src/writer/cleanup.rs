@@ -6,7 +6,7 @@
 //! again and continues the delay.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -143,6 +143,7 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
             continue;
         };
 
+        let kinds = LazyLock::new(|| Kinds::new(&image));
         let mut errors = Vec::new();
         let mut is_metadata_stuck = false;
         for outdated in &due {
@@ -155,7 +156,7 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
             if is_metadata && is_metadata_stuck {
                 continue;
             }
-            match delete(&writer, &proof, outdated, &image).await {
+            match delete(&writer, &proof, outdated, &kinds).await {
                 Ok(()) => _ = cleanup.lock().outdated.remove(outdated),
                 Err(error) => {
                     is_metadata_stuck |= is_metadata;
@@ -175,9 +176,10 @@ async fn delete<H: Host>(
     writer: &Writer<H>,
     proof: &Superseded,
     outdated: &Outdated,
-    image: &Image,
+    kinds: &Kinds<'_>,
 ) -> Result<(), Error> {
     let storage = &*writer.storage;
+    let image = kinds.image;
     match outdated {
         Outdated::FinalUpload(deletion) => {
             deletion
@@ -188,7 +190,7 @@ async fn delete<H: Host>(
             let layout = proof.layout();
             let pieces = layout.stored_pieces(storage, *id).await?;
             if pieces.iter().any(|piece| piece.to > *end)
-                || !needs_no_copy(&writer.host, &Kinds::new(image), *id, *end)
+                || !needs_no_copy(writer, kinds, *id, *end)
             {
                 return Ok(());
             }
@@ -205,7 +207,7 @@ async fn delete<H: Host>(
         }
         Outdated::Stream(id, kind, end) => {
             let leader = writer.host.leader_partition(*id);
-            let is_same = |it: &_| Kinds::new(image).of(id.topic_id, it) == Some(*kind);
+            let is_same = |it: &_| kinds.of(id.topic_id, it) == Some(*kind);
             let Some(leader) = leader.filter(is_same) else {
                 return Ok(());
             };

@@ -84,16 +84,20 @@ pub(super) async fn write(
             stream: None,
         };
         let mut blob = storage.write_blob(&layout.piece(id, &piece)).await?;
-        let written = copy(reader, range.start, range.end, &mut blob, None).await;
+        let written = copy(reader, range.start, range.end, &mut blob).await;
         blobs::close(blob, written).await?;
     }
     Ok(())
 }
 
-/// Adds what its stream lacks of an ordinary log. A hole becomes a missing piece.
-pub(super) async fn complete_stream(copy: StreamCopy<'_>) -> Result<(), Error> {
+/// Adds what its stream lacks of an ordinary log. A hole becomes a missing piece. `check` can end the upload
+/// after any piece.
+pub(super) async fn complete_stream(
+    copy: StreamCopy<'_>,
+    check: impl Fn() -> Result<(), Error>,
+) -> Result<(), Error> {
     let reader = copy.reader;
-    let inspection = copy.inspect(&Default::default()).await?;
+    let inspection = copy.inspect(&Default::default(), false).await?;
     let inspection =
         inspection.ok_or_else(|| Error::local("the log lacks records of its backup"))?;
     let holes = reader
@@ -121,9 +125,8 @@ pub(super) async fn complete_stream(copy: StreamCopy<'_>) -> Result<(), Error> {
                 link,
                 replaces,
             };
-            while let Some(cut) = copy.cut(gap.offsets.clone())? {
-                copy.write(&mut gap, &cut, None, || Ok(())).await?;
-            }
+            let end = gap.offsets.end;
+            while copy.write_next(&mut gap, end, &check).await?.is_some() {}
         }
     }
     Ok(())

@@ -2,7 +2,8 @@
 //!
 //! The last leader of each partition first writes a note, which states where the log ended (see `deletions.rs`). It
 //! then uploads the remaining segments of a tiered log, or completes the backup of any other. An excluded log gets
-//! only the note. Failures of the store are retried.
+//! only the note. An ordinary log can lack its whole first backup, so it obeys the same quota. Failures of the store
+//! are retried.
 //!
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
 //! or the disk is full. The segments get no record in `__remote_log_metadata`; the note stands for them.
@@ -260,8 +261,9 @@ impl Upload {
                 layout: &layout,
                 id: self.log.deletion.id,
                 reader: &reader,
+                throttle: &writer.throttle,
             };
-            final_piece::complete_stream(copy).await?;
+            final_piece::complete_stream(copy, || self.check_delay(writer)).await?;
         }
         self.next = reader.log_end();
         Ok(())

@@ -19,7 +19,6 @@ use milena_tiered::storage::BlobWriter;
 use tracing::{info, warn};
 
 use super::cleanup::Outdated;
-use super::throttle::Throttle;
 use super::{Host, INSPECTION_INTERVALS, LeaderPartition, LogProgress, Progress, Round};
 use crate::Error;
 use crate::blobs;
@@ -245,7 +244,7 @@ impl<H: Host + 'static> Round<'_, H> {
             .storage
             .write_blob(&self.layout.piece(id, &piece))
             .await?;
-        let mut written = copy(&leader.reader, from, to, &mut blob, None).await;
+        let mut written = copy(&leader.reader, from, to, &mut blob).await;
         // Only a follower truncates its log.
         if self
             .host
@@ -401,15 +400,11 @@ pub(super) async fn copy(
     mut from: Offset,
     to: Offset,
     blob: &mut BlobWriter,
-    throttle: Option<&Throttle>,
 ) -> Result<(), Error> {
     let failed = |error| read_failure(reader, error);
     while from < to {
         let mut scan = reader.scan_batches(from..to).map_err(failed)?;
         while let Some(bytes) = scan.step(READ_BYTES).map_err(failed)? {
-            if let Some(throttle) = throttle {
-                throttle.pace(bytes.len()).await;
-            }
             blob.write(&bytes).await?;
         }
         from = scan.end_offset();

@@ -13,6 +13,7 @@ mod after_deletions;
 mod age;
 mod claims;
 mod cleanup;
+mod cuts;
 mod deleted_log;
 mod final_piece;
 mod final_uploads;
@@ -25,7 +26,11 @@ mod schedule;
 mod stream_cleanup;
 mod stream_copy;
 mod stream_pass;
+#[cfg(test)]
+mod stream_tests;
 mod sweep;
+#[cfg(test)]
+mod testing;
 mod throttle;
 mod verification;
 
@@ -221,16 +226,7 @@ impl Leadership {
 /// Starts the tasks that write, verify and clean up backups. They run until the runtime of `storage` stops.
 pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Identity) {
     let runtime = storage.runtime().clone();
-    let writer = Arc::new(Writer {
-        host,
-        storage,
-        identity,
-        last_claim: LastClaim::default(),
-        cleanup: Cleanup::default(),
-        damaged: Damaged::default(),
-        streams: Streams::default(),
-        throttle: Throttle::new(runtime.clone()),
-    });
+    let writer = Arc::new(Writer::new(host, storage, identity));
     runtime.spawn(Box::pin(heartbeats::run(writer.clone())));
     runtime.spawn(Box::pin(cleanup::run(writer.clone())));
     runtime.spawn(Box::pin(final_uploads::run(writer.clone())));
@@ -239,6 +235,19 @@ pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Ide
 }
 
 impl<H: Host> Writer<H> {
+    fn new(host: H, storage: Arc<RemoteStorage>, identity: Identity) -> Writer<H> {
+        Writer {
+            throttle: Throttle::new(storage.runtime().clone()),
+            host,
+            storage,
+            identity,
+            last_claim: LastClaim::default(),
+            cleanup: Cleanup::default(),
+            damaged: Damaged::default(),
+            streams: Streams::default(),
+        }
+    }
+
     fn layout(&self, generation: &Generation) -> Layout {
         Layout::new(&self.storage, &self.identity.cluster_id, &generation.id)
     }

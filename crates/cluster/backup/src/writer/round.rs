@@ -168,6 +168,7 @@ impl<H: Host + 'static> Round<'_, H> {
                 layout: self.layout,
                 id,
                 reader: &leader.reader,
+                throttle: &self.writer.throttle,
             };
             copy.interrupt()
                 .await
@@ -194,9 +195,8 @@ impl<H: Host + 'static> Round<'_, H> {
                 .await?;
             progress.has_streams_marker = true;
         }
-        let rate = self.settings.copy_bytes_per_second;
-        self.writer.throttle.set_rate(rate);
-        if !stream_pass::start(self.writer, self.layout, goals) {
+        let is_restored = self.generation.origin == Origin::Restored;
+        if !stream_pass::start(self.writer, self.layout, is_restored, goals) {
             return Ok(stream_pass::Outcome::Unfinished);
         }
 

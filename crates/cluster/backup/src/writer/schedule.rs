@@ -132,6 +132,9 @@ impl<H: Host + 'static> Schedule<H> {
             return self.writer.host.publish(None);
         };
 
+        let rate = settings.copy_bytes_per_second;
+        self.writer.throttle.set_rate(rate);
+
         let generation = Generation::from_image(&image);
         let store = self.writer.storage.gate().identity();
         if generation != self.state.generation || store != self.state.store {

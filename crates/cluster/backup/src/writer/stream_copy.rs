@@ -3,20 +3,18 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 use milena_log::LogReader;
-use milena_records::{BatchHeader, BatchPrefix, crc32c};
 use milena_tiered::RemoteStorage;
 use tracing::warn;
 
-use super::logs::{READ_BYTES, copy, epoch_before, read_failure};
+use super::cuts::{self, Cut, PIECE_BYTES_MAX};
+use super::logs::epoch_before;
 use super::throttle::Throttle;
 use crate::layout::{Layout, Piece};
 use crate::streams::{NO_LINK, StreamPiece, history, owned, tip};
 use crate::{Error, blobs};
-
-const PIECE_BYTES_MAX: u64 = 128 << 20;
 
 /// The offsets that a stream lacks, and the link for the first of their pieces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +23,18 @@ pub(super) struct Gap {
     pub link: u32,
     /// The piece that is written again. The new one gets its generation, because other generations may depend on it.
     pub replaces: Option<Piece>,
+}
+
+impl Gap {
+    /// The offsets of a piece that the log has not deleted.
+    fn of(piece: &Piece, log_start: Offset) -> Gap {
+        let is_whole = piece.from >= log_start;
+        Gap {
+            offsets: piece.from.max(log_start)..piece.to,
+            link: if is_whole { piece.link() } else { NO_LINK },
+            replaces: None,
+        }
+    }
 }
 
 /// The result of comparing a stream with its log.
@@ -38,27 +48,26 @@ pub(super) struct Inspection {
     pub first_end: Option<Offset>,
 }
 
-/// The next piece, before it is written.
-pub(super) struct Cut {
-    to: Offset,
-    tag: u32,
-    pub bytes: u64,
-}
-
 pub(super) struct StreamCopy<'a> {
     pub storage: &'a RemoteStorage,
     pub layout: &'a Layout,
     pub id: TopicIdPartition,
     pub reader: &'a LogReader,
+    pub throttle: &'a Throttle,
 }
 
 impl StreamCopy<'_> {
     /// Returns `None` if the log lacks records of the stream that it has not deleted. `damaged` has keys.
-    pub async fn inspect(&self, damaged: &BTreeSet<String>) -> Result<Option<Inspection>, Error> {
+    /// `is_restored` states that a restore has begun the generation.
+    pub async fn inspect(
+        &self,
+        damaged: &BTreeSet<String>,
+        is_restored: bool,
+    ) -> Result<Option<Inspection>, Error> {
         let generation = self.layout.generation_number();
         let mut pieces = self.layout.stream_pieces(self.storage, self.id).await?;
         if tip(&pieces, generation).is_none() {
-            pieces.extend(self.take_over(&pieces).await?);
+            self.take_over(&mut pieces, is_restored).await?;
         }
 
         let start = self.reader.log_start();
@@ -75,11 +84,14 @@ impl StreamCopy<'_> {
         defective.extend(damaged.iter().cloned());
         let mut gaps = find_gaps(start, &needed, last);
         needed.retain(|it| defective.contains(&self.key(it)));
-        gaps.extend(needed.iter().map(|it| Gap {
-            offsets: it.from.max(start)..it.to,
-            link: if it.from < start { NO_LINK } else { it.link() },
-            replaces: Some(*it),
-        }));
+        for piece in needed {
+            // Other generations must not get a piece with fewer records in its place.
+            let replaces = self.has(&piece)?.then_some(piece);
+            gaps.push(Gap {
+                replaces,
+                ..Gap::of(&piece, start)
+            });
+        }
         gaps.sort_by_key(|it| it.offsets.start);
         if gaps.len() > 1 {
             warn!(
@@ -99,54 +111,79 @@ impl StreamCopy<'_> {
     pub async fn interrupt(&self) -> Result<(), Error> {
         let pieces = self.layout.stream_pieces(self.storage, self.id).await?;
         if let Some(last) = tip(&pieces, self.layout.generation_number()) {
-            self.write_empty(last.to, NO_LINK).await?;
+            self.put_empty(&self.empty_piece(last.to, NO_LINK)).await?;
         }
         Ok(())
     }
 
-    async fn write_empty(&self, at: Offset, tag: u32) -> Result<Piece, Error> {
+    fn empty_piece(&self, at: Offset, tag: u32) -> Piece {
         let cut = Cut {
             to: at,
             tag,
             bytes: 0,
         };
-        let piece = self.describe(at, tag, &cut, None);
+        self.describe(at, tag, &cut, None)
+    }
+
+    async fn put_empty(&self, piece: &Piece) -> Result<(), Error> {
+        let key = self.key(piece);
         let store = self.storage.store();
-        store
-            .put(&self.key(&piece), Bytes::from_static(b"\n"))
-            .await?;
-        Ok(piece)
+        Ok(store.put(&key, Bytes::from_static(b"\n")).await?)
     }
 
     pub fn key(&self, piece: &Piece) -> String {
         self.layout.piece(self.id, piece)
     }
 
-    /// Writes the anchor for the latest piece of another generation whose records the log has.
-    async fn take_over(&self, pieces: &[Piece]) -> Result<Option<Piece>, Error> {
-        let last_break = pieces
-            .iter()
-            .filter(|it| it.is_break())
-            .map(|it| it.time)
-            .max();
-        let is_candidate = |it: &&Piece| it.from < it.to && Some(it.time) > last_break;
+    /// Writes the anchor for the latest piece of another generation whose records the log has. What it writes is added
+    /// to `pieces`.
+    async fn take_over(&self, pieces: &mut Vec<Piece>, is_restored: bool) -> Result<(), Error> {
+        let Some(shared) = self.latest_shared(pieces)? else {
+            return Ok(());
+        };
+        let anchor = self.empty_piece(shared.to, shared.tag());
+        pieces.push(anchor);
+
+        // A damaged piece is still listed after a restore has left it out. Comparing every piece with the log takes a
+        // read for each, so later generations compare only those that an earlier one has replaced by a filler.
+        let fillers = Vec::from_iter(pieces.iter().filter(|it| it.is_filler()).copied());
+        let start = self.reader.log_start();
+        for piece in history(pieces, self.layout.generation_number()) {
+            let is_suspect = is_restored || fillers.iter().any(|it| it.to == piece.to);
+            if is_suspect && piece.to > start && !piece.is_filler() && !self.has(&piece)? {
+                pieces.push(self.fill(&mut Gap::of(&piece, start), || Ok(())).await?);
+            }
+        }
+        // This comes last, so that an interrupted takeover is repeated.
+        self.put_empty(&anchor).await
+    }
+
+    fn latest_shared(&self, pieces: &[Piece]) -> Result<Option<Piece>, Error> {
+        let breaks = pieces.iter().filter(|it| it.is_break());
+        let last_break = breaks.map(|it| it.time).max();
+        let is_candidate =
+            |it: &&Piece| it.from < it.to && !it.is_filler() && Some(it.time) > last_break;
         let mut candidates = Vec::from_iter(pieces.iter().filter(is_candidate));
         candidates.sort_by_key(|it| it.to);
         for piece in candidates.into_iter().rev() {
             if self.has(piece)? {
-                return Ok(Some(self.write_empty(piece.to, piece.tag()).await?));
+                return Ok(Some(*piece));
             }
         }
         Ok(None)
     }
 
-    /// Whether the log has the last batch of a piece.
+    /// Whether the log has the last batch of a piece. This fails if damage can be the reason why it does not.
     fn has(&self, piece: &Piece) -> Result<bool, Error> {
         if piece.to <= self.reader.log_start() || piece.to > self.reader.log_end() {
             return Ok(false);
         }
-        let last = self.cut(piece.to - 1..piece.to)?;
-        Ok(last.is_some_and(|it| it.to == piece.to && it.tag == piece.tag()))
+        let offsets = piece.to - 1..piece.to;
+        let last = cuts::cut(self.reader, offsets.clone(), 0)?;
+        if last.is_some_and(|it| it.tag == piece.tag()) {
+            return Ok(true);
+        }
+        cuts::verify(self.reader, offsets).map(|_| false)
     }
 
     /// Later pieces have later key pairs, so all are checked only if the first or the last has an earlier one.
@@ -175,34 +212,6 @@ impl StreamCopy<'_> {
         Ok(found)
     }
 
-    /// Finds the end of the first piece of these offsets, which its key needs. `None` if they have no batch.
-    pub fn cut(&self, mut offsets: Range<Offset>) -> Result<Option<Cut>, Error> {
-        let failed = |error| read_failure(self.reader, error);
-        let mut found = None::<Cut>;
-        while !offsets.is_empty() {
-            let mut scan = self.reader.scan_batches(offsets.clone()).map_err(failed)?;
-            let mut unparsed = BytesMut::new();
-            while let Some(bytes) = scan.step(READ_BYTES).map_err(failed)? {
-                unparsed.extend_from_slice(&bytes);
-                while let Some((header, size)) = take_batch(&mut unparsed) {
-                    let bytes = found.as_ref().map_or(0, |it| it.bytes) + size;
-                    if bytes > PIECE_BYTES_MAX && found.is_some() {
-                        return Ok(found);
-                    }
-                    let tag = crc32c(header.as_bytes()).max(NO_LINK + 1);
-                    found = Some(Cut {
-                        to: header.next_offset(),
-                        tag,
-                        bytes,
-                    });
-                }
-            }
-            offsets.start = scan.end_offset();
-            scan.finish().map_err(failed)?;
-        }
-        Ok(found)
-    }
-
     fn describe(&self, from: Offset, link: u32, cut: &Cut, generation: Option<u64>) -> Piece {
         let stream = StreamPiece {
             link,
@@ -214,31 +223,49 @@ impl StreamCopy<'_> {
         stream.piece(from..cut.to, epoch_before(self.reader, cut.to), time)
     }
 
-    /// Writes the first piece of a gap, and shortens that. `check` can reject the piece once it was read.
-    pub async fn write(
+    /// Writes the first piece of a gap below `end`, and shortens the gap. Returns `None` if these offsets have no
+    /// batch. `check` can reject the piece once it was read.
+    pub async fn write_next(
+        &self,
+        gap: &mut Gap,
+        end: Offset,
+        check: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<Option<Piece>, Error> {
+        let offsets = gap.offsets.start..end;
+        match cuts::cut(self.reader, offsets.clone(), PIECE_BYTES_MAX)? {
+            Some(cut) => self.write(gap, &cut, check).await.map(Some),
+            // A read skips a hole, but a scan reports it.
+            None => cuts::verify(self.reader, offsets).map(|_| None),
+        }
+    }
+
+    /// Closes a gap between two pieces with a filler, because the log has no batch at its end.
+    pub async fn fill(
+        &self,
+        gap: &mut Gap,
+        check: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<Piece, Error> {
+        gap.replaces = None;
+        let cut = cuts::filler(self.reader, gap.offsets.clone())?;
+        self.write(gap, &cut, check).await
+    }
+
+    async fn write(
         &self,
         gap: &mut Gap,
         cut: &Cut,
-        throttle: Option<&Throttle>,
         check: impl FnOnce() -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    ) -> Result<Piece, Error> {
+        let _permit = self.throttle.admit(cut.bytes).await;
         let generation = gap.replaces.and_then(|it| it.generation());
         let piece = self.describe(gap.offsets.start, gap.link, cut, generation);
         let mut blob = self.storage.write_blob(&self.key(&piece)).await?;
-        let written = copy(self.reader, piece.from, piece.to, &mut blob, throttle).await;
+        let written = cuts::copy(self.reader, piece.from, cut, &mut blob, self.throttle).await;
         blobs::close(blob, written.and_then(|()| check())).await?;
         gap.offsets.start = cut.to;
         gap.link = cut.tag;
-        Ok(())
+        Ok(piece)
     }
-}
-
-/// Removes the first batch if it is complete, and returns its header and its size.
-fn take_batch(unparsed: &mut BytesMut) -> Option<(BatchHeader, u64)> {
-    let size = BatchPrefix::parse(unparsed)?.size() as usize;
-    let header = BatchHeader::parse_stored(unparsed.get(..size)?)?;
-    unparsed.advance(size);
-    Some((header, size as u64))
 }
 
 /// `last` is the tip of the stream, which may not be among the intact `pieces`.

@@ -105,6 +105,13 @@ impl Streams {
         first_end.is_some_and(|end| end <= offset)
     }
 
+    /// Whether a stream is known to have all batches of its log below this offset.
+    pub fn has_reached(&self, id: TopicIdPartition, offset: Offset) -> bool {
+        let state = self.lock();
+        let stream = state.streams.get(&id);
+        stream.is_some_and(|it| it.inspection.gaps[0].offsets.start >= offset)
+    }
+
     /// The number of offsets that the latest pass has yet to copy.
     pub fn backlog(&self) -> i64 {
         let state = self.lock();
@@ -124,6 +131,7 @@ impl Streams {
 pub(super) fn start<H: Host + 'static>(
     writer: &Arc<Writer<H>>,
     layout: &Layout,
+    is_restored: bool,
     goals: Vec<Goal>,
 ) -> bool {
     let mut state = writer.streams.lock();
@@ -138,6 +146,7 @@ pub(super) fn start<H: Host + 'static>(
     let pass = Pass {
         writer: writer.clone(),
         layout: layout.clone(),
+        is_restored,
         resets: state.resets,
     };
     drop(state);
@@ -155,6 +164,8 @@ pub(super) fn start<H: Host + 'static>(
 struct Pass<H> {
     writer: Arc<Writer<H>>,
     layout: Layout,
+    /// Whether a restore has begun the generation.
+    is_restored: bool,
     resets: u64,
 }
 
@@ -229,45 +240,18 @@ impl<H: Host> Pass<H> {
             layout: &self.layout,
             id: goal.id,
             reader: &leader.reader,
+            throttle: &self.writer.throttle,
         };
         let Some(mut stream) = self.stream(goal, &copy, settings).await? else {
             self.leader(goal)?;
             return Ok(Outcome::Truncated(leader.reader.partition().to_string()));
         };
 
-        let Inspection {
-            gaps,
-            first_end,
-            replaced,
-        } = &mut stream.inspection;
-        let is_last = gaps.len() == 1;
-        let gap = &mut gaps[0];
-        let log_start = leader.reader.log_start();
-        if gap.offsets.start < log_start {
-            gap.offsets.start = log_start;
-            gap.link = NO_LINK;
-        }
-        let end = if is_last {
-            goal.offsets.end
-        } else {
-            gap.offsets.end
-        };
-        let cut = copy.cut(gap.offsets.start..end)?;
-        if let Some(cut) = &cut {
-            let throttle = &self.writer.throttle;
-            let _permit = throttle.admit(cut.bytes).await;
-            copy.write(gap, cut, Some(throttle), || self.leader(goal).map(drop))
-                .await?;
-            first_end.get_or_insert(gap.offsets.start);
-        }
-
-        let is_filled = cut.is_none() || gap.offsets.start >= end;
-        if is_filled && !is_last {
-            let old = gaps.remove(0).replaces.filter(|_| cut.is_some());
-            replaced.extend(old.map(|it| copy.key(&it)));
-        }
+        let check = || self.leader(goal).map(drop);
+        let is_complete =
+            write_piece(&copy, &mut stream.inspection, goal.offsets.end, check).await?;
         self.remember(goal.id, stream);
-        Ok(if is_filled && is_last {
+        Ok(if is_complete {
             Outcome::Complete
         } else {
             Outcome::Unfinished
@@ -298,7 +282,9 @@ impl<H: Host> Pass<H> {
             return Ok(Some(known));
         }
 
-        let inspection = copy.inspect(&damaged.unwrap_or_default()).await?;
+        let inspection = copy
+            .inspect(&damaged.unwrap_or_default(), self.is_restored)
+            .await?;
         Ok(inspection.map(|inspection| Stream {
             inspection,
             leader_epoch: goal.leader_epoch,
@@ -317,4 +303,49 @@ impl<H: Host> Pass<H> {
         }
         state.streams.insert(id, stream);
     }
+}
+
+/// Writes the next piece that a stream lacks below `goal`. Returns whether none is left.
+///
+/// New records come before repairs. A new key pair makes every piece defective, so a repair can take days.
+async fn write_piece(
+    copy: &StreamCopy<'_>,
+    inspection: &mut Inspection,
+    goal: Offset,
+    check: impl Fn() -> Result<(), Error>,
+) -> Result<bool, Error> {
+    let Inspection {
+        gaps,
+        first_end,
+        replaced,
+    } = inspection;
+    let log_start = copy.reader.log_start();
+    for gap in gaps.iter_mut().filter(|it| it.offsets.start < log_start) {
+        gap.offsets.start = log_start;
+        gap.link = NO_LINK;
+    }
+
+    let (tail, repairs) = gaps.split_last_mut().expect("the last gap has no end");
+    if let Some(piece) = copy.write_next(tail, goal, &check).await? {
+        first_end.get_or_insert(piece.to);
+        return Ok(repairs.is_empty() && piece.to >= goal);
+    }
+    let Some(gap) = repairs.first_mut() else {
+        return Ok(true);
+    };
+
+    let end = gap.offsets.end;
+    if !gap.offsets.is_empty() {
+        let piece = match copy.write_next(gap, end, &check).await? {
+            Some(piece) => piece,
+            None => copy.fill(gap, &check).await?,
+        };
+        first_end.get_or_insert(piece.to);
+        let old = gap.replaces.filter(|_| piece.to == end);
+        replaced.extend(old.map(|it| copy.key(&it)));
+    }
+    if gap.offsets.is_empty() {
+        gaps.remove(0);
+    }
+    Ok(gaps.len() == 1)
 }

@@ -7,7 +7,7 @@
 use milena_base::{Offset, Timestamp, TopicIdPartition};
 
 use super::cleanup::Outdated;
-use super::{Host, INSPECTION_INTERVALS, Kinds, Progress, Round};
+use super::{Host, INSPECTION_INTERVALS, Kinds, Progress, Round, Writer};
 use crate::Error;
 use crate::blobs::{self, Positions};
 use crate::deletions::Deletion;
@@ -17,17 +17,21 @@ use crate::topic_description::LogKind;
 
 /// Whether this broker leads a log that needs no copy of its records below `end`.
 pub(super) fn needs_no_copy(
-    host: &impl Host,
+    writer: &Writer<impl Host>,
     kinds: &Kinds<'_>,
     id: TopicIdPartition,
     end: Offset,
 ) -> bool {
-    let leader = host.leader_partition(id);
+    let leader = writer.host.leader_partition(id);
     let found = leader.and_then(|leader| Some((kinds.of(id.topic_id, &leader)?, leader)));
     found.is_some_and(|(kind, leader)| {
+        let is_replaced = match kind {
+            LogKind::Compacted => false,
+            LogKind::Ordinary => writer.streams.has_reached(id, end),
+            LogKind::Tiered | LogKind::Plain => true,
+        };
         // A log that ends below its copy has lost records.
-        end <= leader.reader.log_start()
-            || kind != LogKind::Compacted && end <= leader.high_watermark
+        end <= leader.reader.log_start() || is_replaced && end <= leader.high_watermark
     })
 }
 
@@ -77,7 +81,7 @@ impl<H: Host + 'static> Round<'_, H> {
                 .fold(Offset::ZERO, Offset::max);
             match stored
                 .get(&id)
-                .filter(|_| needs_no_copy(self.host, &self.kinds, id, end))
+                .filter(|_| needs_no_copy(self.writer, &self.kinds, id, end))
             {
                 Some(position) if end <= position.log_start => emptied.push((id, end)),
                 Some(_) => uncompacted.push((id, end)),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_base::{Instant, Timestamp, TopicIdPartition};
+use milena_base::{Instant, Offset, Timestamp, TopicIdPartition};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
@@ -23,9 +23,13 @@ use crate::topic_description::LogKind;
 
 /// Each chain is read once in this many backup intervals, which is a day if an interval has five minutes.
 const VERIFICATION_INTERVALS: u32 = 288;
-/// Streams are much larger. With the daily check, each of their pieces is read within 30 days.
-const STREAM_INTERVALS: u32 = 29 * VERIFICATION_INTERVALS;
-const STREAM_PERIOD_MAX: Duration = Duration::from_hours(29 * 24);
+/// With longer intervals, these limit the pause between two passes, and before the first one of a process.
+const PAUSE_MAX: Duration = Duration::from_hours(24);
+const FIRST_PAUSE_MAX: Duration = Duration::from_hours(1);
+/// Streams are much larger, so a piece is due less often. It then waits for the next pass, which a restart can delay,
+/// and is still read within 30 days.
+const STREAM_INTERVALS: u32 = 28 * VERIFICATION_INTERVALS;
+const STREAM_PERIOD_MAX: Duration = Duration::from_hours(28 * 24);
 /// A restart repeats at most this many pieces.
 const PIECES_PER_MARKER: usize = 32;
 const MARKER_BYTES_MAX: u64 = 64;
@@ -44,17 +48,18 @@ pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let runtime = writer.storage.runtime();
     // The first pass comes early, because a process may not live for a day.
     let mut last: Option<Instant> = None;
-    let mut intervals: u32 = INSPECTION_INTERVALS;
+    let mut pause = (INSPECTION_INTERVALS, FIRST_PAUSE_MAX);
     loop {
         let (settings, image) = writer.next_background_step().await;
         let now = runtime.now().mono;
-        if now.since(*last.get_or_insert(now)) < settings.intervals(intervals) {
+        let (intervals, pause_max) = pause;
+        if now.since(*last.get_or_insert(now)) < settings.intervals(intervals).min(pause_max) {
             continue;
         }
         let result = verify(&writer, &image, settings).await;
-        intervals = match result {
-            Ok(()) => VERIFICATION_INTERVALS,
-            Err(_) => 1,
+        pause = match result {
+            Ok(()) => (VERIFICATION_INTERVALS, PAUSE_MAX),
+            Err(_) => (1, FIRST_PAUSE_MAX),
         };
         last = Some(runtime.now().mono);
         writer.host.report(Task::Verification, result);
@@ -73,8 +78,10 @@ async fn verify<H: Host>(
     let layout = writer.layout(&generation);
     let kinds = Kinds::new(image);
     for (id, _) in leader_partitions(image, writer.identity.node) {
-        let leader = writer.host.leader_partition(id);
-        match leader.and_then(|leader| kinds.of(id.topic_id, &leader)) {
+        let Some(leader) = writer.host.leader_partition(id) else {
+            continue;
+        };
+        match kinds.of(id.topic_id, &leader) {
             Some(LogKind::Compacted) => {
                 for piece in current_chain(&layout.pieces_of(storage, id).await?) {
                     if !is_intact(storage, &layout.piece(id, &piece)).await? {
@@ -83,7 +90,10 @@ async fn verify<H: Host>(
                     }
                 }
             }
-            Some(LogKind::Ordinary) => verify_stream(writer, &layout, id, settings).await?,
+            Some(LogKind::Ordinary) => {
+                let log_start = leader.reader.log_start();
+                verify_stream(writer, &layout, id, log_start, settings).await?;
+            }
             _ => {}
         }
     }
@@ -102,6 +112,7 @@ async fn verify_stream<H: Host>(
     writer: &Writer<H>,
     layout: &Layout,
     id: TopicIdPartition,
+    log_start: Offset,
     settings: Settings,
 ) -> Result<(), Error> {
     let storage = &*writer.storage;
@@ -110,7 +121,9 @@ async fn verify_stream<H: Host>(
         .intervals(STREAM_INTERVALS)
         .min(STREAM_PERIOD_MAX)
         .as_millis() as i64;
-    let pieces = layout.stream_of(storage, id).await?;
+    let mut pieces = layout.stream_of(storage, id).await?;
+    // The others could not be written again.
+    pieces.retain(|it| it.to > log_start);
     let mut due = Vec::from_iter(
         pieces
             .iter()
@@ -134,17 +147,20 @@ async fn verify_stream<H: Host>(
     };
     due.retain(|(time, _)| verified_to.is_none_or(|it: i64| time.0 > it || it > now.0));
     due.sort_by_key(|(time, _)| *time);
-    for chunk in due.chunks(PIECES_PER_MARKER) {
-        for (_, piece) in chunk {
-            let key = layout.piece(id, piece);
-            if !is_intact(storage, &key).await? {
-                writer.streams.add_damaged(id, key);
-            }
+    let mut is_sound = true;
+    for (index, (time, piece)) in due.iter().enumerate() {
+        let key = layout.piece(id, piece);
+        if !is_intact(storage, &key).await? {
+            writer.streams.add_damaged(id, key);
+            is_sound = false;
         }
-        let (time, _) = chunk[chunk.len() - 1];
-        ControlObjectProof::of(layout)
-            .write(storage, &marker, format!("{}\n", time.0))
-            .await?;
+        // A finding is only in memory, so the marker stays before its piece. It also stays before the unread ones.
+        let next = due.get(index + 1).map(|(next, _)| next.0);
+        if is_sound && (next.is_none() || (index + 1) % PIECES_PER_MARKER == 0) {
+            let time = next.map_or(time.0, |next| time.0.min(next - 1));
+            let proof = ControlObjectProof::of(layout);
+            proof.write(storage, &marker, format!("{time}\n")).await?;
+        }
     }
     Ok(())
 }

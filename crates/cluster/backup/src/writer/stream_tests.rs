@@ -1,0 +1,320 @@
+//! The order, the cost and the verification of streams. `docs/internals/backup.md` has the figures that these print.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Epoch, Now, Offset, Timestamp};
+use milena_tiered::Runtime;
+
+use super::stream_copy::{Gap, StreamCopy};
+use super::stream_pass::{self, Goal};
+use super::sweep::needs_no_copy;
+use super::testing::{Broker, Request, Site, is_stream_dir};
+use super::{Kinds, Writer, cuts, final_piece, verification};
+use crate::blobs;
+use crate::streams::{NO_LINK, StreamPiece};
+use crate::testing::{HOUR, NOW, PARTITION};
+
+const DAY: i64 = 24 * HOUR;
+const SEGMENT_BYTES: u32 = 1 << 30;
+
+fn copier<'a>(site: &'a Site, writer: &'a Writer<Broker>) -> StreamCopy<'a> {
+    StreamCopy {
+        storage: &site.storage,
+        layout: &site.layout,
+        id: PARTITION,
+        reader: &site.broker.reader,
+        throttle: &writer.throttle,
+    }
+}
+
+/// Appends a record and copies it into a piece of its own. Returns the key.
+fn add_piece(site: &mut Site) -> String {
+    let start = site.log.log_end();
+    site.append(100);
+    let previous = cuts::cut(&site.broker.reader, Offset::ZERO..start, u64::MAX).unwrap();
+    let mut gap = Gap {
+        offsets: start..Offset::MAX,
+        link: previous.map_or(NO_LINK, |it| it.tag),
+        replaces: None,
+    };
+    let writer = site.writer();
+    let copy = copier(site, &writer);
+    let piece = site
+        .runtime
+        .run(copy.write_next(&mut gap, start + 1, || Ok(())));
+    copy.key(&piece.unwrap().unwrap())
+}
+
+fn start_pass(site: &Site, writer: &Arc<Writer<Broker>>) {
+    let goal = Goal {
+        id: PARTITION,
+        leader_epoch: Epoch(0),
+        offsets: Offset::ZERO..site.log.log_end(),
+    };
+    assert!(stream_pass::start(writer, &site.layout, false, vec![goal]));
+}
+
+#[test]
+fn a_cut_has_the_batches_that_fit_despite_gaps_and_segments() {
+    let mut site = Site::new(1, 1024);
+    let offsets = [0, 1, 2, 7, 8, 20, 21, 22, 23, 40, 41, 90];
+    for offset in offsets {
+        site.append_at(Offset(offset), 200);
+    }
+    let reader = &site.broker.reader;
+    assert!(reader.segment_count() > 2);
+    let size = reader.size_bytes() / offsets.len() as u64;
+
+    for (start, end) in (0..91).flat_map(|start| [5, 22, 30, 91].map(|end| (start, end))) {
+        for count in [0, 1, 2, 5, 100] {
+            let inside = offsets.iter().filter(|it| (start..end).contains(*it));
+            let batches = Vec::from_iter(inside.take(count.max(1)));
+            let expected = batches
+                .last()
+                .map(|last| (**last + 1, batches.len() as u64 * size));
+            let cut = cuts::cut(reader, Offset(start)..Offset(end), count as u64 * size + 9);
+            let found = cut.unwrap().map(|it| (it.to.0, it.bytes));
+            assert_eq!(found, expected, "{count} of {start}..{end}");
+        }
+    }
+}
+
+#[test]
+fn a_piece_is_copied_without_reading_the_rest_of_its_segment() {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    (0..40).for_each(|_| site.append(512 << 10));
+    let mut gap = Gap {
+        offsets: Offset::ZERO..Offset::MAX,
+        link: NO_LINK,
+        replaces: None,
+    };
+    let writer = site.writer();
+    let copy = copier(&site, &writer);
+    // This fails any scan that reaches it.
+    let segment = "/data/orders-0/00000000000000000000.log".as_ref();
+    site.disk.flip_bit(segment, 15 << 20, 0).unwrap();
+
+    let piece = site
+        .runtime
+        .run(copy.write_next(&mut gap, Offset(8), || Ok(())));
+    assert_eq!(piece.unwrap().map(|it| it.to), Some(Offset(8)));
+    let damaged = site
+        .runtime
+        .run(copy.write_next(&mut gap, Offset(40), || Ok(())));
+    assert!(damaged.is_err());
+}
+
+#[test]
+fn new_records_precede_repairs() {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    let keys = [(); 4].map(|()| add_piece(&mut site));
+    site.cloud.bucket.set_object(&keys[0], None);
+    site.cloud.bucket.set_object(&keys[2], None);
+    site.append(100);
+    site.cloud.state().requests.clear();
+
+    start_pass(&site, &site.writer());
+    site.runtime.advance_by(Duration::from_secs(1));
+    let requests = std::mem::take(&mut site.cloud.state().requests);
+    let writes = requests.iter().filter(|it| it.0 == Request::Write);
+    let first_offset = |key: &str| {
+        key.rsplit('/').next().unwrap()[..20]
+            .parse::<i64>()
+            .unwrap()
+    };
+    assert_eq!(
+        Vec::from_iter(writes.map(|it| first_offset(&it.1))),
+        [4, 0, 2]
+    );
+}
+
+#[test]
+fn the_chain_of_a_log_that_is_no_longer_compacted_stays_until_its_stream_has_caught_up() {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    (0..5).for_each(|_| site.append(100));
+    let writer = site.writer();
+    let kinds = Kinds::new(&site.broker.image);
+    assert!(!needs_no_copy(&writer, &kinds, PARTITION, Offset(5)));
+    start_pass(&site, &writer);
+    site.runtime.advance_by(Duration::from_secs(1));
+    assert!(needs_no_copy(&writer, &kinds, PARTITION, Offset(5)));
+}
+
+#[test]
+fn a_final_upload_obeys_the_quota() {
+    let mut site = Site::new(1, 1024);
+    (0..11).for_each(|_| site.append(900));
+    let writer = site.writer();
+    writer.throttle.set_rate(100);
+    let upload = final_piece::complete_stream(copier(&site, &writer), || Ok(()));
+    site.runtime.run(upload).unwrap();
+    assert!(site.runtime.now().wall.0 - NOW >= 90_000);
+}
+
+/// Lets time pass in steps of ten minutes, in each of which a background task runs once.
+fn skip_hours(site: &Site, hours: i64) {
+    for _ in 0..6 * hours {
+        let now = site.runtime.now();
+        site.runtime.advance(Now {
+            mono: now.mono + Duration::from_mins(10),
+            wall: Timestamp(now.wall.0 + HOUR / 6),
+        });
+    }
+}
+
+fn restart_verification(site: &Site) -> Arc<Writer<Broker>> {
+    site.runtime.clear();
+    let writer = site.writer();
+    site.runtime
+        .spawn(Box::pin(verification::run(writer.clone())));
+    writer
+}
+
+#[test]
+fn each_piece_is_read_once_in_30_days_also_across_restarts() {
+    for (interval_mins, restart_hours) in [(5, 2), (5, 25), (5, 2400), (360, 25), (360, 2400)] {
+        let mut site = Site::new(1, SEGMENT_BYTES);
+        site.broker.settings.interval = Duration::from_mins(interval_mins);
+        let mut reads = BTreeMap::<String, Vec<i64>>::new();
+        for hour in 0..2400 {
+            if hour % restart_hours == 0 {
+                restart_verification(&site);
+            }
+            if hour % 7 == 0 && hour < 280 {
+                reads.insert(add_piece(&mut site), vec![NOW + hour * HOUR]);
+            }
+            skip_hours(&site, 1);
+        }
+
+        for (request, key, time) in &site.cloud.state().requests {
+            if let Some(times) = reads.get_mut(key).filter(|_| *request == Request::Read) {
+                times.push(time.0);
+            }
+        }
+        let pauses = reads
+            .values()
+            .flat_map(|it| it.array_windows().map(|[a, b]| b - a));
+        let pauses = Vec::from_iter(pauses);
+        let shortest = pauses.iter().min().unwrap();
+        let longest = pauses.iter().max().unwrap();
+        println!(
+            "interval {interval_mins} min, a restart every {restart_hours} h: {:.1} to {:.1} days between reads",
+            *shortest as f64 / DAY as f64,
+            *longest as f64 / DAY as f64
+        );
+        assert_eq!(pauses.len(), 3 * reads.len());
+        assert!(*shortest >= 26 * DAY && *longest <= 30 * DAY);
+    }
+}
+
+#[test]
+fn a_restart_does_not_forget_a_damaged_piece() {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    let keys = [(); 3].map(|()| add_piece(&mut site));
+    let mut bytes = site.cloud.bucket.objects()[&keys[1]].to_vec();
+    *bytes.last_mut().unwrap() ^= 1;
+    site.cloud.bucket.set_object(&keys[1], Some(bytes.into()));
+    restart_verification(&site);
+    skip_hours(&site, 30 * 24);
+
+    let writer = restart_verification(&site);
+    skip_hours(&site, 2);
+    start_pass(&site, &writer);
+    site.runtime.advance_by(Duration::from_secs(1));
+    assert_eq!(writer.streams.take_replaced(), keys[1..2]);
+}
+
+/// A site in which every stream has just over 2,000 pieces, which are three pages, and each request takes 50 ms.
+fn site_with_long_streams(partitions: i32) -> Site {
+    let mut site = Site::new(partitions, SEGMENT_BYTES);
+    site.runtime
+        .run(blobs::write(&site.storage, "blob", b""))
+        .unwrap();
+    let mut names = Vec::new();
+    let mut link = NO_LINK;
+    for from in (0..=2000).map(Offset) {
+        site.append(10);
+        let cut = cuts::cut(&site.broker.reader, from..from + 1, 0)
+            .unwrap()
+            .unwrap();
+        let stream = StreamPiece {
+            link: std::mem::replace(&mut link, cut.tag),
+            tag: cut.tag,
+            bytes: cut.bytes,
+            generation: 1,
+        };
+        let piece = stream.piece(from..cut.to, Epoch(0), Timestamp(NOW));
+        let key = site.layout.piece(PARTITION, &piece);
+        names.extend(key.rsplit('/').next().map(str::to_owned));
+    }
+    let mut state = site.cloud.state();
+    state.common_pieces = (
+        names.into_iter().collect(),
+        site.cloud.bucket.objects()["blob"].clone(),
+    );
+    state.latency = Duration::from_millis(50);
+    drop(state);
+    site
+}
+
+/// Adds a record to each partition, and waits for the next complete part. Returns the seconds since its round began,
+/// and the number of writes, pages and header reads of streams.
+fn run_round(site: &mut Site) -> (f64, [usize; 3]) {
+    site.append(10);
+    site.cloud.state().requests.clear();
+    let mut seen = 0;
+    for _ in 0..900 {
+        site.runtime.advance_by(Duration::from_secs(1));
+        let requests = &site.cloud.state().requests;
+        let new = &requests[std::mem::replace(&mut seen, requests.len())..];
+        let mut writes = new.iter().filter(|it| it.0 == Request::Write);
+        let completion = writes.find_map(|(_, key, time)| {
+            let part = site
+                .layout
+                .parse_positions(key)
+                .filter(|it| it.is_complete)?;
+            Some((time.0 - part.time.0) as f64 / 1000.0)
+        });
+        if let Some(seconds) = completion {
+            let is_of_stream =
+                |key: &str| key.rfind('/').is_some_and(|at| is_stream_dir(&key[..=at]));
+            let count = |kind| {
+                requests
+                    .iter()
+                    .filter(|it| it.0 == kind && is_of_stream(&it.1))
+                    .count()
+            };
+            return (
+                seconds,
+                [Request::Write, Request::List, Request::ReadHeader].map(count),
+            );
+        }
+    }
+    panic!("no round is complete");
+}
+
+#[test]
+fn only_one_round_in_twelve_lists_the_pieces() {
+    let mut site = site_with_long_streams(3);
+    super::run(site.broker.clone(), site.storage.clone(), site.identity());
+    let rounds = Vec::from_iter((0..15).map(|_| run_round(&mut site).1));
+    assert_eq!(rounds[0], [3, 9, 6]);
+    assert_eq!(rounds[1..12], [[3, 0, 0]; 11]);
+    // The verification lists them too, at about the same time.
+    assert_eq!(rounds[12..].iter().map(|it| it[2]).sum::<usize>(), 6);
+}
+
+#[test]
+#[ignore = "lists ten million keys"]
+fn a_round_of_5000_partitions_takes_less_than_five_minutes() {
+    let mut site = site_with_long_streams(5000);
+    super::run(site.broker.clone(), site.storage.clone(), site.identity());
+    for (name, pages) in [("with an inspection", 15_000), ("without one", 0)] {
+        let (seconds, requests) = run_round(&mut site);
+        println!("{name}: {seconds:.1} s, and {requests:?} writes, pages and header reads");
+        assert_eq!(requests[..2], [5000, pages]);
+        assert!(seconds < 300.0);
+    }
+}
