@@ -99,7 +99,8 @@ def restore(site: Site, day: int) -> None:
     node = site.cluster.nodes[1]
     node.stop(signal.SIGTERM)
     node.wipe()
-    run(site.clock.command("restore", "-c", node.properties))
+    # A step of the clock can put a day between the last heartbeat and an upload.
+    run(site.clock.command("restore", "-c", node.properties, "--original-stopped"))
     site.cluster.start()
     check_lasting_records(site, day)
     for topic in ("plain", "txn"):

@@ -29,7 +29,8 @@ def restore(site: Site, node: Node, generation: str, *flags: str) -> None:
         command += ["--generation", generation]
     # The last backup was still copying. The model checks that the one before it is complete.
     losses = re.findall(r"^Loss: .*", shell.attempt(*command, "--dry-run")[1], re.MULTILINE)
-    if losses and all("The cluster had records that the bucket does not have" in it for it in losses):
+    unfinished = "The cluster had records that the bucket does not have|lacks the offsets of \\d+ of the partitions"
+    if losses and all(re.search(unfinished, it) for it in losses):
         command.append("--accept-loss")
     succeeded, output = shell.attempt(*command)
     if not succeeded and "--again" in output:

@@ -83,7 +83,11 @@ impl BackedUpLogs {
             for stored in try_join_all(reads).await? {
                 positions.extend(stored.latest);
                 // An ancestor is never written again, so it outlives its key pair.
-                let error = stored.unreadable.iter().find(|it| !it.is_damage());
+                let error = stored
+                    .unreadable
+                    .iter()
+                    .map(|it| &it.error)
+                    .find(|it| !it.is_damage());
                 missing_key = error.map(Error::to_string);
             }
         }

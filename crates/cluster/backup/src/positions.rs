@@ -24,8 +24,14 @@ pub struct StoredPositions {
     pub latest: BTreeMap<TopicIdPartition, (Timestamp, Position)>,
     /// For each partition, the high watermark at the last complete backup of its leader.
     pub complete_ends: BTreeMap<TopicIdPartition, Offset>,
-    /// Why objects were skipped.
-    pub unreadable: Vec<Error>,
+    pub unreadable: Vec<Skipped>,
+}
+
+/// A part that cannot be read.
+#[derive(Debug)]
+pub struct Skipped {
+    pub time: Timestamp,
+    pub error: Error,
 }
 
 impl StoredPositions {
@@ -40,7 +46,7 @@ impl StoredPositions {
         loop {
             let objects = list(storage, &layout.positions_dir()).await?;
             let read = StoredPositions::read_listed(storage, layout, objects, count).await?;
-            if relistings == RELISTINGS_MAX || !read.unreadable.iter().any(Error::is_not_found) {
+            if relistings == RELISTINGS_MAX || !read.has_vanished_part() {
                 return Ok(read);
             }
             relistings += 1;
@@ -56,11 +62,15 @@ impl StoredPositions {
     ) -> Result<StoredPositions, Error> {
         let objects = recent::parts(storage, layout, count).await?;
         let read = StoredPositions::read_listed(storage, layout, objects, count).await?;
-        let damaged = read.unreadable.iter().filter(|it| it.is_damage()).count();
-        if damaged < count && !read.unreadable.iter().any(Error::is_not_found) {
+        let damaged = read.unreadable.iter().filter(|it| it.error.is_damage());
+        if damaged.count() < count && !read.has_vanished_part() {
             return Ok(read);
         }
         StoredPositions::read(storage, layout, count).await
+    }
+
+    fn has_vanished_part(&self) -> bool {
+        self.unreadable.iter().any(|it| it.error.is_not_found())
     }
 
     /// Reads the newest parts among `objects`, and merges them. A broker's partial parts and its parts with future
@@ -72,11 +82,17 @@ impl StoredPositions {
         count: usize,
     ) -> Result<StoredPositions, Error> {
         let now = storage.runtime().now().wall;
-        let mut series = BTreeMap::<_, Vec<String>>::new();
+        let mut series = BTreeMap::<_, Vec<(Timestamp, String)>>::new();
         for object in objects {
             if let Some(part) = layout.parse_positions(&object.key) {
                 let kind = (part.broker, part.is_complete, is_future(part.time, now));
-                series.entry(kind).or_default().push(object.key);
+                // The keys of format version 1 have no time, and each is its broker's newest.
+                let time = if part.time.0 == 0 {
+                    Timestamp(i64::MAX)
+                } else {
+                    part.time
+                };
+                series.entry(kind).or_default().push((time, object.key));
             }
         }
 
@@ -118,22 +134,22 @@ impl StoredPositions {
     }
 }
 
-/// Reads the last `count` intact objects of `keys`, and returns them with the errors of those that it has skipped.
+/// Reads the last `count` intact objects of `keys`, and returns them with those that it has skipped.
 async fn read_newest(
     storage: &RemoteStorage,
-    keys: &[String],
+    keys: &[(Timestamp, String)],
     is_complete: bool,
     count: usize,
-) -> Result<(Vec<(Timestamp, bool, Positions)>, Vec<Error>), Error> {
+) -> Result<(Vec<(Timestamp, bool, Positions)>, Vec<Skipped>), Error> {
     let mut intact = Vec::new();
     let mut unreadable = Vec::new();
-    for key in keys.iter().rev() {
+    for &(time, ref key) in keys.iter().rev() {
         match blobs::read_positions(storage, key).await {
             Ok((time, positions)) => intact.push((time, is_complete, positions)),
-            Err(error) if error.is_damage() => unreadable.push(error),
+            Err(error) if error.is_damage() => unreadable.push(Skipped { time, error }),
             // The broker's older parts need that key pair too.
             Err(error) if error.is_unreadable() => {
-                unreadable.push(error);
+                unreadable.push(Skipped { time, error });
                 break;
             }
             Err(error) => return Err(error),

@@ -138,6 +138,70 @@ fn a_missing_piece_is_written_again_alone_or_is_a_loss() {
 }
 
 #[test]
+fn an_accepted_loss_is_counted_and_is_none_for_the_next_generation() {
+    for is_missing in [true, false] {
+        let bucket = tempfile::tempdir().unwrap();
+        let (_node_dir, node, mut wire) = start(bucket.path());
+        let mut producer = Producer::start(&node, "shop", TV2, 60_000);
+        let back_up = || (0..2).for_each(|_| wait_for_backup(bucket.path()));
+        producer.send_ok("orders", "aborted");
+        back_up();
+        let first = pieces(bucket.path());
+        assert_eq!(producer.end(false), 0);
+        until("the marker", || (wire.log_end("orders") == 2).then_some(()));
+        write(&mut wire, "orders", 2..10);
+        back_up();
+        let mut lost = pieces(bucket.path());
+        lost.retain(|it| !first.contains(it));
+        write(&mut wire, "orders", 10..20);
+        back_up();
+        node.kill();
+        for path in lost {
+            if is_missing {
+                fs::remove_file(path).unwrap();
+            } else {
+                fs::write(path, "damage").unwrap();
+            }
+        }
+
+        let target = empty_node(bucket.path());
+        let printed = restore_ok(&target, &["--accept-loss"]);
+        assert_eq!(row(&printed, "orders"), Some(("backup".into(), 11, 9)));
+        let node = target.start();
+        back_up();
+        node.kill();
+
+        let target = empty_node(bucket.path());
+        let generation = printed.split_whitespace().nth(4).unwrap();
+        let earlier = ["--dry-run", "--generation", generation];
+        assert_restore_fails(&target, &earlier, "The backup of orders-0");
+        restore_ok(&target, &[]);
+        let node = target.start();
+        let records = committed(&mut Wire::connect(&node.address), "orders");
+        assert_eq!(records, Vec::from_iter((10..20).map(value)));
+    }
+}
+
+#[test]
+fn deleted_records_return_only_if_the_loss_of_the_offsets_is_accepted() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    write(&mut wire, "orders", 0..10);
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    node.kill();
+    let mut parts = Vec::from_iter(files(bucket.path()).into_keys());
+    parts.retain(|path| path.parent().unwrap().ends_with("positions"));
+
+    let target = empty_node(bucket.path());
+    fs::write(parts.last().unwrap(), "damage").unwrap();
+    assert_restore_fails(&target, &[], "Loss: Deleted records may return");
+    parts.iter().for_each(|it| fs::remove_file(it).unwrap());
+    assert_restore_fails(&target, &[], "the backup lacks the offsets of");
+    let printed = restore_ok(&target, &["--accept-loss"]);
+    assert_eq!(row(&printed, "orders").unwrap().1, 10);
+}
+
+#[test]
 fn pieces_below_the_log_start_are_deleted_after_the_delay() {
     let bucket = tempfile::tempdir().unwrap();
     let (node_dir, node, mut wire) = start(bucket.path());
@@ -206,6 +270,7 @@ fn an_excluded_topic_is_listed_and_one_that_a_restore_leaves_out_is_added_later(
         &format!("--topic orders --as-of {time} --yes"),
     );
     assert!(succeeded, "{printed}");
+    assert!(printed.contains("none, while its generation"), "{printed}");
     assert_eq!(
         committed(&mut Wire::connect(&node.address), "orders").len(),
         30

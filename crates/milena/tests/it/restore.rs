@@ -367,11 +367,8 @@ fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
     let node_dirs = [controller, broker.with("log.dirs", &dirs.join(","))];
     assert_restore_fails(&node_dirs[0], &[], "with separate controllers");
     for node_dir in &node_dirs {
-        let printed = restore_ok(node_dir, &["--brokers", "2"]);
-        assert!(
-            printed.contains("after its heartbeats stopped"),
-            "{printed}"
-        );
+        assert_restore_fails(node_dir, &["--brokers", "2"], "pass --original-stopped");
+        restore_ok(node_dir, &["--brokers", "2", "--original-stopped"]);
     }
     let nodes = start_all(&node_dirs);
     let address = &nodes[1].address;

@@ -67,6 +67,10 @@ pub const SPEC: Spec = Spec {
             "Restore a generation that was restored before. That cluster must never start again.",
         ),
         switch(
+            "original-stopped",
+            "Restore although the original cluster ran on after its last heartbeat. It must never start again.",
+        ),
+        switch(
             "read-only",
             "Restore a copy that writes and deletes nothing in the bucket. The original may be running.",
         ),
@@ -120,6 +124,7 @@ struct Restoration<'a> {
     is_dry_run: bool,
     is_read_only: bool,
     is_repeated: bool,
+    is_original_stopped: bool,
     accepts_loss: bool,
 }
 
@@ -142,6 +147,7 @@ impl<'a> Command<'a> {
                 is_dry_run: options.has("dry-run"),
                 is_read_only: options.has("read-only"),
                 is_repeated: options.has("again"),
+                is_original_stopped: options.has("original-stopped"),
                 accepts_loss: options.has("accept-loss"),
             })
         };
@@ -276,6 +282,11 @@ fn restore_plan(
     describe_findings(plan, &remote.warnings);
     let accepts_loss = restoration.accepts_loss;
     if restoration.is_dry_run {
+        if plan.ran_unobserved && !restoration.is_read_only && !restoration.is_original_stopped {
+            out(
+                "The cluster uploaded segments after its heartbeats stopped, so a restore needs --original-stopped.\n",
+            );
+        }
         out("Nothing was changed.\n");
         if !plan.findings.has_loss() || accepts_loss {
             return Ok(0);
@@ -287,6 +298,7 @@ fn restore_plan(
     let target = Target {
         accepts_loss,
         is_repeated: restoration.is_repeated,
+        is_original_stopped: restoration.is_original_stopped,
         ..Target::new(plan, config, brokers, restoration.is_read_only).map_err(failed)?
     };
     if target.is_writable(config) {
@@ -510,7 +522,7 @@ fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
         topic.name.to_string(),
         partitions.len().to_string(),
         source.into(),
-        sum(|partition| partition.end.0 - partition.start.0),
+        sum(|partition| partition.offset_count()),
         sum(|partition| partition.lost),
         time(
             partitions

@@ -97,8 +97,7 @@ impl DeletedTopic {
         let log_start = position.map_or(log.start, |(_, it)| it.log_start);
         let mut lost = Vec::new();
         lost.push(log_start..log.start);
-        let gaps = log.pieces.windows(2);
-        lost.extend(gaps.map(|pair| pair[0].to.max(log.start)..pair[1].from));
+        lost.extend(log.gaps());
         lost.push(log.end..log.known_end);
         lost.retain(|it| !it.is_empty());
         lost

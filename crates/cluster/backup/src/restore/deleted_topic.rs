@@ -87,6 +87,25 @@ impl DeletedTopic {
         noted.chain(self.absent_at).min()
     }
 
+    /// Whether no one has deleted the topic, but a restore has left it out. Its records then stay in the bucket as long
+    /// as its generation does, because a cluster cleans up only the topics that it has had.
+    pub fn is_left_out(&self) -> bool {
+        let has_topic = |backup: &Backup| {
+            let image = backup.image.as_ref();
+            image.is_some_and(|it| it.topics.get(self.id).is_some())
+        };
+        let id = &self.backup.generation.id;
+        let mut children = self
+            .backups
+            .iter()
+            .filter(|it| it.generation.is_child_of(id));
+        self.backup.has_restored_logs
+            && has_topic(&self.backup)
+            && !children.any(has_topic)
+            && self.deletions.is_empty()
+            && !self.is_tiered()
+    }
+
     pub fn is_tiered(&self) -> bool {
         self.image.configs.is_tiered(&self.name)
     }

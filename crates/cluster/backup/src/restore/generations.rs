@@ -42,7 +42,7 @@ pub struct Backup {
     /// Whether its writers have backed up ordinary logs.
     pub(super) has_streams: bool,
     /// Whether a restore has written its logs to a broker. One that ran only on a controller has not.
-    has_restored_logs: bool,
+    pub(super) has_restored_logs: bool,
 }
 
 impl Backup {

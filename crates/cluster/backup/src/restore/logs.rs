@@ -30,6 +30,8 @@ use crate::layout::Piece;
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 const SEGMENT_BYTES: u32 = 100 << 20;
+/// The batches of a piece are appended in groups of this size, because each append is a system call.
+const APPEND_BYTES: usize = 1 << 20;
 const BATCH_BYTES: usize = 256 << 10;
 
 type KeyAndValue = (Option<Bytes>, Option<Bytes>);
@@ -135,8 +137,7 @@ impl LogWriter<'_> {
         markers.retain(|_| ![GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&topic));
         for mut marker in markers {
             marker.stamp(marker.header().base_offset(), log.epoch, None);
-            let appended = log.log.append_as_follower(&[marker], log.now);
-            appended.map_err(Error::local)?;
+            log.append_stored(&[marker])?;
         }
         Ok((name, log.close(partition.start)?))
     }
@@ -266,6 +267,8 @@ impl NewLog {
         stored: &mut StoredOffsets<'_>,
         progress: &Progress,
     ) -> Result<(), Error> {
+        let mut group = Vec::new();
+        let mut group_bytes = 0;
         while let Some(batch) = input.batch().await? {
             progress.add_bytes(batch.len());
             // A piece begins with the whole batch that contains its first offset.
@@ -273,11 +276,20 @@ impl NewLog {
                 continue;
             }
             stored.replay(&batch)?;
-            self.log
-                .append_as_follower(&[batch], self.now)
-                .map_err(Error::local)?;
+            group_bytes += batch.len();
+            group.push(batch);
+            if group_bytes >= APPEND_BYTES {
+                self.append_stored(&group)?;
+                group.clear();
+                group_bytes = 0;
+            }
         }
-        Ok(())
+        self.append_stored(&group)
+    }
+
+    fn append_stored(&mut self, batches: &[ValidBatch]) -> Result<(), Error> {
+        let appended = self.log.append_as_follower(batches, self.now);
+        appended.map(drop).map_err(Error::local)
     }
 
     /// Aborts the open transactions, as far as their markers fit below `bound`.
@@ -332,10 +344,7 @@ impl NewLog {
 
     fn append_batch(&mut self, mut batch: ValidBatch, epoch: Epoch) -> Result<(), Error> {
         batch.stamp(self.log.log_end(), epoch, None);
-        self.log
-            .append_as_follower(&[batch], self.now)
-            .map_err(Error::local)?;
-        Ok(())
+        self.append_stored(&[batch])
     }
 
     fn close(mut self, start: Offset) -> Result<Closed, Error> {

@@ -69,6 +69,8 @@ pub struct Target {
     pub accepts_loss: bool,
     /// Whether to restore a generation that was restored before.
     pub is_repeated: bool,
+    /// Whether the operator has confirmed that the original is stopped, although its heartbeats cannot show that.
+    pub is_original_stopped: bool,
 }
 
 impl Target {
@@ -116,7 +118,25 @@ impl Target {
             is_read_only,
             accepts_loss: false,
             is_repeated: false,
+            is_original_stopped: false,
         })
+    }
+
+    /// Fails if the plan has a consequence that the operator has not accepted.
+    fn check(&self, plan: &Plan) -> Result<(), Error> {
+        if plan.findings.has_loss() && !self.accepts_loss {
+            return reject(
+                "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
+            );
+        }
+        if plan.ran_unobserved && !self.is_read_only && !self.is_original_stopped {
+            return reject(
+                "the cluster uploaded segments after its heartbeats stopped, so it may still be running with backups \
+                 disabled, and would delete segments of the restored one. If it can never start again, pass \
+                 --original-stopped",
+            );
+        }
+        Ok(())
     }
 
     /// A copy gets another id, so that its nodes can never join the original.
@@ -220,11 +240,7 @@ async fn write_dirs(
         .map_err(|error| Error::Refused(error.to_string()))?;
 
     // Make all checks before the first log is written.
-    if plan.findings.has_loss() && !target.accepts_loss {
-        return reject(
-            "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
-        );
-    }
+    target.check(plan)?;
     let is_writable = target.is_writable(config);
     let takeover = Takeover::new(storage, &plan.backup, config, target.is_repeated);
     if is_writable {

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
@@ -44,6 +45,8 @@ pub struct Plan {
     pub partitions: BTreeMap<TopicIdPartition, PartitionPlan>,
     pub findings: Findings,
     pub dropped_offsets: BTreeSet<DroppedOffsets>,
+    /// Whether the cluster has uploaded segments after its heartbeats stopped, so that it may still be running.
+    pub ran_unobserved: bool,
     /// All generations of the cluster, and of its copies or its original.
     pub(super) backups: Vec<Backup>,
 }
@@ -54,7 +57,8 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// Records that were backed up and are not restored. The operator has to accept these.
     pub losses: Vec<String>,
-    /// Records that should have reached the bucket by the last backup. The operator has to accept these too.
+    /// Records and offsets that should have reached the bucket by the last backup. The operator has to accept these
+    /// too.
     pub late: Vec<String>,
     /// The number of remote segments that other generations have uploaded.
     pub foreign_segments: usize,
@@ -164,6 +168,7 @@ impl Plan {
             partitions: BTreeMap::new(),
             findings,
             dropped_offsets: BTreeSet::new(),
+            ran_unobserved: false,
             backups,
         }
     }
@@ -205,17 +210,7 @@ impl Plan {
             .await?;
 
         plan.explain_tails(storage, config).await?;
-        let unknown = plan
-            .partitions
-            .keys()
-            .filter(|id| !positions.latest.contains_key(*id))
-            .count();
-        if unknown > 0 {
-            plan.findings.warnings.push(format!(
-                "The backup lacks the offsets of {unknown} of the partitions: their deleted records may return, and \
-                 their lost offsets are not counted."
-            ));
-        }
+        plan.check_positions(&positions);
 
         plan.dropped_offsets = plan.read_dropped_offsets(storage).await?;
         let segments = plan
@@ -223,31 +218,46 @@ impl Plan {
             .values()
             .flat_map(|partition| &partition.segments);
         let last_upload = segments.map(|segment| segment.event_timestamp).max();
-        if liveness::ran_unobserved(backup.last_heartbeat(), last_upload) {
-            plan.findings.warnings.push(
-                "The cluster uploaded segments after its heartbeats stopped, so it may still be running with backups \
-                 disabled. Make sure that it is stopped before you start the restored one."
-                    .into(),
-            );
-        }
+        plan.ran_unobserved = liveness::ran_unobserved(backup.last_heartbeat(), last_upload);
         Ok(plan)
     }
 
-    async fn positions(&mut self, storage: &RemoteStorage) -> Result<StoredPositions, Error> {
+    async fn positions(&self, storage: &RemoteStorage) -> Result<StoredPositions, Error> {
         let mut positions = StoredPositions::read(storage, &self.backup.layout, 1).await?;
         positions
             .add_former_leaders(storage, &self.backup.layout, &self.partition_ids())
             .await?;
-        for error in &positions.unreadable {
-            self.findings.warnings.push(format!(
-                "Deleted records may return, and lost offsets are not counted: {error}."
-            ));
-        }
         // Format version 1 does not show whether a part is complete.
         if self.backup.generation.id == VERSION_1 {
             positions.complete_ends.clear();
         }
         Ok(positions)
+    }
+
+    /// Without its latest offsets, a log can get deleted records back, and lack others unnoticed.
+    fn check_positions(&mut self, positions: &StoredPositions) {
+        let consequence = "Deleted records may return, and lost offsets are not counted";
+        let time_of = |id| positions.latest.get(id).map(|(time, _)| *time);
+        let oldest = self.partitions.keys().map(time_of).min();
+        for skipped in &positions.unreadable {
+            // The last part of a removed broker stays forever, and can need a retired key pair.
+            if oldest.is_some_and(|oldest| oldest <= Some(skipped.time)) {
+                let loss = format!("{consequence}: {}.", skipped.error);
+                self.findings.late.push(loss);
+            }
+        }
+
+        // A partition that is newer than its leader's last backup has nothing in the bucket, and has lost nothing.
+        let is_complete = self.backup.complete_at.is_some();
+        let is_unknown = |(id, log): &(_, &PartitionPlan)| {
+            time_of(*id).is_none() && (log.source != Source::Nothing || !is_complete)
+        };
+        let unknown = self.partitions.iter().filter(is_unknown).count();
+        if unknown > 0 {
+            self.findings.late.push(format!(
+                "{consequence}: the backup lacks the offsets of {unknown} of the partitions."
+            ));
+        }
     }
 
     /// The space that the logs need on the disks.
@@ -321,6 +331,7 @@ impl Plan {
                     plan.known_end = plan.known_end.max(*end);
                 }
                 plan.decide_continuation(cause, is_mirror);
+                plan.lost += plan.gap_offsets();
                 self.partitions.insert(id, plan);
             }
         }
@@ -451,6 +462,22 @@ impl PartitionPlan {
             segments: Vec::new(),
             remote_state: None,
         }
+    }
+
+    /// The offsets that are missing between the restored records.
+    pub(super) fn gaps(&self) -> impl Iterator<Item = Range<Offset>> {
+        let pairs = self.pieces.windows(2);
+        let gaps = pairs.map(|pair| pair[0].to.max(self.start)..pair[1].from);
+        gaps.filter(|it| !it.is_empty())
+    }
+
+    fn gap_offsets(&self) -> i64 {
+        self.gaps().map(|it| it.end - it.start).sum()
+    }
+
+    /// The number of offsets that are restored.
+    pub fn offset_count(&self) -> i64 {
+        self.end - self.start - self.gap_offsets()
     }
 
     /// Applies the partition's backed-up offsets: records below its log start offset stay deleted, and those that are

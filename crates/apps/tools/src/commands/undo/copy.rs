@@ -157,6 +157,7 @@ impl TemporaryNode {
             is_read_only: true,
             accepts_loss: true,
             is_repeated: false,
+            is_original_stopped: false,
         };
         let progress = print_progress();
         let restored = restore(

@@ -51,11 +51,14 @@ pub(super) fn print(contents: &Contents, cluster: &Cluster, deadline: Deadline) 
     configs.retain(|key, _| is_returned_config(key));
     let field = |label: &str, value: String| out(format_args!("{label:21}{value}\n"));
     field("Topic:", format!("{} ({})", deleted.name, deleted.id));
-    field("Deleted:", format!("{} UTC", deletion_time(deleted)));
-    field(
-        "Deadline:",
-        format!("{} UTC", output::timestamp(deadline.at_ms())),
-    );
+    if deleted.is_left_out() {
+        field("Deleted:", "never, but a restore has left it out".into());
+        field("Deadline:", "none, while its generation is kept".into());
+    } else {
+        field("Deleted:", format!("{} UTC", deletion_time(deleted)));
+        let deadline = output::timestamp(deadline.at_ms());
+        field("Deadline:", format!("{deadline} UTC"));
+    }
     field("Generation:", deleted.backup.generation.id.clone());
     let total = bytes(contents.bytes * contents.replicas as u64);
     field(
