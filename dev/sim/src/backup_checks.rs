@@ -66,6 +66,13 @@ impl Command {
         self.runtime.run(restored)
     }
 
+    /// The disk of a read-only copy.
+    pub fn disk_of_copy(&self, plan: &Plan, config: &NodeConfig) -> Result<SimDisk, Error> {
+        let disk = SimDisk::new(0);
+        self.write(plan, (&disk, config), |it| it.is_read_only = true)?;
+        Ok(disk)
+    }
+
     /// The values that a read-only copy gets from a plan.
     pub fn values_of_copy(
         &self,
@@ -73,8 +80,8 @@ impl Command {
         bucket: &Bucket,
         config: &NodeConfig,
     ) -> Result<BTreeSet<u64>, Error> {
-        let (disk, mut restored) = (SimDisk::new(0), BTreeSet::new());
-        self.write(plan, (&disk, config), |it| it.is_read_only = true)?;
+        let disk = self.disk_of_copy(plan, config)?;
+        let mut restored = BTreeSet::new();
         for (path, bytes) in disk.files(Path::new("/data")) {
             if [COMPACTED_TOPIC, ORDINARY_TOPIC]
                 .iter()

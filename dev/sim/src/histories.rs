@@ -1,6 +1,7 @@
 //! Runs the plans of [`Mistake`]: several clusters with one cluster id and one bucket. Each is a [`World`] with its own
 //! network, and all advance together. Nodes crash and the store fails meanwhile. [`BackupChecks`] has the invariants.
 
+mod ordinary;
 mod running;
 
 use std::cell::Cell;
@@ -23,10 +24,10 @@ use milena_protocol::{CreateTopicsRequest, IncrementalAlterConfigsRequest, Str};
 
 use crate::backup_checks::{BackupChecks, Command, wall_clock};
 use crate::bucket::Bucket;
-use crate::clients::Client;
 use crate::clients::history_writer::{
     COMPACTED_TOPIC, HistoryWriter, ORDINARY_TOPIC, TIERED_TOPIC,
 };
+use crate::clients::{Actor, Client};
 use crate::lifecycle::{CLUSTER, machines};
 use crate::node::Node;
 use crate::partition_checks::{Check, violation};
@@ -57,6 +58,8 @@ struct Run {
     template: Node,
     checks: BackupChecks,
     histories: u64,
+    /// The offset that a client passes to DeleteRecords, in the plans of [`Mistake::None`].
+    deleted_below: Rc<Cell<i64>>,
     stats: Stats,
     digest: Digest,
     transcript: Transcript,
@@ -72,6 +75,7 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
         template: machines(plan).expect("the settings are valid").remove(0),
         checks: BackupChecks::default(),
         histories: 0,
+        deleted_below: Rc::default(),
         stats: Stats::default(),
         digest: Digest::default(),
         transcript,
@@ -87,6 +91,7 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
         Mistake::ExpiredObjects => run.expired_objects(),
         Mistake::Undo => run.undo(),
         Mistake::SlowDrill => run.slow_drill(),
+        Mistake::None => run.ordinary_topic(),
     });
     let result = result.and_then(|()| run.no_false_alarm(mistake));
     run.lose_all();
@@ -217,7 +222,7 @@ impl Run {
         let backups = Command::start(&self.bucket, self.now).list();
         let mut origins = backups.iter().map(|backup| backup.generation.origin);
         let is_alarm = |origin: &Origin| match origin {
-            Origin::Truncated => mistake != Mistake::LostLogs,
+            Origin::Truncated => !matches!(mistake, Mistake::LostLogs | Mistake::None),
             origin => *origin == Origin::SecondWriter,
         };
         match origins.find(is_alarm) {
@@ -377,26 +382,17 @@ impl Run {
             "---",
             format!("history {} starts", self.histories),
         );
-        let writer = Client {
-            name: "writer".into(),
-            actor: Box::new(HistoryWriter::new(
-                Vec::from_iter(0..count),
-                history.clone(),
-            )),
-            prng: self.prng.fork(),
-            links: Default::default(),
-            timer: Time::MAX,
-        };
-        let mut world = World::new(
-            self.plan.clone(),
-            nodes,
-            vec![writer],
-            Transcript::default(),
-        );
+        let writer = HistoryWriter::new(Vec::from_iter(0..count), history.clone());
+        let mut clients = vec![self.client("writer", writer)];
+        if self.plan.shape.mistake == Some(Mistake::None) {
+            clients.extend(self.ledger_clients(count));
+        }
+        let client_count = clients.len();
+        let mut world = World::new(self.plan.clone(), nodes, clients, Transcript::default());
         world.now = self.now;
         world.bucket.as_mut().expect("it has a bucket").store = self.bucket.store.clone();
         (0..count).for_each(|node| world.schedule_at(self.now, Event::Boot { node }));
-        world.schedule_client(0);
+        (0..client_count).for_each(|client| world.schedule_client(client));
         self.clusters.push(Cluster { world, history });
         let deadline = self.now + STARTS_WITHIN;
         while self.now < deadline {
@@ -413,8 +409,24 @@ impl Run {
         violation("it-begins", "not all nodes serve")
     }
 
+    fn client(&mut self, name: &str, actor: impl Actor + 'static) -> Client {
+        Client {
+            name: name.into(),
+            actor: Box::new(actor),
+            prng: self.prng.fork(),
+            links: Default::default(),
+            timer: Time::MAX,
+        }
+    }
+
     /// Each cluster suffers a fault and recovers from it. Then the invariants are checked.
     fn work(&mut self) -> Check {
+        self.begin_faults();
+        self.advance(5 * SECOND + SETTLES_WITHIN)?;
+        self.check()
+    }
+
+    fn begin_faults(&mut self) {
         for cluster in &mut self.clusters {
             let world = &mut cluster.world;
             let node = self.prng.below(world.nodes.len() as u64) as usize;
@@ -427,8 +439,6 @@ impl Run {
             }
             self.stats.faults += 1;
         }
-        self.advance(5 * SECOND + SETTLES_WITHIN)?;
-        self.check()
     }
 
     fn check(&mut self) -> Check {

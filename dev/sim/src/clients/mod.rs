@@ -28,6 +28,7 @@ pub mod scanner;
 pub mod share_member;
 pub mod subscription;
 pub mod transactor;
+pub mod trimmer;
 pub mod unclean_writer;
 
 use std::collections::BTreeMap;

@@ -168,7 +168,7 @@ impl Run {
         (0..world.nodes.len()).for_each(|node| action(world, node));
     }
 
-    fn leader(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+    pub(super) fn leader(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
         let nodes = self.clusters[0].world.nodes.iter();
         let mut replicas =
             nodes.filter_map(|node| node.live.as_ref()?.broker.partitions.hosted(id));

@@ -28,9 +28,13 @@ pub enum Mistake {
     Undo,
     /// The cluster deletes the objects that a restore of a copy has listed.
     SlowDrill,
+    /// No mistake: the cluster can be lost at any time, while an ordinary topic has transactions, retention,
+    /// DeleteRecords and unclean elections.
+    None,
 }
 
 impl Mistake {
+    /// All except [`Mistake::None`].
     pub const ALL: [Mistake; 10] = [
         Mistake::Reformat,
         Mistake::RunningCopy,
@@ -46,7 +50,8 @@ impl Mistake {
 }
 
 impl Plan {
-    /// The seeds take turns through the mistakes, first with one node and then with three.
+    /// The seeds take turns through the mistakes, first with one node and then with three. The last ten of
+    /// every 50 have [`Mistake::None`].
     pub fn with_backups(seed: u64) -> Plan {
         let mut prng = Prng::new(seed ^ 0x6261_636b);
         let mut shape = shape(&mut prng);
@@ -57,6 +62,10 @@ impl Plan {
         };
         shape.mistake = Some(Mistake::ALL[(seed % count) as usize]);
         shape.nodes = vec![roles; [1, 3][(seed / count % 2) as usize]];
+        if seed % 50 >= 40 {
+            shape.mistake = Some(Mistake::None);
+            shape.nodes = vec![roles; 3];
+        }
         (shape.dynamic_quorum, shape.slow_fetchers) = (true, 0);
         (shape.delay, shape.spikes) = (300 * MICRO, 0);
         shape.tiered = Some(Tiered {
