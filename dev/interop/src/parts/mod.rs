@@ -431,7 +431,7 @@ const LONG_FORMS: &[(&str, &str, Part)] = &[
     ),
     (
         "tiered --long",
-        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `tiered-stores`",
+        "tiered storage in a mixed cluster: new replicas, transactions, retention, deletion; then `restore-s3`, `tiered-stores`",
         tiered::run_long,
     ),
     (
@@ -556,7 +556,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "aging",
-        "months of load, weeks of tiering with restarts, and an old standby, on stepped clocks. MILENA_AGING selects scenes",
+        "months of load, weeks of tiering and of backups with restarts, and an old standby, on stepped clocks. MILENA_AGING selects scenes",
         aging::run,
     ),
     (
@@ -723,6 +723,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "tiered-stores",
         "the object store tests on MinIO and Azurite, and a node on MinIO during an outage",
         tiered::stores::run,
+    ),
+    (
+        "restore-s3",
+        "an ordinary topic is restored from MinIO, and Apache Kafka opens the result",
+        tiered::restore::run,
     ),
     (
         "older-dirs",

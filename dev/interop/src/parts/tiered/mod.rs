@@ -2,6 +2,7 @@
 //! the same properties, with compression and encryption.
 
 mod mixed;
+pub mod restore;
 pub mod stores;
 mod topic;
 
@@ -52,6 +53,7 @@ pub fn run() -> Result<(), String> {
 
 pub fn run_long() -> Result<(), String> {
     mixed::run()?;
+    restore::run()?;
     stores::run()
 }
 
