@@ -45,9 +45,10 @@ def crc_entry(value: int) -> int:
 CRC_TABLE = [crc_entry(value) for value in range(256)]
 
 
-def batch(value_bytes: int = 1, producer: int = -1, epoch: int = -1) -> bytes:
-    """A batch of one record. With a producer, it is the first of a transaction."""
-    record = b"\0\0\0\1" + varint(2 * value_bytes) + bytes(value_bytes) + b"\0"
+def batch(value_bytes: int = 1, producer: int = -1, epoch: int = -1, value: bytes = b"") -> bytes:
+    """A batch of one record, by default of zeros. With a producer, it is the first of a transaction."""
+    value = value or bytes(value_bytes)
+    record = b"\0\0\0\1" + varint(2 * len(value)) + value + b"\0"
     now, attributes, sequence = int(time.time() * 1000), 16 * (producer >= 0), -(producer < 0)
     body = pack(">hiqqqhii", attributes, 0, now, now, producer, epoch, sequence, 1) + varint(2 * len(record)) + record
     crc = 0xFFFFFFFF

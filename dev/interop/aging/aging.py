@@ -2,7 +2,8 @@
 
     aging.py [SCENE[=DAYS]...]
 
-The scenes are months, tiered-weeks and standby. MILENA_BIN is the binary. The folder of a failed scene is kept.
+The scenes are months, tiered-weeks, backup-weeks and standby. MILENA_BIN is the binary.
+The folder of a failed scene is kept.
 """
 
 import shutil
@@ -12,6 +13,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
+import backup_weeks
 import months
 import standby
 import tiered_weeks
@@ -21,7 +23,12 @@ from launcher import LaunchError
 from sites import Failure
 
 # Each scene with its default length in days.
-SCENES = {"months": (months, 180), "tiered-weeks": (tiered_weeks, 20), "standby": (standby, 45)}
+SCENES = {
+    "months": (months, 180),
+    "tiered-weeks": (tiered_weeks, 20),
+    "backup-weeks": (backup_weeks, 14),
+    "standby": (standby, 45),
+}
 
 
 def parse(argument: str) -> tuple[str, int]:
