@@ -97,13 +97,13 @@ def fill(cluster: Cluster, topic: str, batches: int) -> None:
             _produce(connection, topic, request)
 
 
-def transactional_producers(cluster: Cluster, topic: str, ids: Iterable[str], is_local: bool) -> list[Client]:
-    """An operation is a transaction (KIP-890) with one record. If `is_local`, its coordinator leads the partition."""
+def transactional_producers(cluster: Cluster, topic: str, ids: Iterable[str]) -> list[Client]:
+    """An operation is a transaction (KIP-890) with one record. Its coordinator does not lead the partition."""
     partitions = leaders(cluster, topic)
 
     def producer(index: int, name: str) -> Client:
         broker = coordinator(cluster, name, TRANSACTION_KEY)
-        candidates = [it for it in partitions if (partitions[it] == broker) == is_local]
+        candidates = [it for it in partitions if partitions[it] != broker]
         partition = candidates[index % len(candidates)]
         to_coordinator = Connection(cluster, broker)
         to_leader = Connection(cluster, partitions[partition])

@@ -43,7 +43,7 @@ def create_queue(session: Session, partitions: int) -> None:
 
 def producers(session: Session, count: int) -> list[Client]:
     ids = [session.name() for _ in range(count)]
-    return clients.transactional_producers(session.cluster, session.prepared, ids, is_local=False)
+    return clients.transactional_producers(session.cluster, session.prepared, ids)
 
 
 def consumers(session: Session, count: int) -> list[Client]:
