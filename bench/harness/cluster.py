@@ -18,7 +18,7 @@ import launcher
 import secure
 from launcher import CLUSTER_ID, KAFKA_RELEASE
 
-from . import PROJECT, BenchError, tools
+from . import PROJECT, BenchError, instructions, tools
 from .conditions import Proxy, SyncDelay
 from .processes import ProcessGroup
 
@@ -92,8 +92,12 @@ class Setup:
     milena_only: bool = False
     # If true, the nodes are Milena's also on Apache Kafka's side, because the rows compare a client of each project.
     milena_nodes: bool = False
-    # If true, `Cluster.sync_delay` applies to the nodes.
+    # If true, `Cluster.sync_delay` applies to the nodes through its environment.
     delays_syncs: bool = False
+    # If true, it applies through its prefix.
+    traps_syncs: bool = False
+    # If true, Milena's nodes run under Valgrind, for `instructions.count`.
+    counts_instructions: bool = False
     # If true, the nodes replicate over a further listener, which they advertise with the address of `Cluster.proxy`.
     proxied: bool = False
     # Provides what a cluster depends on while it runs, in the given empty directory, and yields further properties.
@@ -132,9 +136,9 @@ def _parse_properties(text: str) -> dict[str, object]:
     return {key: value for key, _, value in (line.partition("=") for line in text.splitlines()) if key}
 
 
-def _shortest_round_trip_ms(port: int) -> float:
+def _shortest_round_trip_ms(endpoint: tuple[str, int]) -> float:
     times = []
-    with socket.create_connection(("127.0.0.1", port), 30) as connection:
+    with socket.create_connection(endpoint, 30) as connection:
         for _ in range(3):
             begun = time.monotonic()
             connection.sendall(API_VERSIONS)
@@ -188,6 +192,12 @@ class Cluster(ProcessGroup):
             offsets["PROXIED"] = PROXIED_PORT
         return offsets
 
+    def _prefix(self) -> tuple[str, ...]:
+        """There is usually none, because another program before the server would count towards the time of a start."""
+        if self.setup.counts_instructions:
+            return instructions.prefix(self.root)
+        return self.sync_delay.prefix if self.setup.traps_syncs else ()
+
     def _add(self, node: int) -> None:
         host, port = self.endpoint(node)
         added = self._cluster.add(
@@ -198,8 +208,7 @@ class Cluster(ProcessGroup):
             port=port,
             controller_port=port + CONTROLLER_PORT,
             listeners={name: port + offset for name, offset in self._listener_offsets().items()},
-            # Another program before the server would count towards the time of a start.
-            prefix=(),
+            prefix=self._prefix(),
             variables=self._variables,
         )
         if self.setup.proxied and added.is_broker:
@@ -244,9 +253,11 @@ class Cluster(ProcessGroup):
             heap = heap_gib(self.setup.nodes) if is_tuned else 1
             flags = [f"-Xms{heap}g", f"-Xmx{heap}g", *JVM_FLAGS, *(PRODUCTION_JVM_FLAGS if is_tuned else [])]
             return launcher.apache_kafka(self.setup.kafka, flags)
+        milena = launcher.milena(self.broker.binary)
+        if self.setup.counts_instructions:
+            return milena
         # Users start Milena with the script, so its time is measured too.
-        storage = launcher.milena(self.broker.binary).storage
-        return launcher.Server((f"{PROJECT}/bin/kafka-server-start.sh",), storage, is_milena=True)
+        return launcher.Server((f"{PROJECT}/bin/kafka-server-start.sh",), milena.storage, is_milena=True)
 
     def endpoint(self, node: int, offset: int = 0) -> tuple[str, int]:
         if self.controllers:
@@ -313,7 +324,7 @@ class Cluster(ProcessGroup):
     def delayed_network(self, round_trip_ms: float) -> Iterator[None]:
         """Adds this time to each round trip through the proxy."""
         with self.proxy.delaying(round_trip_ms):
-            if _shortest_round_trip_ms(self.base_port + PROXY_PORT + 1) < round_trip_ms:
+            if _shortest_round_trip_ms(self.endpoint(1, PROXY_PORT)) < round_trip_ms:
                 raise BenchError(f"the proxy does not add {round_trip_ms} ms")
             yield
 

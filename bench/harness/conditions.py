@@ -3,6 +3,7 @@
 import contextlib
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +11,11 @@ from . import BenchError, tools
 
 
 class SyncDelay:
-    """Delays each `fsync` and `fdatasync` that passes through libc, in processes that have `environment`."""
+    """Delays the syncs of the processes that have `environment` or `prefix`.
+
+    The first adds no overhead, but affects only `fsync` and `fdatasync` in libc. The second also traps `msync` and
+    `syncfs`, but each call then waits for another process, even without a delay.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -18,6 +23,15 @@ class SyncDelay:
     @property
     def environment(self) -> dict[str, str]:
         return {**os.environ, "LD_PRELOAD": str(tools.slow_sync()), "SYNC_DELAY_FILE": str(self.path)}
+
+    @property
+    def prefix(self) -> tuple[str, ...]:
+        return sys.executable, "-I", str(Path(__file__).with_name("sync_trap.py")), str(self.path)
+
+    def trapped_calls(self) -> list[str]:
+        """The names of the calls that `prefix` has delayed."""
+        log = self.path.with_suffix(".log")
+        return log.read_text().split() if log.exists() else []
 
     @contextlib.contextmanager
     def applied(self, delay_ms: float) -> Iterator[None]:

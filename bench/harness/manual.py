@@ -85,8 +85,8 @@ def worst_results(publication: Publication) -> str:
     )
     if steep := goals.Growth().steep_loads(publication.survey_loads, publication.survey):
         sentences.append(
-            f"In {len(steep)} of them, {loads.GROWTH_FACTOR} times the size costs Milena more than {goals.GROWTH_MAX} "
-            "times as much."
+            f"In {len(steep)} of them, {loads.GROWTH_FACTOR} times the size takes Milena more than {goals.GROWTH_MAX} "
+            "times as many instructions."
         )
     return textwrap.fill(" ".join(sentences), 120, break_on_hyphens=False)
 

@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	eventName = flag.String("event", "idle", "isolation: idle|delete|load|regex|subscriptions|rolls|aborts|list-offsets")
-	factor    = flag.Float64("factor", 1, "isolation: multiplies the size of the event")
+	eventName = flag.String("event", "idle", "a key of isolationEvents or routineEvents")
+	factor    = flag.Float64("factor", 1, "isolation and routine: multiplies the size of the event")
 )
 
 // isolationEvents maps a name to a function that prepares the event, and returns the function that performs it.
@@ -118,10 +118,15 @@ func waitUntil(description string, condition func() bool) {
 
 // createOnFirstBroker creates topics whose leader is broker 1, unless they exist. The configs alternate keys and values.
 func createOnFirstBroker(c *raw, names []string, partitions, replicas int, configs ...string) {
+	createAssigned(c, names, partitions, []int32{1, 2, 3}[:replicas], configs...)
+}
+
+// createAssigned is like createOnFirstBroker, but with these replicas for every partition.
+func createAssigned(c *raw, names []string, partitions int, replicas []int32, configs ...string) {
 	template := kmsg.NewCreateTopicsRequestTopic()
 	template.NumPartitions, template.ReplicationFactor = -1, -1
 	for partition := range int32(partitions) {
-		assignment := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: partition, Replicas: []int32{1, 2, 3}[:replicas]}
+		assignment := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: partition, Replicas: replicas}
 		template.ReplicaAssignment = append(template.ReplicaAssignment, assignment)
 	}
 	for i := 0; i < len(configs); i += 2 {
@@ -198,17 +203,29 @@ func prepareLoad(c *raw) func() {
 
 // electOffsetsLeader makes the first of these replicas the leader of all offsets partitions except the bystander's.
 func electOffsetsLeader(c *raw, replicas ...int32) {
-	reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	reassign.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: offsetsTopic}}
-	elect := kmsg.NewPtrElectLeadersRequest()
-	elect.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: offsetsTopic}}
-	for partition := int32(1); partition < offsetsPartitions; partition++ {
+	partitions := indexes(offsetsPartitions)[1:]
+	reassign(c, offsetsTopic, partitions, replicas...)
+	electPreferred(c, offsetsTopic, partitions)
+}
+
+func reassign(c *raw, name string, partitions []int32, replicas ...int32) {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name}}
+	for _, partition := range partitions {
 		order := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: partition, Replicas: replicas}
-		reassign.Topics[0].Partitions = append(reassign.Topics[0].Partitions, order)
-		elect.Topics[0].Partitions = append(elect.Topics[0].Partitions, partition)
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, order)
 	}
-	check("reassign", c.call(reassign, 0).(*kmsg.AlterPartitionAssignmentsResponse).ErrorCode)
-	for _, result := range c.call(elect, 2).(*kmsg.ElectLeadersResponse).Topics[0].Partitions {
+	resp := c.call(req, 0).(*kmsg.AlterPartitionAssignmentsResponse)
+	check("reassign", resp.ErrorCode)
+	for _, result := range resp.Topics[0].Partitions {
+		check("reassign", result.ErrorCode)
+	}
+}
+
+func electPreferred(c *raw, name string, partitions []int32) {
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: name, Partitions: partitions}}
+	for _, result := range c.call(req, 2).(*kmsg.ElectLeadersResponse).Topics[0].Partitions {
 		check("elect", result.ErrorCode)
 	}
 }

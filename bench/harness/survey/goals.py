@@ -9,7 +9,7 @@ from ..results import Comparison, Results, Summary, number
 from ..row import Row
 from . import plan
 from .loads import GROWTH_FACTOR, Load
-from .plan import COST
+from .plan import COST, INSTRUCTIONS
 
 GROWTH_MAX = 15
 # The aim of half of Apache Kafka's CPU time is reported, but missing it is no failure.
@@ -85,9 +85,12 @@ class Cost(Goal):
 
 
 class Growth(Goal):
-    """Milena's cost grows at most a little faster than a load's size."""
+    """Milena's instructions grow at most a little faster than a load's size.
 
-    columns = ("Milena's growth",)
+    CPU time would also grow faster when the data no longer fits into the processor's caches.
+    """
+
+    columns = ("Growth of Milena's instructions",)
 
     def rows(self, loads: Sequence[Load]) -> list[Row]:
         return plan.growth_rows(loads)
@@ -96,7 +99,7 @@ class Growth(Goal):
         if not load.size:
             return None
         measured = (_brokers(row, results).get("milena", {"rounds": []}) for row in self.rows([load]))
-        small, large = (Summary.of(milena, COST) for milena in measured)
+        small, large = (Summary.of(milena, INSTRUCTIONS) for milena in measured)
         return large.median / small.median if small and large else None
 
     def outcome(self, load: Load, results: Results) -> Outcome:
@@ -107,7 +110,7 @@ class Growth(Goal):
         small, large = load.growth_sizes
         cell = f"{number(factor, 2)}× from {small:,} to {large:,}"
         if factor > GROWTH_MAX:
-            miss = f"{GROWTH_FACTOR} times the size costs {number(factor)} times as much"
+            miss = f"{GROWTH_FACTOR} times the size takes {number(factor)} times as many instructions"
             return Outcome((f"{cell} (above {GROWTH_MAX}×)",), miss)
         return Outcome((cell,))
 
@@ -118,9 +121,9 @@ class Growth(Goal):
     def summary(self, loads: Sequence[Load], results: Results) -> str:
         factors = [(factor, load.name) for load in loads if (factor := self._factor(load, results))]
         if not factors:
-            return "No load has results at two sizes."
+            return "No load has its instructions counted at two sizes."
         worst, name = max(factors)
-        return f"At {GROWTH_FACTOR} times the size, the cost grows by at most {number(worst, 2)}× (`{name}`)."
+        return f"At {GROWTH_FACTOR} times the size, the instructions grow by at most {number(worst, 2)}× (`{name}`)."
 
 
 GOALS: dict[str, Goal] = {"cost": Cost(), "growth": Growth()}

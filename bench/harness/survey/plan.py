@@ -5,10 +5,10 @@ is measured on a new node for each scene, so that the idle work for other scenes
 """
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
-from .. import tools
+from .. import instructions, tools
 from ..cluster import EXPORTER_PORT, METRICS_PORT, SCRAM_PORT, TLS_PORT
 from ..driver import Driver
 from ..row import Figures, Metric, Row, Session
@@ -16,8 +16,10 @@ from . import scenes
 from .loads import Load
 
 COST = Metric("cpu_per_operation", "CPU per operation", "µs")
-COMPARISON_ROUND_S = 1
-GROWTH_ROUND_S = 0.3
+INSTRUCTIONS = Metric("instructions_per_operation", "instructions per operation", "")
+ROUND_S = 1
+# The median excludes what the first operation initializes, and a round with unusually much idle work.
+GROWTH_ROUNDS = 3
 # In the scenes that write much, the memory for the page cache is touched before each round.
 TOUCHED_BYTES_PER_S = {"records": 500 << 20, "logs": 100 << 20}
 
@@ -43,14 +45,23 @@ def prepare(session: Session, load: Load, size: int) -> None:
     Generator.of(session.cluster).call("prepare", load.name, size)
 
 
-def run_round(session: Session, load: Load, seconds: float) -> Figures:
+def stage(session: Session) -> Callable[[], Figures]:
+    """Does the part of a round that is not measured, and returns the rest."""
     generator = Generator.of(session.cluster)
     generator.call("stage")
-    seconds *= min(1, session.scale)
-    tools.touch_memory(round(TOUCHED_BYTES_PER_S.get(load.scene, 0) * seconds))
+    return partial(generator.call, "run", f"{ROUND_S * min(1, session.scale):f}")
 
-    figures = session.measure(partial(generator.call, "run", f"{seconds:f}"))
+
+def time_round(session: Session, load: Load) -> Figures:
+    run = stage(session)
+    tools.touch_memory(round(TOUCHED_BYTES_PER_S.get(load.scene, 0) * ROUND_S * min(1, session.scale)))
+    figures = session.measure(run)
     return {**figures, COST.key: figures["cpu"] / figures["operations"] * 1e6}
+
+
+def count_round(session: Session) -> Figures:
+    figures, count = instructions.count(session.cluster.root, session.cluster.pids[0], stage(session))
+    return {INSTRUCTIONS.key: count / figures["operations"]}
 
 
 def finish(session: Session) -> None:
@@ -62,22 +73,27 @@ def growth_row(load: Load, size: int) -> Row:
         f"{load.name}@{size}",
         load.scene,
         load.title_at(size),
-        (COST,),
-        partial(run_round, load=load, seconds=GROWTH_ROUND_S),
-        scenes.SETUPS[load.scene],
+        (INSTRUCTIONS,),
+        count_round,
+        dataclasses.replace(scenes.SETUPS[load.scene], counts_instructions=True),
         prepare=partial(prepare, load=load, size=size),
         finish=finish,
+        warm_up=False,
         measures_kafka=False,
+        rounds_max=GROWTH_ROUNDS,
     )
 
 
 def comparison_row(load: Load) -> Row:
-    return dataclasses.replace(
-        growth_row(load, load.compared_size),
-        name=load.name,
-        round=partial(run_round, load=load, seconds=COMPARISON_ROUND_S),
-        setup=scenes.for_comparison(load.scene),
-        measures_kafka=True,
+    return Row(
+        load.name,
+        load.scene,
+        load.title_at(load.compared_size),
+        (COST,),
+        partial(time_round, load=load),
+        scenes.for_comparison(load.scene),
+        prepare=partial(prepare, load=load, size=load.compared_size),
+        finish=finish,
     )
 
 

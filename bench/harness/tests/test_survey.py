@@ -15,13 +15,17 @@ def measured(cost, stable=True):
     return {"rounds": [{plan.COST.key: cost}], "warm_up": {"stable": stable}}
 
 
+def counted(instructions):
+    return {"rounds": [{plan.INSTRUCTIONS.key: instructions}]}
+
+
 def recorded(changes):
     """Without changes, both loads just meet the goals. A row that is changed to None has no result."""
     rows = {
         "first": {"kafka": measured(60), "milena": measured(20)},
         "second": {"kafka": measured(10), "milena": measured(10)},
-        "first@1000": {"milena": measured(20)},
-        "first@10000": {"milena": measured(300)},
+        "first@1000": {"milena": counted(20)},
+        "first@10000": {"milena": counted(300)},
         **changes,
     }
     context = {"date": "D", "cores": 2, "cpu": "C", "commit": "M"}
@@ -41,8 +45,9 @@ class GoalsTest(unittest.TestCase):
             ("first", {"kafka": measured(60, stable=False), "milena": measured(20)}, "Apache Kafka was not warm"),
             ("first", {"kafka": measured(60), "milena": failed}, "the comparison failed"),
             ("first", None, "it was not compared"),
-            ("first@10000", {"milena": measured(302)}, "10 times the size costs 15.1 times as much"),
+            ("first@10000", {"milena": counted(302)}, "10 times the size takes 15.1 times as many instructions"),
             ("first@10000", {"milena": failed}, "its growth was not measured"),
+            ("first@10000", {"milena": measured(200)}, "its growth was not measured"),
             ("first@1000", None, "its growth was not measured"),
         ):
             self.assertEqual(goals.misses(GOALS, [FIRST, SECOND], recorded({row: brokers})), [f"first: {reason}"])
@@ -51,11 +56,11 @@ class GoalsTest(unittest.TestCase):
         text = goals.markdown(GOALS, [FIRST, SECOND], recorded({}))
         self.assertIn("| 1,000 records (`first`) | 60.0 µs | 20.0 µs | 3.0× | 15× from 1,000 to 10,000 |", text)
         self.assertIn("**The worst ratio is 1.0×** (`second`). It is at least 2× for 1 of the 2 loads", text)
-        text = goals.markdown(GOALS, [FIRST], recorded({"first@10000": {"milena": measured(302)}}))
+        text = goals.markdown(GOALS, [FIRST], recorded({"first@10000": {"milena": counted(302)}}))
         self.assertIn("| 15× from 1,000 to 10,000 (above 15×) |", text)
 
     def test_only_a_measured_growth_above_the_limit_is_steep(self):
-        for larger, steep in (({"milena": measured(300)}, []), ({"milena": measured(302)}, [FIRST]), (None, [])):
+        for larger, steep in (({"milena": counted(300)}, []), ({"milena": counted(302)}, [FIRST]), (None, [])):
             self.assertEqual(goals.Growth().steep_loads([FIRST, SECOND], recorded({"first@10000": larger})), steep)
 
 
