@@ -1,10 +1,12 @@
 """Slower disks and longer distances. Both can change while a broker runs, so that rows share one warm-up."""
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from . import BenchError, tools
@@ -42,6 +44,18 @@ class SyncDelay:
             self.path.unlink()
 
 
+@dataclass(frozen=True)
+class Traffic:
+    """What Kafka clients have sent through a proxy."""
+
+    # The Unix time of the first new connection, or 0 if there was none.
+    connected_at: float
+    # The number of requests by the name of their API.
+    requests: dict[str, int]
+    # The length of the longest chain in which each request was sent after the response to the previous one.
+    round_trips: int
+
+
 class Proxy:
     """Forwards each listening address in `routes` to its target, with half of the round trip in each direction."""
 
@@ -63,6 +77,10 @@ class Proxy:
 
     def forwarded_bytes(self) -> int:
         return int(self._call("bytes"))
+
+    def take_traffic(self) -> Traffic:
+        """Returns the traffic since the last call. Connections from before the first call are never counted."""
+        return Traffic(**json.loads(self._call("traffic")))
 
     @contextlib.contextmanager
     def delaying(self, round_trip_ms: float) -> Iterator[None]:

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"net"
@@ -25,6 +26,7 @@ var (
 	routes       = flag.String("routes", "", "proxy: pairs LISTEN_ADDRESS=TARGET_ADDRESS, separated by commas")
 	oneWayDelay  atomic.Int64
 	proxiedBytes atomic.Int64
+	counter      trafficCounter
 	chunkBuffers = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
 )
 
@@ -35,7 +37,8 @@ type delayedChunk struct {
 }
 
 // proxy serves -routes until its input ends. Each input line is a new round-trip time, which it echoes once it applies.
-// For the line "bytes", it prints the number of bytes that it has received.
+// For the line "bytes", it prints the number of bytes that it has received, and for "traffic" the requests since the
+// last such line.
 func proxy() map[string]any {
 	for route := range strings.SplitSeq(*routes, ",") {
 		address, target, _ := strings.Cut(route, "=")
@@ -44,14 +47,17 @@ func proxy() map[string]any {
 		go acceptConnections(listener, target)
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if lines.Text() == "bytes" {
+		switch line := lines.Text(); line {
+		case "bytes":
 			fmt.Println(proxiedBytes.Load())
-			continue
+		case "traffic":
+			die(json.NewEncoder(os.Stdout).Encode(counter.report()))
+		default:
+			roundTrip, err := time.ParseDuration(line)
+			die(err)
+			oneWayDelay.Store(int64(roundTrip / 2))
+			fmt.Println(line)
 		}
-		roundTrip, err := time.ParseDuration(lines.Text())
-		die(err)
-		oneWayDelay.Store(int64(roundTrip / 2))
-		fmt.Println(lines.Text())
 	}
 	return map[string]any{}
 }
@@ -65,17 +71,19 @@ func acceptConnections(listener net.Listener, target string) {
 			client.Close()
 			continue
 		}
-		go forwardDelayed(client, server)
-		go forwardDelayed(server, client)
+		sent, received := counter.observe()
+		go forwardDelayed(client, server, sent, ignoreBytes)
+		go forwardDelayed(server, client, ignoreBytes, received)
 	}
 }
 
 // forwardDelayed keeps reading while earlier chunks wait, so that their delays overlap.
-func forwardDelayed(source, target net.Conn) {
+func forwardDelayed(source, target net.Conn, afterRead, beforeWrite func([]byte)) {
 	queue := make(chan delayedChunk, queuedChunksMax)
-	go readChunks(source, queue)
+	go readChunks(source, queue, afterRead)
 	for chunk := range queue {
 		sleepPrecisely(chunk.due)
+		beforeWrite(chunk.buffer[:chunk.length])
 		if _, err := target.Write(chunk.buffer[:chunk.length]); err != nil {
 			source.Close()
 		}
@@ -84,7 +92,7 @@ func forwardDelayed(source, target net.Conn) {
 	target.Close()
 }
 
-func readChunks(source net.Conn, queue chan<- delayedChunk) {
+func readChunks(source net.Conn, queue chan<- delayedChunk, afterRead func([]byte)) {
 	defer close(queue)
 	for {
 		buffer := chunkBuffers.Get().(*[chunkBytes]byte)
@@ -92,6 +100,7 @@ func readChunks(source net.Conn, queue chan<- delayedChunk) {
 		if err != nil {
 			return
 		}
+		afterRead(buffer[:length])
 		proxiedBytes.Add(int64(length))
 		queue <- delayedChunk{buffer, length, time.Now().Add(time.Duration(oneWayDelay.Load()))}
 	}

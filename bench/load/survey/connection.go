@@ -19,6 +19,7 @@ import (
 // The versions are fixed, so that both brokers receive the same bytes.
 var versions = map[kmsg.Key]int16{
 	kmsg.AlterClientQuotas:            1,
+	kmsg.AlterShareGroupOffsets:       0,
 	kmsg.AlterUserSCRAMCredentials:    0,
 	kmsg.ApiVersions:                  3,
 	kmsg.ConsumerGroupDescribe:        0,
@@ -56,6 +57,7 @@ var versions = map[kmsg.Key]int16{
 	kmsg.ShareAcknowledge:             1,
 	kmsg.ShareFetch:                   1,
 	kmsg.ShareGroupHeartbeat:          1,
+	kmsg.StreamsGroupHeartbeat:        0,
 	kmsg.SyncGroup:                    4,
 	kmsg.TxnOffsetCommit:              5,
 }

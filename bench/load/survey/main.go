@@ -7,6 +7,7 @@
 //	prepare LOAD N   creates what a load needs at the size N
 //	stage            does the part of the next round that is not measured
 //	run SECONDS      repeats the operation, and returns the number of operations
+//	populate N       creates the N items of each kind that `bench/survey-tools` needs
 //	finish           closes the load's connections, and deletes the topics that it does not share
 //
 // Any unexpected response causes a panic, which fails the load. To add a load, add it to a list in `loads_*.go`.
@@ -87,6 +88,8 @@ func main() {
 			}
 		case "run":
 			figures["operations"] = operation.runFor(must(time.ParseDuration(words[1] + "s")))
+		case "populate":
+			node.populate(must(strconv.Atoi(words[1])))
 		case "finish":
 			node.finishLoad()
 		default:
