@@ -7,15 +7,19 @@ from typing import Any
 from . import BENCH, overload_table, published, scan_table
 from .results import PUBLISHED, Results
 from .survey import goals, loads
+from .tool_survey import cases, table
 
 # The keys of a context in which no two rows may differ.
 COMMON_KEYS = ("commit", "binary", "cpu", "cores", "kafka", "java")
+# The results of this commit may lack what was added later: the row `slow-syncs`, and the survey of tools.
+EARLIER_COMMIT = "c9482c46"
 
 
 @dataclass(frozen=True)
 class Publication:
     comparison: Results
     survey: Results
+    tools: Results
     overload: Results
     scan: Results
     survey_loads: list[loads.Load]
@@ -25,14 +29,24 @@ class Publication:
         return Publication(
             comparison=Results(PUBLISHED),
             survey=Results(BENCH / "survey.json"),
+            tools=Results(BENCH / "survey-tools.json"),
             overload=Results(BENCH / "overload.json"),
             scan=Results(BENCH / "scan.json"),
             survey_loads=loads.select(loads.catalog(), loads.DEFAULT),
         )
 
+    def _is_earlier(self) -> bool:
+        return any(result["context"]["commit"] == EARLIER_COMMIT for result in self.comparison.rows.values())
+
     def _expected_rows(self) -> list[tuple[Results, Collection[str]]]:
+        compared = list(published.BY_ROW)
+        tools = [table.row_name(case, size) for case in cases.select(cases.DEFAULT) for size in table.SIZES]
+        if self._is_earlier():
+            compared.remove("slow-syncs")
+            tools.clear()
         return [
-            (self.comparison, published.BY_ROW),
+            (self.comparison, compared),
+            (self.tools, tools),
             (self.survey, [row.name for goal in goals.GOALS.values() for row in goal.rows(self.survey_loads)]),
             (self.overload, overload_table.TITLES),
             (self.scan, scan_table.COSTS | scan_table.PRODUCERS),
@@ -63,6 +77,8 @@ class Publication:
         compared = {name for _, name in goals.Cost().ratios(self.survey_loads, self.survey)}
         if others := [load.name for load in self.survey_loads if load.name not in compared]:
             return f"{others[0]} in {self.survey.path} has no ratio"
+        if self.tools.rows and (others := table.incomplete(cases.select(cases.DEFAULT), self.tools)):
+            return f"{others[0]} in {self.tools.path} is incomplete"
         return None
 
     def _mixture(self) -> str | None:

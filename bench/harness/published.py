@@ -26,6 +26,17 @@ class Entry:
 
 CPU_PER_RECORD, CPU_PER_GB = "cpu_per_million", "cpu_per_gb"
 VOLUME = ("MBps", CPU_PER_GB)
+ROUTINE_EVENTS = (
+    "retention",
+    "rolling",
+    "compaction",
+    "delete-records",
+    "create-topics",
+    "delete-topics",
+    "broker-moves",
+    "directory-moves",
+    "leader-change",
+)
 # The rows are measured in this order. Those with the same setup are adjacent, so that they share warm brokers.
 ENTRIES = (
     Entry("replicated-java", "Three nodes, Java's default producer at full speed", VOLUME),
@@ -58,6 +69,7 @@ ENTRIES = (
     Entry("remote-acks-50ms", "50 ms between brokers, 24 queue consumers", ("rate",)),
     Entry("sick-disk-slow", "One of three nodes has a slow disk for 20 s", ("bad_s",)),
     Entry("sick-packet-loss", "With demotion on, a node loses a fifth of its packets for 20 s", ("bad_s",)),
+    Entry("slow-syncs", "Routine events of two nodes whose syncs take 80 ms", ("wait", *ROUTINE_EVENTS)),
     Entry("json-lz4", "One node, producing 200-byte JSON with lz4", (CPU_PER_RECORD,)),
     Entry("produce-smallbatch", "One node, producing 16 KiB batches", (CPU_PER_GB,)),
     Entry("consume-1k", "One node, one consumer", (CPU_PER_GB, "MBps")),

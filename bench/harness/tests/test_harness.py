@@ -26,7 +26,7 @@ from ..cluster import Broker
 from ..results import Comparison, Results, Summary, number
 from ..row import CPU_PER_GB, THROUGHPUT, Fairness, Metric, Row, Session
 from ..row_run import RowRun
-from ..rows import SUITES, catalog, distant_coordinators, sick
+from ..rows import SUITES, catalog, distant_coordinators, sick, slow_syncs
 from ..runner import Runner
 
 
@@ -357,6 +357,10 @@ class PublishedTest(unittest.TestCase):
                 self.assertIn(f"for {sick.FAULT_S} s", entry.title)
         for name, (ms, count) in itertools.product(("transactions", "acks"), distant_coordinators.FEW_CLIENTS.items()):
             self.assertIn(f"{ms} ms between brokers, {count} ", published.BY_ROW[f"remote-{name}-{ms}ms"].title)
+
+    def test_every_routine_event_is_published(self):
+        self.assertEqual(published.ROUTINE_EVENTS, tuple(slow_syncs.EVENTS))
+        self.assertIn(f" {slow_syncs.SYNC_DELAY_MS} ms", published.BY_ROW["slow-syncs"].title)
 
     def test_the_readme_has_six_figures(self):
         self.assertEqual(sum(len(entry.summary) for entry in published.ENTRIES), 6)

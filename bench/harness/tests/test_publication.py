@@ -51,6 +51,16 @@ class PublicationTest(unittest.TestCase):
     def test_a_missing_row_is_refused(self):
         self.assert_refused(lambda rows, name: rows.pop(name), "lacks the row")
 
+    def test_only_the_earlier_commit_may_lack_the_newer_results(self):
+        publication = Publication.load()
+        publication.comparison.rows.pop("slow-syncs", None)
+        publication.tools.rows.clear()
+        for result in publication.comparison.rows.values():
+            result["context"]["commit"] = "later"
+        self.assertRegex(publication.objection(), "lacks the row slow-syncs")
+        publication.comparison.rows["slow-syncs"] = publication.comparison.rows["cold-start"]
+        self.assertRegex(publication.objection(), "survey-tools.json lacks the row")
+
     def test_a_row_that_no_table_shows_is_refused(self):
         self.assert_refused(lambda rows, name: rows.update(other=rows[name]), "other, which is not published")
 
