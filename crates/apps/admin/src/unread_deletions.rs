@@ -96,8 +96,8 @@ impl UnreadDeletions {
     }
 
     async fn add(&mut self, client: &mut Client, groups: &[GroupListing]) -> Result<(), Error> {
-        let coordinators = Coordinators::find(client, groups).await?;
-        let committed = committed_offsets(client, groups, &coordinators).await?;
+        let mut coordinators = Coordinators::default();
+        let committed = committed_offsets(client, groups, &mut coordinators).await?;
         let partitions = committed.values().flat_map(Offsets::keys).collect();
         let starts = start_offsets(client, partitions).await?;
         let mut suspects = Vec::new();
@@ -111,7 +111,7 @@ impl UnreadDeletions {
             }
         }
         // Kafka Streams deletes records right after committing them, so only an offset that was read later is proof.
-        let committed = committed_offsets(client, &suspects, &coordinators).await?;
+        let committed = committed_offsets(client, &suspects, &mut coordinators).await?;
         for group in suspects {
             match committed.get(&group.id) {
                 Some(offsets) => self.affected.extend(compare(&group.id, offsets, &starts)),
@@ -162,17 +162,13 @@ async fn groups_to_check(
     client: &mut Client,
     mut all: Vec<GroupListing>,
 ) -> Result<Option<Vec<GroupListing>>, Error> {
-    // A new client does not know the addresses of the coordinators yet.
-    client.metadata_once(Some(&[]), false).await?;
-
     all.retain(|group| group.group_type != "Share");
     if all.len() <= SAMPLE_GROUPS_MAX {
         return Ok(Some(all));
     }
     let step = all.len().div_ceil(SAMPLE_GROUPS_MAX);
     let sample = Vec::from_iter(all.iter().step_by(step).cloned());
-    let coordinators = Coordinators::find(client, &sample).await?;
-    let readable = committed_offsets(client, &sample, &coordinators).await?;
+    let readable = committed_offsets(client, &sample, &mut Coordinators::default()).await?;
     Ok((!readable.is_empty()).then_some(all))
 }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
-use milena_base::list_offsets::LATEST;
 use milena_client::consumer::TopicPartition;
 use milena_client::offsets;
 use milena_client::{Client, Error};
@@ -65,22 +64,6 @@ pub async fn look_up_all(
     let requested = partitions.iter().map(|tp| (tp.clone(), time)).collect();
     let found = look_up(client, &requested).await?.into_iter();
     found.map(|(tp, offset)| Ok((tp, offset?))).collect()
-}
-
-/// The offset of the first record at or after a time. If a partition has none, `warn` is called, and the result is its
-/// end offset.
-pub async fn at_time_or_end(
-    client: &mut Client,
-    partitions: &BTreeSet<TopicPartition>,
-    time: i64,
-    warn: fn(&TopicPartition),
-) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-    let mut found = look_up_all(client, partitions, time).await?;
-    let without_offset = found.iter().filter(|(_, offset)| **offset < 0);
-    let without_offset: BTreeSet<_> = without_offset.map(|(tp, _)| tp.clone()).collect();
-    without_offset.iter().for_each(warn);
-    found.extend(look_up_all(client, &without_offset, LATEST).await?);
-    Ok(found)
 }
 
 /// Makes one attempt. An error means that some partitions must be retried. `found` receives the results of the others.

@@ -9,12 +9,14 @@ use milena_connection::ExpectedPeer;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{
-    DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, MetadataRequest,
-    MetadataResponse, Request, Str,
+    DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse, Request,
+    Str,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use crate::batches::routes::{GROUP, TRANSACTION, find_coordinators};
+use crate::batches::{Recipient, only};
 use crate::connection::Call;
 use crate::ports::mismatch;
 use crate::{Address, ClientConfig, Connection, Error, Pending};
@@ -28,7 +30,7 @@ pub struct Node {
 }
 
 /// Which node a request is sent to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     /// Any node: a connected one, or else the first that can be reached.
     Any,
@@ -41,9 +43,6 @@ pub enum Target {
     Controller,
 }
 
-/// Kinds of coordinators in FindCoordinator.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
 /// The least time that one of several nodes gets to complete a connection.
 const OPEN_TIME_MIN: Duration = Duration::from_secs(1);
 
@@ -96,7 +95,7 @@ impl Leader {
 }
 
 /// The state of a call between its attempts.
-struct Retries {
+pub(crate) struct Retries {
     call: &'static str,
     start: Instant,
     deadline: Instant,
@@ -105,7 +104,7 @@ struct Retries {
 }
 
 impl Retries {
-    fn new(call: &'static str, timeout: Duration) -> Retries {
+    pub(crate) fn new(call: &'static str, timeout: Duration) -> Retries {
         let start = Instant::now();
         Retries {
             call,
@@ -114,6 +113,15 @@ impl Retries {
             count: 0,
             last_error: None,
         }
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Restarts the timeout.
+    pub(crate) fn extend(&mut self, timeout: Duration) {
+        self.deadline = Instant::now() + timeout;
     }
 
     fn timed_out(&mut self) -> Error {
@@ -246,27 +254,14 @@ impl Client {
         ids: &[BrokerId],
         deadline: Instant,
     ) -> BTreeMap<BrokerId, Result<Arc<Connection>, Error>> {
-        self.remove_closed();
         let mut opening = JoinSet::new();
         for id in ids.iter().copied() {
-            let is_open = self.connections.contains_key(&(false, id));
-            let Some(node) = self.nodes.get(&id).filter(|_| !is_open) else {
+            let Some(open) = self.start_opening(id) else {
                 continue;
             };
-            let address = node.address.clone();
-            let label = self.name_of(id);
-            let config = self.config.clone();
-            let expected = self.expected_peer(id);
-            opening.spawn(async move {
-                let name = (label.as_str(), true);
-                let security = &config.security;
-                let open = Connection::open_with(&address, name, &config, security, expected);
-                let opened = timeout_at(deadline, open).await;
-                (
-                    id,
-                    opened.unwrap_or_else(|_| Err(no_response(&address, label, true))),
-                )
-            });
+            let late = no_response(&self.nodes[&id].address, self.name_of(id), true);
+            opening
+                .spawn(async move { (id, timeout_at(deadline, open).await.unwrap_or(Err(late))) });
         }
         let mut all = BTreeMap::new();
         for (id, opened) in opening.join_all().await {
@@ -282,6 +277,37 @@ impl Client {
             all.entry(*id).or_insert_with(|| open.ok_or_else(unknown));
         }
         all
+    }
+
+    /// Connects to a node without borrowing the client. `None` if the node is unknown or already connected.
+    pub(crate) fn start_opening(&mut self, id: BrokerId) -> Option<Call<'static, Connection>> {
+        self.remove_closed();
+        let is_open = self.connections.contains_key(&(false, id));
+        let address = self.nodes.get(&id).filter(|_| !is_open)?.address.clone();
+        let label = self.name_of(id);
+        let config = self.config.clone();
+        let expected = self.expected_peer(id);
+        Some(Box::pin(async move {
+            let name = (label.as_str(), true);
+            Connection::open_with(&address, name, &config, &config.security, expected).await
+        }))
+    }
+
+    /// Keeps a connection from [`Client::start_opening`] for later requests.
+    pub(crate) fn adopt(&mut self, target: Target, connection: Connection) -> Recipient {
+        let connection = Arc::new(connection);
+        if let Target::Node(id) = target {
+            self.connections.insert((false, id), connection.clone());
+        }
+        self.recipient(target, connection)
+    }
+
+    pub(crate) fn recipient(&self, target: Target, connection: Arc<Connection>) -> Recipient {
+        let node = match target {
+            Target::Node(id) | Target::Coordinator(id) => self.nodes.get(&id).cloned(),
+            Target::Any | Target::Controller => None,
+        };
+        Recipient { connection, node }
     }
 
     /// Sends a request to several nodes, which then process it concurrently. `timeout` limits the time to connect.
@@ -462,7 +488,7 @@ impl Client {
         loop {
             let error = match timeout_at(retries.deadline, attempt(self)).await {
                 Ok(Ok(value)) => {
-                    self.ports_checked = true;
+                    self.record_success();
                     return Ok(value);
                 }
                 Ok(Err(error)) => error,
@@ -472,7 +498,13 @@ impl Client {
         }
     }
 
-    fn abandon(&self, retries: &mut Retries) -> Error {
+    /// A request has succeeded, so `security.protocol` matches the port.
+    pub(crate) fn record_success(&mut self) {
+        self.ports_checked = true;
+    }
+
+    /// Ends a call whose attempt was dropped at the deadline.
+    pub(crate) fn abandon(&self, retries: &mut Retries) -> Error {
         for connection in self.connections.values() {
             connection.close_if_abandoned_since(retries.start);
         }
@@ -480,7 +512,11 @@ impl Client {
     }
 
     /// Waits until the next attempt is due, or returns the error that ends the call.
-    fn back_off<'a>(&'a mut self, retries: &'a mut Retries, mut error: Error) -> Call<'a, ()> {
+    pub(crate) fn back_off<'a>(
+        &'a mut self,
+        retries: &'a mut Retries,
+        mut error: Error,
+    ) -> Call<'a, ()> {
         Box::pin(async move {
             // A port that requires authentication closes the connection on the first request.
             if let Some(address) = self.last_opened.clone().filter(|_| error.is_retriable()) {
@@ -621,35 +657,14 @@ impl Client {
         self.find_coordinator(TRANSACTION, id).await
     }
 
-    async fn find_coordinator(&mut self, key_type: i8, key: &Str) -> Result<Node, Error> {
-        let connection = self.connection(Target::Any).await?;
-        let batched = connection.version(FindCoordinatorRequest::API_KEY) >= Some(4);
-        let mut request = FindCoordinatorRequest {
-            key_type,
-            ..Default::default()
-        };
-        if batched {
-            request.coordinator_keys = vec![key.clone()];
-        } else {
-            request.key = key.clone();
-        }
-        let response = connection.call(&request).await?;
-        let (id, host, port) = match response.coordinators.first() {
-            Some(found) => {
-                Error::check(found.error_code, found.error_message.as_deref())?;
-                (found.node_id, &found.host, found.port)
-            }
-            None if batched => {
-                return Err(Error::refused(ErrorCode::CoordinatorNotAvailable, None));
-            }
-            None => {
-                Error::check(response.error_code, response.error_message.as_deref())?;
-                (response.node_id, &response.host, response.port)
-            }
-        };
-        let found = node(id, host, port, &None);
-        self.nodes.insert(found.id, found.clone());
-        Ok(found)
+    fn find_coordinator(&mut self, kind: i8, key: &Str) -> Call<'_, Node> {
+        let keys = BTreeSet::from([(kind, key.clone())]);
+        Box::pin(async move { only(find_coordinators(self, keys).await) })
+    }
+
+    /// Adds a coordinator, which the last metadata may lack.
+    pub(crate) fn add_node(&mut self, node: &Node) {
+        self.nodes.insert(node.id, node.clone());
     }
 }
 
@@ -689,7 +704,7 @@ fn topic_from(topic: &MetadataResponseTopic) -> Topic {
     }
 }
 
-fn node(id: i32, host: &Str, port: i32, rack: &Option<Str>) -> Node {
+pub(crate) fn node(id: i32, host: &Str, port: i32, rack: &Option<Str>) -> Node {
     Node {
         id: BrokerId(id),
         address: Address::new(host.as_str(), port as u16),

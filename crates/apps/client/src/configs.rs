@@ -1,5 +1,7 @@
 //! Admin requests that describe and alter configs.
 
+use std::collections::BTreeMap;
+
 use milena_base::ErrorCode;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
@@ -7,10 +9,12 @@ use milena_protocol::describe_configs_response::{
 };
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{
-    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Str,
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, Str,
 };
 
-use crate::{Client, Error, Target};
+use crate::batches::{Batched, Parsed, Recipient, Results, Route, call_each, only};
+use crate::{Client, Connection, Error, Target};
 
 /// The resource type of topics.
 pub const TOPIC: i8 = 2;
@@ -81,15 +85,66 @@ pub async fn describe(
     name: &str,
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-    let request = describe_request(kind, &[Str::copy(name)], None, detail);
-    let response = client.call("describeConfigs", target, &request).await?;
-    let mut configs = Vec::new();
-    for result in response.results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-        configs.extend(result.configs);
+    only(describe_each(client, target, kind, vec![Str::copy(name)], detail).await)
+}
+
+/// Like [`describe`], for many resources of one type. Their own errors are not retried.
+pub async fn describe_each(
+    client: &mut Client,
+    target: Target,
+    kind: i8,
+    names: Vec<Str>,
+    detail: Detail,
+) -> Results<Str, Vec<DescribeConfigsResourceResult>> {
+    let results = call_each(
+        client,
+        &Describe {
+            target,
+            kind,
+            detail,
+        },
+        names,
+    )
+    .await;
+    results
+        .into_iter()
+        .map(|(name, result)| (name, result.flatten()))
+        .collect()
+}
+
+struct Describe {
+    target: Target,
+    kind: i8,
+    detail: Detail,
+}
+
+impl Batched for Describe {
+    type Key = Str;
+    type Output = Result<Vec<DescribeConfigsResourceResult>, Error>;
+    type Request = DescribeConfigsRequest;
+    const CALL: &'static str = "describeConfigs";
+
+    fn route(&self, _: &Str) -> Route {
+        Route::To(self.target)
     }
-    configs.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(configs)
+
+    fn request(&self, names: &[Str], _: &Connection) -> DescribeConfigsRequest {
+        describe_request(self.kind, names, None, self.detail)
+    }
+
+    fn parse(
+        &self,
+        _: &[Str],
+        response: DescribeConfigsResponse,
+        _: &Recipient,
+    ) -> Parsed<Str, Self::Output> {
+        let results = response.results.into_iter().map(|mut it| {
+            it.configs.sort_by(|a, b| a.name.cmp(&b.name));
+            let checked = Error::check(it.error_code, it.error_message.as_deref());
+            (it.resource_name, Ok(checked.map(|()| it.configs)))
+        });
+        Ok(results.collect())
+    }
 }
 
 /// `AlterConfigOp.OpType`.
@@ -145,19 +200,70 @@ pub async fn alter(
     client.retry("incrementalAlterConfigs", attempt).await
 }
 
-/// Alters configs, and returns the names of the rejected resources with their errors. Those are not retried.
+/// Alters the configs of any number of resources of one type, and returns the names of the rejected ones with their
+/// errors. Those are not retried.
 pub async fn alter_each(
     client: &mut Client,
     target: Target,
     resources: Vec<AlterConfigsResource>,
     validate_only: bool,
 ) -> Result<Vec<(Str, Error)>, Error> {
-    let request = IncrementalAlterConfigsRequest {
+    let indexes = (0..resources.len()).collect();
+    let alter = Alter {
+        target,
         resources,
         validate_only,
     };
-    let call = client.call("incrementalAlterConfigs", target, &request);
-    Ok(failures(call.await?).collect())
+    let mut rejected = Vec::new();
+    for (index, result) in call_each(client, &alter, indexes).await {
+        let name = &alter.resources[index].resource_name;
+        rejected.extend(result?.map(|error| (name.clone(), error)));
+    }
+    Ok(rejected)
+}
+
+/// The keys are indexes into `resources`, and the output is the reason for a rejection.
+struct Alter {
+    target: Target,
+    resources: Vec<AlterConfigsResource>,
+    validate_only: bool,
+}
+
+impl Batched for Alter {
+    type Key = usize;
+    type Output = Option<Error>;
+    type Request = IncrementalAlterConfigsRequest;
+    const CALL: &'static str = "incrementalAlterConfigs";
+
+    fn route(&self, _: &usize) -> Route {
+        Route::To(self.target)
+    }
+
+    fn request(&self, indexes: &[usize], _: &Connection) -> IncrementalAlterConfigsRequest {
+        IncrementalAlterConfigsRequest {
+            resources: indexes
+                .iter()
+                .map(|index| self.resources[*index].clone())
+                .collect(),
+            validate_only: self.validate_only,
+        }
+    }
+
+    fn parse(
+        &self,
+        indexes: &[usize],
+        response: IncrementalAlterConfigsResponse,
+        _: &Recipient,
+    ) -> Parsed<usize, Option<Error>> {
+        let mut rejected = BTreeMap::from_iter(failures(response));
+        let result = |index: &usize| {
+            (
+                *index,
+                Ok(rejected.remove(&self.resources[*index].resource_name)),
+            )
+        };
+        Ok(indexes.iter().map(result).collect())
+    }
 }
 
 fn failures(response: IncrementalAlterConfigsResponse) -> impl Iterator<Item = (Str, Error)> {

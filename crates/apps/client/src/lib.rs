@@ -5,11 +5,13 @@
 //! writes no files. All of it runs on one thread ([`run`]).
 //!
 //! Start at [`Client::call`]; [`Producer`], [`Consumer`] and [`ShareConsumer`] are built on it, as are the typed
-//! admin calls in [`acls`], [`configs`], [`groups`], [`offsets`], [`topics`] and [`users`].
+//! admin calls in [`acls`], [`configs`], [`groups`], [`offsets`], [`topics`] and [`users`]. Requests about many items
+//! follow the rule in [`batches`].
 #![forbid(unsafe_code)]
 
 pub mod acls;
 mod address;
+pub mod batches;
 mod client;
 mod config;
 pub mod configs;

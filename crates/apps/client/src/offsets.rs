@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::ErrorCode;
 use milena_base::list_offsets::{EARLIEST, version_min};
-use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{
@@ -13,10 +13,11 @@ use milena_protocol::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use milena_protocol::{
-    ApiKey, DeleteRecordsRequest, ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, Str,
-    TopicPartition,
+    ApiKey, DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest,
+    OffsetFetchRequest, OffsetFetchResponse, Str, TopicPartition,
 };
 
+use crate::batches::{self, Batched, Coordinators, Parsed, Recipient, Route};
 use crate::{Client, Connection, Error, Pending, Target};
 
 /// The last version of OffsetFetch and OffsetCommit with topic names. A group may have offsets of deleted topics, which
@@ -26,6 +27,9 @@ pub const NAMED_VERSION_MAX: i16 = 9;
 /// How long a leader waits for its followers in DeleteRecords. Kafka's need 500 ms by default. It is short so that a stuck
 /// follower does not hold up the requests to other leaders.
 const FOLLOWER_TIMEOUT_MS: i32 = 2_000;
+
+/// The partitions in one ListOffsets request. Each takes only a few bytes.
+const LISTED_PARTITIONS_MAX: usize = 10_000;
 
 /// An offset and its leader epoch; −1 if that is unknown.
 pub type OffsetAndEpoch = (i64, i32);
@@ -43,7 +47,8 @@ pub struct Committed {
     pub metadata: Option<Str>,
 }
 
-fn by_topic<'a, T>(items: impl Iterator<Item = (&'a Str, T)>) -> BTreeMap<Str, Vec<T>> {
+/// Groups the items of a request by their topics.
+pub(crate) fn by_topic<'a, T>(items: impl Iterator<Item = (&'a Str, T)>) -> BTreeMap<Str, Vec<T>> {
     let mut topics: BTreeMap<Str, Vec<T>> = BTreeMap::new();
     for (topic, item) in items {
         topics.entry(topic.clone()).or_default().push(item);
@@ -58,6 +63,11 @@ pub async fn list(
     read_committed: bool,
     timeout_ms: i32,
 ) -> Result<Results<OffsetAndEpoch>, Error> {
+    let request = list_request(lookups, read_committed, timeout_ms);
+    Ok(parse_listed(leader.call(&request).await?))
+}
+
+fn list_request(lookups: &[Lookup], read_committed: bool, timeout_ms: i32) -> ListOffsetsRequest {
     let topics = by_topic(lookups.iter().map(|((topic, index), timestamp, epoch)| {
         let partition = ListOffsetsPartition {
             partition_index: *index,
@@ -66,19 +76,22 @@ pub async fn list(
         };
         (topic, partition)
     }));
-    let request = ListOffsetsRequest {
+    ListOffsetsRequest {
         isolation_level: i8::from(read_committed),
         timeout_ms,
         ..ListOffsetsRequest::for_consumer(topics)
-    };
+    }
+}
+
+fn parse_listed(response: ListOffsetsResponse) -> Results<OffsetAndEpoch> {
     let mut results = Results::new();
-    for topic in leader.call(&request).await?.topics {
+    for topic in response.topics {
         for it in topic.partitions {
             let result = Error::check(it.error_code, None).map(|()| (it.offset, it.leader_epoch));
             results.push(((topic.name.detached(), it.partition_index), result));
         }
     }
-    Ok(results)
+    results
 }
 
 /// Looks up offsets by timestamp at the leaders in the client's metadata, and calls `on_result` for each partition. One
@@ -87,62 +100,73 @@ pub async fn list_each(
     client: &mut Client,
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
-    mut on_result: impl FnMut(TopicPartition, Result<OffsetAndEpoch, Error>),
+    on_result: impl FnMut(TopicPartition, Result<OffsetAndEpoch, Error>),
 ) {
-    let mut by_leader: BTreeMap<BrokerId, Vec<Lookup>> = BTreeMap::new();
-    for (tp, timestamp) in requested {
-        match client.leader(&tp.0, tp.1) {
-            Ok(leader) => {
-                by_leader
-                    .entry(leader.node)
-                    .or_default()
-                    .push((tp.clone(), *timestamp, -1))
-            }
-            Err(error) => on_result(tp.clone(), Err(error)),
-        }
-    }
-
-    for (leader, lookups) in by_leader {
-        match list_at(client, leader, &lookups, read_committed).await {
-            Ok(results) => results
-                .into_iter()
-                .for_each(|(tp, result)| on_result(tp, result)),
-            Err(error) => lookups
-                .into_iter()
-                .for_each(|(tp, ..)| on_result(tp, Err(error.clone()))),
-        }
-    }
+    let list = ListOffsets {
+        requested,
+        read_committed,
+        timeout_ms: client.request_timeout_ms(),
+    };
+    let partitions = requested.keys().cloned().collect();
+    batches::try_each(
+        client,
+        &mut Coordinators::default(),
+        &list,
+        partitions,
+        on_result,
+    )
+    .await;
 }
 
-/// Like [`list`], but does not send the special timestamps that this broker is too old for.
-async fn list_at(
-    client: &mut Client,
-    leader: BrokerId,
-    lookups: &[Lookup],
+/// A broker is not sent the special timestamps that it is too old for.
+struct ListOffsets<'a> {
+    requested: &'a BTreeMap<TopicPartition, i64>,
     read_committed: bool,
-) -> Result<Results<OffsetAndEpoch>, Error> {
-    let connection = client.connection(Target::Node(leader)).await?;
-    let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);
-    let is_supported = |(_, timestamp, _): &Lookup| version_min(*timestamp) <= version;
-    let (supported, unsupported): (Vec<_>, Vec<_>) =
-        lookups.iter().cloned().partition(is_supported);
+    timeout_ms: i32,
+}
 
-    let mut results = Results::new();
-    if !supported.is_empty() {
-        results = list(
-            &connection,
-            &supported,
-            read_committed,
-            client.request_timeout_ms(),
-        )
-        .await?;
+fn is_supported(timestamp: i64, connection: &Connection) -> bool {
+    version_min(timestamp) <= connection.version(ApiKey::ListOffsets).unwrap_or(0)
+}
+
+impl Batched for ListOffsets<'_> {
+    type Key = TopicPartition;
+    type Output = OffsetAndEpoch;
+    type Request = ListOffsetsRequest;
+    const CALL: &'static str = "listOffsets";
+
+    fn route(&self, (topic, index): &TopicPartition) -> Route {
+        Route::Leader(topic.clone(), *index)
     }
-    for (tp, timestamp, _) in unsupported {
-        let description = format!("ListOffsets with the time {timestamp}");
-        let peer = connection.peer().to_owned();
-        results.push((tp, Err(Error::Unsupported { peer, description })));
+
+    fn items_max(&self, _: &Connection) -> usize {
+        LISTED_PARTITIONS_MAX
     }
-    Ok(results)
+
+    fn request(&self, keys: &[TopicPartition], connection: &Connection) -> ListOffsetsRequest {
+        let mut lookups =
+            Vec::from_iter(keys.iter().map(|tp| (tp.clone(), self.requested[tp], -1)));
+        lookups.retain(|(_, timestamp, _)| is_supported(*timestamp, connection));
+        list_request(&lookups, self.read_committed, self.timeout_ms)
+    }
+
+    fn parse(
+        &self,
+        keys: &[TopicPartition],
+        response: ListOffsetsResponse,
+        from: &Recipient,
+    ) -> Parsed<TopicPartition, OffsetAndEpoch> {
+        let mut results = BTreeMap::from_iter(parse_listed(response));
+        for tp in keys {
+            let timestamp = self.requested[tp];
+            if !is_supported(timestamp, &from.connection) {
+                let description = format!("ListOffsets with the time {timestamp}");
+                let peer = from.connection.peer().to_owned();
+                results.insert(tp.clone(), Err(Error::Unsupported { peer, description }));
+            }
+        }
+        Ok(results)
+    }
 }
 
 /// The start of a log after a deletion.
@@ -244,33 +268,52 @@ pub fn request_committed(
     partitions: Option<&[TopicPartition]>,
     requires_stable: bool,
 ) -> Result<Pending<OffsetFetchRequest>, Error> {
+    let groups = std::slice::from_ref(group);
+    let request = committed_request(coordinator, groups, partitions, requires_stable);
+    coordinator.send_capped(&request, NAMED_VERSION_MAX)
+}
+
+/// Whether one OffsetFetch request can name several groups.
+pub(crate) fn fetches_in_batches(coordinator: &Connection) -> bool {
+    coordinator.version(ApiKey::OffsetFetch) >= Some(8)
+}
+
+/// There must be exactly one group, unless the coordinator [`fetches_in_batches`].
+pub(crate) fn committed_request(
+    coordinator: &Connection,
+    groups: &[Str],
+    partitions: Option<&[TopicPartition]>,
+    requires_stable: bool,
+) -> OffsetFetchRequest {
     let topics = partitions.map(|all| by_topic(all.iter().map(|(topic, index)| (topic, *index))));
     let version = coordinator.version(ApiKey::OffsetFetch);
     let mut request = OffsetFetchRequest {
         require_stable: requires_stable && version >= Some(7),
         ..Default::default()
     };
-    if version >= Some(8) {
+    if fetches_in_batches(coordinator) {
         let topic = |(name, partition_indexes)| OffsetFetchRequestTopics {
             name,
             partition_indexes,
             ..Default::default()
         };
-        request.groups = vec![OffsetFetchRequestGroup {
-            group_id: group.clone(),
+        let topics = topics.map(|topics| Vec::from_iter(topics.into_iter().map(topic)));
+        let group = |id: &Str| OffsetFetchRequestGroup {
+            group_id: id.clone(),
             member_id: None,
-            topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
+            topics: topics.clone(),
             ..Default::default()
-        }];
+        };
+        request.groups = groups.iter().map(group).collect();
     } else {
         let topic = |(name, partition_indexes)| OffsetFetchRequestTopic {
             name,
             partition_indexes,
         };
-        request.group_id = group.clone();
+        request.group_id = groups[0].clone();
         request.topics = topics.map(|topics| topics.into_iter().map(topic).collect());
     }
-    coordinator.send_capped(&request, NAMED_VERSION_MAX)
+    request
 }
 
 /// Partitions without an offset are omitted. An error for one partition fails the whole call.
@@ -278,32 +321,44 @@ pub async fn receive_committed(
     pending: Pending<OffsetFetchRequest>,
 ) -> Result<Vec<(TopicPartition, Committed)>, Error> {
     let response = pending.response().await?;
-    Error::check(response.error_code, None)?;
-    let mut found = Vec::new();
+    batches::only(parse_committed(&response, &Str::EMPTY)?)
+}
+
+/// The offsets by group id. A response in the layout without groups belongs to `single`.
+pub(crate) fn parse_committed(
+    response: &OffsetFetchResponse,
+    single: &Str,
+) -> Parsed<Str, Vec<(TopicPartition, Committed)>> {
     // The two layouts of the response have different types with the same fields.
-    macro_rules! collect {
-        ($topics:expr) => {
-            for topic in $topics {
-                let name = topic.name.detached();
-                for partition in &topic.partitions {
-                    Error::check(partition.error_code, None)?;
-                    let committed = Committed {
-                        offset: partition.committed_offset,
-                        leader_epoch: partition.committed_leader_epoch,
-                        metadata: partition.metadata.as_ref().map(Str::detached),
-                    };
-                    found.push(((name.clone(), partition.partition_index), committed));
+    macro_rules! offsets_of {
+        ($group:expr) => {
+            Error::check($group.error_code, None).and_then(|()| {
+                let mut found = Vec::new();
+                for topic in &$group.topics {
+                    let name = topic.name.detached();
+                    for partition in &topic.partitions {
+                        Error::check(partition.error_code, None)?;
+                        let committed = Committed {
+                            offset: partition.committed_offset,
+                            leader_epoch: partition.committed_leader_epoch,
+                            metadata: partition.metadata.as_ref().map(Str::detached),
+                        };
+                        found.push(((name.clone(), partition.partition_index), committed));
+                    }
                 }
-            }
+                found.retain(|(_, committed)| committed.offset >= 0);
+                Ok(found)
+            })
         };
     }
-    collect!(&response.topics);
-    for group in &response.groups {
-        Error::check(group.error_code, None)?;
-        collect!(&group.topics);
+    Error::check(response.error_code, None)?;
+    if response.groups.is_empty() {
+        return Ok(BTreeMap::from([(single.clone(), offsets_of!(response))]));
     }
-    found.retain(|(_, committed)| committed.offset >= 0);
-    Ok(found)
+    let groups = response.groups.iter();
+    Ok(groups
+        .map(|group| (group.group_id.clone(), offsets_of!(group)))
+        .collect())
 }
 
 /// A commit without a member id. Each partition has an offset, a leader epoch or −1, and metadata. The request must be

@@ -10,7 +10,8 @@ use std::time::Duration;
 use maud::{Html, Output, ToHtml, html};
 use milena_admin::unread_deletions::deleted_unread;
 use milena_client::consumer::Fetched;
-use milena_client::share::{self, Backlog, BacklogRecords};
+use milena_client::groups::ByGroup;
+use milena_client::share::{self, Backlog, BacklogRecords, Backlogs};
 use milena_client::{Client, Error, now_millis};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{Str, TopicPartition};
@@ -382,27 +383,31 @@ impl LagLookup {
     }
 }
 
-/// The backlog of a share group. Ready offsets are not counted if none of them has a record.
-pub async fn backlog(
-    client: &mut Client,
-    group: &str,
-) -> Result<BTreeMap<TopicPartition, Option<Backlog>>, Error> {
-    let mut backlogs = share::backlog(client, group).await?;
+/// The backlogs of share groups in one topic, or in all (`None`). Ready offsets are not counted if none of them has a
+/// record.
+pub async fn backlogs(client: &mut Client, ids: &[&str], topic: Option<&str>) -> ByGroup<Backlogs> {
+    let mut groups = share::backlogs(client, ids, topic).await;
+    let offsets = Vec::from_iter(groups.values().flatten().map(first_ready_offsets));
+    let lags = LagLookup::fetch(client, &offsets, VERIFIED_LAG_MAX).await;
+    for (backlogs, offsets) in groups.values_mut().flatten().zip(offsets) {
+        for position in offsets.committed {
+            if let (Some(None), Some(Some(backlog))) = (
+                lags.next_timestamps.get(&position),
+                backlogs.get_mut(&position.0),
+            ) {
+                backlog.ready = BacklogRecords::default();
+            }
+        }
+    }
+    groups
+}
+
+fn first_ready_offsets(backlogs: &Backlogs) -> GroupOffsets {
     let first_ready_offset = |(partition, backlog): (&TopicPartition, &Option<Backlog>)| {
         Some((partition.clone(), backlog.as_ref()?.ready.first_offset?))
     };
-    let offsets: CommittedOffsets = backlogs.iter().filter_map(first_ready_offset).collect();
-    let offsets = GroupOffsets::new(offsets, BTreeSet::new());
-    let lags = LagLookup::fetch(client, [&offsets], VERIFIED_LAG_MAX).await;
-    for position in offsets.committed {
-        if let (Some(None), Some(Some(backlog))) = (
-            lags.next_timestamps.get(&position),
-            backlogs.get_mut(&position.0),
-        ) {
-            backlog.ready = BacklogRecords::default();
-        }
-    }
-    Ok(backlogs)
+    let offsets = backlogs.iter().filter_map(first_ready_offset).collect();
+    GroupOffsets::new(offsets, BTreeSet::new())
 }
 
 impl NextRecordSearch {

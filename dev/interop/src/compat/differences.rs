@@ -49,6 +49,7 @@ operators see during a failure.
 | The topic of Milena's schema registry is deleted before other topics | deletes it | [returns POLICY_VIOLATION](docs/schema-registry.md#configuration) |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic, even if no offset was reset | deletes only internal topics of the group, after a reset |
 | `kafka-console-consumer` formats the records of an internal topic (KAFKA-21559) | prints all on one line | prints one line for each |
+| A change of several groups' offsets, or of several resources' ACLs, is refused for one of them | skips the later ones | sends them together, so later ones may be changed too |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
 | The names of the broker loggers | are Java's classes and packages | are `root`, Milena's crates, and [a few of Kafka's](docs/configuration.md) |

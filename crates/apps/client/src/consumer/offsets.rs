@@ -17,12 +17,14 @@ pub async fn list_offsets(
     requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
-    let mut results = Vec::new();
-    offsets::list_each(client, requested, read_committed, |tp, result| {
-        results.push(result.map(|found| (tp, found)))
-    })
-    .await;
-    results.into_iter().collect()
+    // The leaders respond in any order, and the error must not depend on that.
+    let mut results = BTreeMap::new();
+    let add = |tp, result| drop(results.insert(tp, result));
+    offsets::list_each(client, requested, read_committed, add).await;
+    results
+        .into_iter()
+        .map(|(tp, found)| Ok((tp, found?)))
+        .collect()
 }
 
 /// Fetches a group's committed offsets from its coordinator, for these partitions or all (`None`), without retries.

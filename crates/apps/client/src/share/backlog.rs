@@ -3,14 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::{BrokerId, ErrorCode};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};
-use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use milena_protocol::{DescribeProducersRequest, DescribeShareGroupOffsetsRequest, Str};
+use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
+use super::offsets_of_each;
+use crate::batches::{Batched, Parsed, Recipient, Results, Route, call_each};
 use crate::consumer::TopicPartition;
-use crate::{Client, Error, Target};
+use crate::groups::ByGroup;
+use crate::offsets::by_topic;
+use crate::{Client, Connection, Error};
 
 /// The records of a partition that are in one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,86 +38,84 @@ pub struct Backlog {
 }
 
 /// The backlog of each partition of a share group. `None` if an Apache Kafka broker leads the partition.
-pub async fn backlog(
-    client: &mut Client,
-    group: &str,
-) -> Result<BTreeMap<TopicPartition, Option<Backlog>>, Error> {
-    let group = Str::copy(group);
-    let call = "describeShareGroupBacklog";
-    let mut missing = client
-        .retry(call, async |client: &mut Client| {
-            partitions(client, &group).await
-        })
-        .await?;
-    let mut found = BTreeMap::new();
-    client
-        .retry(call, async |client: &mut Client| {
-            while let Some(topic) = missing.first().map(|(topic, _)| topic.clone()) {
-                let indexes = missing.iter().filter(|(name, _)| *name == topic);
-                let indexes: Vec<i32> = indexes.map(|(_, partition)| *partition).collect();
-                for (partition, backlog) in topic_backlog(client, &group, &topic, indexes).await? {
-                    found.insert((topic.clone(), partition), backlog);
-                }
-                // This includes partitions missing from the response, which would otherwise be requested forever.
-                missing.retain(|(name, _)| *name != topic);
-            }
-            Ok(())
-        })
-        .await?;
-    Ok(found)
-}
+pub type Backlogs = BTreeMap<TopicPartition, Option<Backlog>>;
 
-/// The partitions that the group's coordinator knows.
-async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartition>, Error> {
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![DescribeShareGroupOffsetsRequestGroup {
-            group_id: group.clone(),
-            topics: None,
-        }],
-    };
-    let node = client.coordinator_once(group).await?;
-    let response = client.call_once(Target::Node(node.id), &request).await?;
-    let group = response.groups.first();
-    let group = group.ok_or_else(|| Error::refused(ErrorCode::GroupIdNotFound, None))?;
-    Error::check(group.error_code, group.error_message.as_deref())?;
-    let topics = group.topics.iter().flat_map(|topic| {
-        let known = topic.partitions.iter().filter(|part| part.error_code == 0);
-        known.map(|part| (topic.topic_name.detached(), part.partition_index))
-    });
-    Ok(topics.collect())
-}
-
-/// Queries the leaders of these partitions.
-async fn topic_backlog(
+/// The backlogs of each group in one topic, or in all (`None`). An error for one partition fails its group.
+pub async fn backlogs(
     client: &mut Client,
-    group: &Str,
-    topic: &Str,
-    partitions: Vec<i32>,
-) -> Result<Vec<(i32, Option<Backlog>)>, Error> {
-    client
-        .metadata_once(Some(std::slice::from_ref(topic)), false)
-        .await?;
-    let mut by_leader: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        let leader = client.leader(topic, partition)?;
-        by_leader.entry(leader.node).or_default().push(partition);
+    ids: &[impl AsRef<str>],
+    topic: Option<&str>,
+) -> ByGroup<Backlogs> {
+    let mut groups = ByGroup::new();
+    let mut keys = Vec::new();
+    for (id, offsets) in offsets_of_each(client, ids).await {
+        let partitions = offsets.iter().flat_map(BTreeMap::keys);
+        let selected = partitions.filter(|(name, _)| topic.is_none_or(|topic| *name == topic));
+        keys.extend(selected.map(|partition| (id.clone(), partition.clone())));
+        groups.insert(id, offsets.map(|_| Backlogs::new()));
     }
-    let mut found = Vec::new();
-    for (leader, partition_indexes) in by_leader {
-        let request = DescribeProducersRequest {
-            topics: vec![TopicRequest {
-                name: topic.clone(),
-                partition_indexes,
-            }],
-            share_group: Some(group.clone()),
-        };
-        let response = client.call_once(Target::Node(leader), &request).await?;
-        for part in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            Error::check(part.error_code, part.error_message.as_deref())?;
-            found.push((part.partition_index, parse_backlog(part)));
+
+    for ((id, partition), result) in call_each(client, &DescribeBacklog, keys).await {
+        let group = groups.get_mut(&id).expect("it was requested");
+        match (group.as_mut(), result) {
+            (Ok(backlogs), Ok(backlog)) => drop(backlogs.insert(partition, backlog)),
+            (Ok(_), Err(error)) => *group = Err(error),
+            (Err(_), _) => {}
         }
     }
-    Ok(found)
+    groups
+}
+
+/// A group id and one of the group's partitions.
+type SharePartition = (Str, TopicPartition);
+
+struct DescribeBacklog;
+
+impl Batched for DescribeBacklog {
+    type Key = SharePartition;
+    type Output = Option<Backlog>;
+    type Request = DescribeProducersRequest;
+    const CALL: &'static str = "describeShareGroupBacklog";
+
+    fn route(&self, (_, (topic, index)): &SharePartition) -> Route {
+        Route::Leader(topic.clone(), *index)
+    }
+
+    /// A request names one group.
+    fn can_share_request(&self, (first, _): &SharePartition, (second, _): &SharePartition) -> bool {
+        first == second
+    }
+
+    fn request(&self, keys: &[SharePartition], _: &Connection) -> DescribeProducersRequest {
+        let (group, _) = &keys[0];
+        let topics = by_topic(keys.iter().map(|(_, (topic, index))| (topic, *index)));
+        let topic = |(name, partition_indexes)| TopicRequest {
+            name,
+            partition_indexes,
+        };
+        DescribeProducersRequest {
+            topics: topics.into_iter().map(topic).collect(),
+            share_group: Some(group.clone()),
+        }
+    }
+
+    fn parse(
+        &self,
+        keys: &[SharePartition],
+        response: DescribeProducersResponse,
+        _: &Recipient,
+    ) -> Parsed<SharePartition, Option<Backlog>> {
+        let (group, _) = &keys[0];
+        let mut results = Results::new();
+        for topic in &response.topics {
+            for part in &topic.partitions {
+                let key = (group.clone(), (topic.name.clone(), part.partition_index));
+                let checked = Error::check(part.error_code, part.error_message.as_deref());
+                results.insert(key, checked.map(|()| parse_backlog(part)));
+            }
+        }
+        Ok(results)
+    }
 }
 
 fn parse_backlog(part: &PartitionResponse) -> Option<Backlog> {

@@ -9,6 +9,7 @@ mod backlog;
 mod config;
 mod fetch;
 mod member;
+mod start_offsets;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,8 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
 pub use acks::{AckResult, Acknowledge};
-pub use backlog::{Backlog, BacklogRecords, backlog};
+pub use backlog::{Backlog, BacklogRecords, Backlogs, backlogs};
 pub use config::ShareConfig;
+pub use start_offsets::{Offsets, offsets_of_each};
 
 use crate::consumer::ConsumerRecord;
 use crate::metrics::Sensor;

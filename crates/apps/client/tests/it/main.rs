@@ -3,6 +3,7 @@
 //! In a transcript, `topic`, `member` and `gone` change the group. An assignor's name runs it, and prints the
 //! partitions that each member then owns. `t:0` is partition 0 of the topic `t`.
 
+mod batches;
 mod configs;
 mod consuming;
 mod producing;

@@ -60,14 +60,12 @@ pub async fn fetch_group_offsets(
 ) -> BTreeMap<String, GroupOffsets> {
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
-        let Ok(coordinators) = group_batches::Coordinators::find(client, chunk).await else {
-            continue;
-        };
-        let Ok(mut assigned) = group_batches::assigned_topics(client, chunk, &coordinators).await
+        let coordinators = &mut group_batches::Coordinators::default();
+        let Ok(mut assigned) = group_batches::assigned_topics(client, chunk, coordinators).await
         else {
             continue;
         };
-        let committed = group_batches::committed_offsets(client, chunk, &coordinators).await;
+        let committed = group_batches::committed_offsets(client, chunk, coordinators).await;
         for (id, committed) in committed.unwrap_or_default() {
             let topics = assigned.remove(&id).unwrap_or_default();
             offsets.insert(id, GroupOffsets::new(committed, topics));

@@ -1,11 +1,12 @@
 //! One share group: its backlog in each partition, and the age of the oldest record.
 
 use maud::{Html, html};
+use milena_client::batches::only;
 use milena_client::now_millis;
 use milena_client::share::{Backlog, BacklogRecords};
 use milena_web::path;
 
-use crate::lag::backlog;
+use crate::lag;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{empty_state, format_count, format_duration, number_column, table, text_column};
@@ -18,7 +19,7 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
-    let backlogs = backlog(&mut ctx.client, &id).await?;
+    let backlogs = only(lag::backlogs(&mut ctx.client, &[&id], None).await)?;
     let rebalances = super::rebalances::section(&mut ctx.client, &id).await;
     let rows = backlogs.iter().map(|((topic, partition), backlog)| {
         let mut cells = vec![

@@ -1,14 +1,11 @@
 //! Lists the share groups (queues) with their ready, locked, delayed and dead records.
 
-use std::collections::BTreeMap;
-
 use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
-use milena_client::share::Backlog;
-use milena_protocol::TopicPartition;
+use milena_client::share::{Backlog, Backlogs};
 use milena_web::path;
 
-use crate::lag::backlog;
+use crate::lag;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -22,9 +19,6 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-/// Records are counted for only this many groups, because each takes several requests.
-const BACKLOG_GROUPS_MAX: usize = 20;
-
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
     let start: usize = ctx.field("from").parse().unwrap_or(0);
@@ -32,15 +26,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
     let match_count = all.len();
     let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
-    let mut rows = Vec::new();
-    for (index, group) in shown.iter().enumerate() {
-        let group_backlogs = if index < BACKLOG_GROUPS_MAX {
-            backlog(&mut ctx.client, &group.id).await.ok()
-        } else {
-            None
-        };
-        rows.push(row(group, group_backlogs.as_ref()));
-    }
+    let ids = Vec::from_iter(shown.iter().map(|group| group.id.as_str()));
+    let backlogs = lag::backlogs(&mut ctx.client, &ids, None).await;
+    let rows = shown
+        .iter()
+        .map(|group| row(group, backlogs[group.id.as_str()].as_ref().ok()));
     let columns = [
         text_column("Share group"),
         text_column("State"),
@@ -78,10 +68,7 @@ fn sum_backlogs<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
     })
 }
 
-fn row(
-    group: &GroupListing,
-    backlogs: Option<&BTreeMap<TopicPartition, Option<Backlog>>>,
-) -> Vec<Html> {
+fn row(group: &GroupListing, backlogs: Option<&Backlogs>) -> Vec<Html> {
     let totals = backlogs.map(|all| sum_backlogs(all.values().flatten()));
     let is_partial = backlogs.is_some_and(|all| all.values().any(Option::is_none));
     let mut cells = vec![

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
+use milena_client::share::Backlogs;
 use milena_client::{Client, Error};
 use milena_web::path;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::groups::fetch_group_offsets;
-use crate::lag::{Lag, LagLookup, backlog};
+use crate::lag::{Lag, LagLookup, backlogs};
 use crate::parts::{
     CommandLines, empty_state, format_count, number_column, pluralize, table, text_column,
 };
@@ -17,8 +18,8 @@ use crate::parts::{
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of groups whose offsets are fetched.
 const GROUPS_MAX: usize = 10_000;
-/// Each share group needs requests of its own.
-const SHARE_GROUPS_MAX: usize = 20;
+/// A share group that reads the topic needs a request to each leader.
+const SHARE_GROUPS_MAX: usize = 1_000;
 
 struct ConsumingGroup {
     group: GroupListing,
@@ -34,9 +35,7 @@ struct ConsumingGroups {
 }
 
 pub async fn section(client: &mut Client, commands: &CommandLines, topic: &str) -> Html {
-    let readers = timeout(TIMEOUT, find_consuming_groups(client, topic)).await;
-    let readers =
-        readers.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
+    let readers = find_consuming_groups(client, topic).await;
     html! {
         h2 { "Groups" }
         @match readers {
@@ -57,9 +56,36 @@ pub async fn section(client: &mut Client, commands: &CommandLines, topic: &str) 
 }
 
 async fn find_consuming_groups(client: &mut Client, topic: &str) -> Result<ConsumingGroups, Error> {
-    let all = groups::list_all(client).await?;
-    let (share_groups, consumer_groups): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|it| it.group_type == "Share");
+    let deadline = Instant::now() + TIMEOUT;
+    let late = |_| Error::NotKnown("a broker did not respond in time".into());
+    let all = timeout_at(deadline, groups::list_all(client)).await;
+    let (share_groups, consumer_groups): (Vec<_>, Vec<_>) = all
+        .map_err(late)??
+        .into_iter()
+        .partition(|it| it.group_type == "Share");
+    let readers = find_consumer_groups(client, consumer_groups, topic);
+    let mut readers = timeout_at(deadline, readers).await.map_err(late)?;
+
+    // Share groups that are late do not hide the other groups.
+    let checked = share_groups.iter().take(SHARE_GROUPS_MAX);
+    let ids = Vec::from_iter(checked.map(|group| group.id.as_str()));
+    let found = timeout_at(deadline, backlogs(client, &ids, Some(topic))).await;
+    let found = found.unwrap_or_default();
+    for group in share_groups {
+        match found.get(group.id.as_str()) {
+            Some(Ok(backlogs)) if backlogs.is_empty() => {}
+            Some(Ok(backlogs)) => readers.found.push(share_group(group, backlogs)),
+            Some(Err(_)) | None => readers.unchecked += 1,
+        }
+    }
+    Ok(readers)
+}
+
+async fn find_consumer_groups(
+    client: &mut Client,
+    consumer_groups: Vec<GroupListing>,
+    topic: &str,
+) -> ConsumingGroups {
     let mut offsets = fetch_group_offsets(
         client,
         &consumer_groups[..consumer_groups.len().min(GROUPS_MAX)],
@@ -82,37 +108,22 @@ async fn find_consuming_groups(client: &mut Client, topic: &str) -> Result<Consu
             });
         }
     }
-    readers.unchecked += share_groups.len().saturating_sub(SHARE_GROUPS_MAX);
-    for group in share_groups.into_iter().take(SHARE_GROUPS_MAX) {
-        match look_up_share_group(client, group, topic).await {
-            Ok(reader) => readers
-                .found
-                .extend((reader.partitions > 0).then_some(reader)),
-            Err(_) => readers.unchecked += 1,
-        }
-    }
-    Ok(readers)
+    readers
 }
 
-async fn look_up_share_group(
-    client: &mut Client,
-    group: GroupListing,
-    topic: &str,
-) -> Result<ConsumingGroup, Error> {
+fn share_group(group: GroupListing, backlogs: &Backlogs) -> ConsumingGroup {
     let mut lag = Lag::default();
-    let mut backlogs = backlog(client, &group.id).await?;
-    backlogs.retain(|(name, _), _| *name == topic);
     for backlog in backlogs.values().flatten() {
         lag.known_partitions += 1;
         lag.records += backlog.ready.records + backlog.locked.records + backlog.delayed.records;
     }
     let partitions = backlogs.len();
     lag.unknown_partitions = partitions - lag.known_partitions;
-    Ok(ConsumingGroup {
+    ConsumingGroup {
         group,
         partitions,
         lag,
-    })
+    }
 }
 
 fn groups_table(readers: &[ConsumingGroup]) -> Html {

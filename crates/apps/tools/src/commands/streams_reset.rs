@@ -15,7 +15,7 @@ use milena_client::{Client, Error};
 use milena_protocol::Str;
 
 use crate::shared::hints;
-use crate::shared::reset_offsets::{self, Failure, Plan, Strategy};
+use crate::shared::reset_offsets::{self, Failure, Lookups, Plan, Strategy};
 use crate::shared::streams_topics::is_internal;
 use crate::shared::topics;
 
@@ -362,8 +362,9 @@ async fn plan_offsets(
         }
         Some(Strategy::Latest) => return look_up(client, partitions, LATEST).await,
         Some(Strategy::Time(time)) => {
-            let found = offsets::at_time_or_end(client, partitions, time, warn_empty).await;
-            return found.map_err(request_failure);
+            let mut lookups = Lookups::default();
+            let found = lookups.at_time_or_end(client, partitions, time, warn_empty);
+            return found.await.map_err(request_failure);
         }
         Some(Strategy::Offset(offset)) => {
             partitions.iter().map(|tp| (tp.clone(), offset)).collect()

@@ -1,11 +1,12 @@
 //! Requests for configs of resources.
 
 use milena_base::BrokerId;
+use milena_client::batches::ITEMS_MAX;
 use milena_client::configs::{self, Detail, set_or_delete};
 use milena_client::{Client, Error, Target};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use milena_protocol::{ListConfigResourcesRequest, ListGroupsRequest};
+use milena_protocol::{ListConfigResourcesRequest, ListGroupsRequest, Str};
 
 /// The code of a resource type; `None` for entities that are not config resources (users, clients, ips).
 pub fn kind_of(entity_type: &str) -> Option<i8> {
@@ -19,10 +20,13 @@ pub fn kind_of(entity_type: &str) -> Option<i8> {
     })
 }
 
+fn is_broker(kind: i8) -> bool {
+    matches!(kind, ConfigResource::BROKER | ConfigResource::BROKER_LOGGER)
+}
+
 /// Requests for a broker's configs go to this broker, all others to any broker.
 async fn target(client: &mut Client, kind: i8, name: &str) -> Result<Target, Error> {
-    let is_broker = matches!(kind, ConfigResource::BROKER | ConfigResource::BROKER_LOGGER);
-    let Some(id) = name.parse().ok().filter(|_| is_broker) else {
+    let Some(id) = name.parse().ok().filter(|_| is_broker(kind)) else {
         return Ok(Target::Any);
     };
     if !client.nodes().contains_key(&id) {
@@ -39,6 +43,40 @@ pub async fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let target = target(client, kind, name).await?;
     configs::describe(client, target, kind, name, Detail::Synonyms).await
+}
+
+/// Calls `on_described` for each resource in order, up to the first that fails. Only one request's descriptions are
+/// in memory.
+pub async fn describe_each(
+    client: &mut Client,
+    kind: i8,
+    names: &[String],
+    mut on_described: impl FnMut(&str, &[DescribeConfigsResourceResult]),
+) -> Result<(), Error> {
+    let chunk_size = if is_broker(kind) { 1 } else { ITEMS_MAX };
+    for chunk in names.chunks(chunk_size) {
+        let target = target(client, kind, &chunk[0]).await?;
+        let keys = chunk.iter().map(|name| Str::copy(name)).collect();
+        let described = configs::describe_each(client, target, kind, keys, Detail::Synonyms).await;
+        for name in chunk {
+            let configs = described[name.as_str()].as_ref().map_err(Error::clone)?;
+            on_described(name, configs);
+        }
+    }
+    Ok(())
+}
+
+/// Sets (`Some`) and removes (`None`) configs of topics. Returns the error of the first topic that was rejected.
+pub async fn alter_topics<'a, const KEYS: usize>(
+    client: &mut Client,
+    topics: impl Iterator<Item = (&'a str, [(&'a str, Option<&'a str>); KEYS])>,
+) -> Result<(), Error> {
+    let resources = topics.map(|(topic, changes)| {
+        let changes = changes.map(|(key, value)| set_or_delete(key, value));
+        configs::resource(ConfigResource::TOPIC, topic, changes.into())
+    });
+    let failures = configs::alter_each(client, Target::Any, resources.collect(), false).await?;
+    failures.into_iter().try_for_each(|(_, error)| Err(error))
 }
 
 /// Sets and removes configs of a resource.

@@ -120,30 +120,83 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     lines.join("\n")
 }
 
-async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
-    for (pattern, mut entries) in acls {
-        let existing = describe(&mut client, Some(&pattern)).await?;
-        for entry in existing.get(&pattern).into_iter().flatten() {
-            if entries.remove(entry) {
-                out(format_args!(
-                    "Acl (pattern={pattern}, entry={entry}) already exists.\n"
-                ));
-            }
+/// The entries to add for one resource pattern.
+struct Addition {
+    pattern: Pattern,
+    existing: Vec<Entry>,
+    new: BTreeSet<Entry>,
+}
+
+impl Addition {
+    fn new(pattern: Pattern, mut new: BTreeSet<Entry>, mut current: Acls) -> Addition {
+        let current = current.remove(&pattern).into_iter().flatten();
+        let existing = current.filter(|entry| new.remove(entry)).collect();
+        Addition {
+            pattern,
+            existing,
+            new,
         }
-        if entries.is_empty() {
-            continue;
+    }
+
+    fn acls(&self) -> Vec<Acl> {
+        self.new
+            .iter()
+            .map(|entry| to_acl(&self.pattern, entry))
+            .collect()
+    }
+
+    fn print(&self) {
+        let pattern = &self.pattern;
+        for entry in &self.existing {
+            out(format_args!(
+                "Acl (pattern={pattern}, entry={entry}) already exists.\n"
+            ));
+        }
+        if self.new.is_empty() {
+            return;
         }
         out(format_args!(
             "Adding ACLs for resource `{pattern}`: \n {}\n\n",
-            lines(&entries)
+            lines(&self.new)
         ));
         if let Some(warning) = milena_auth::pattern_warning(pattern.pattern_type, &pattern.name) {
             output::log("WARN", warning, "kafka-acls");
         }
-        let created = Vec::from_iter(entries.iter().map(|entry| to_acl(&pattern, entry)));
-        acls::create(&mut client, Target::Controller, &created).await?;
     }
-    Ok(())
+}
+
+/// The output ends with the first pattern that fails, except for later ones whose ACLs were created meanwhile.
+async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
+    let described = describe_each(&mut client, acls.keys()).await;
+    let mut additions = Vec::new();
+    let mut description = Ok(());
+    for ((pattern, entries), current) in acls.into_iter().zip(described) {
+        match current {
+            Ok(current) => additions.push(Addition::new(pattern, entries, current)),
+            Err(error) => {
+                description = Err(error);
+                break;
+            }
+        }
+    }
+
+    let mut sets = Vec::from_iter(additions.iter().map(Addition::acls));
+    sets.retain(|set| !set.is_empty());
+    let created = acls::create_each(&mut client, Target::Controller, &sets).await;
+    let mut created = created.into_iter();
+    let mut creation = Ok(());
+    for addition in additions {
+        let result = if addition.new.is_empty() {
+            None
+        } else {
+            created.next()
+        };
+        if creation.is_ok() || result == Some(Ok(())) {
+            addition.print();
+        }
+        creation = creation.and(result.unwrap_or(Ok(())));
+    }
+    creation.and(description)
 }
 
 /// Prompts for confirmation. Nothing is removed without it.
@@ -168,16 +221,16 @@ fn confirm_removal(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool,
 }
 
 async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
-    for (pattern, entries) in acls {
-        let filter = |entry| to_acl(&pattern, entry).filter();
-        let filters = if entries.is_empty() {
-            vec![resource_filter(&pattern)]
-        } else {
-            entries.iter().map(filter).collect()
-        };
-        acls::delete(&mut client, Target::Controller, filters).await?;
-    }
-    Ok(())
+    let filters = |(pattern, entries): (&Pattern, &BTreeSet<Entry>)| {
+        if entries.is_empty() {
+            return vec![resource_filter(pattern)];
+        }
+        let filters = entries.iter().map(|entry| to_acl(pattern, entry).filter());
+        filters.collect()
+    };
+    let sets = Vec::from_iter(acls.iter().map(filters));
+    let deleted = acls::delete_each(&mut client, Target::Controller, &sets).await;
+    deleted.into_iter().collect()
 }
 
 fn list(client: Client, patterns: BTreeSet<Pattern>, principals: Vec<String>) -> Result<(), Stop> {
@@ -207,25 +260,37 @@ fn show(acls: &Acls, include: impl Fn(&Entry) -> bool) {
 /// The ACLs of these resource patterns, or all.
 async fn find(mut client: Client, patterns: BTreeSet<Pattern>) -> Result<Acls, Error> {
     if patterns.is_empty() {
-        return describe(&mut client, None).await;
+        return acls::describe(&mut client, acls::any())
+            .await
+            .map(by_pattern);
     }
     let mut found = Acls::new();
-    for pattern in &patterns {
-        for (pattern, entries) in describe(&mut client, Some(pattern)).await? {
+    for described in describe_each(&mut client, patterns.iter()).await {
+        for (pattern, entries) in described? {
             found.entry(pattern).or_default().extend(entries);
         }
     }
     Ok(found)
 }
 
-async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Acls, Error> {
+/// The ACLs that each pattern selects.
+async fn describe_each(
+    client: &mut Client,
+    patterns: impl Iterator<Item = &Pattern>,
+) -> Vec<Result<Acls, Error>> {
+    let filters = Vec::from_iter(patterns.map(resource_filter));
+    let described = acls::describe_each(client, &filters).await;
+    described.into_iter().map(|it| it.map(by_pattern)).collect()
+}
+
+fn by_pattern(acls: Vec<Acl>) -> Acls {
     let mut found = Acls::new();
-    for acl in acls::describe(client, pattern.map_or_else(acls::any, resource_filter)).await? {
+    for acl in acls {
         if let Some(pattern) = pattern_of(&acl) {
             found.entry(pattern).or_default().extend(entry_of(&acl));
         }
     }
-    Ok(found)
+    found
 }
 
 fn resource_filter(pattern: &Pattern) -> Filter {

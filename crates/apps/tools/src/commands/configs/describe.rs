@@ -69,11 +69,8 @@ async fn describe_resources(
             vec![name.to_owned()]
         }
     };
-    for name in names {
-        let configs = config_resources::describe(client, resource_type, &name).await?;
-        out(table(kind, resource_type, &name, &configs, all));
-    }
-    Ok(())
+    let print = |name: &str, configs: &[_]| out(table(kind, resource_type, name, configs, all));
+    Ok(config_resources::describe_each(client, resource_type, &names, print).await?)
 }
 
 async fn exists(client: &mut Client, resource_type: i8, name: &str) -> Result<bool, Error> {

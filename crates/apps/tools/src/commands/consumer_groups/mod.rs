@@ -6,7 +6,6 @@ pub(crate) mod change;
 pub(crate) mod flags;
 pub(crate) mod tables;
 
-use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};
 
 use milena_cli::output::{self, Stop, out};
@@ -73,9 +72,10 @@ async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failur
         }
         Action::Delete(groups) => {
             let groups = Kind::Consumer.selected(client, &groups).await?;
+            let results = collect::delete_each(client, &groups).await;
             let mut deletions = Deletions::default();
             for id in &groups {
-                deletions.record(id, collect::delete(client, id).await);
+                deletions.record(id, results[id.as_str()].clone());
             }
             Ok(deletions.print(Kind::Consumer))
         }
@@ -101,15 +101,15 @@ async fn describe(
     verbose: bool,
 ) -> Result<(), Error> {
     let with_offsets = view == View::Offsets;
-    let mut described = BTreeMap::new();
-    for id in groups {
-        let mut group = collect::describe(client, id).await?;
-        if with_offsets {
-            collect::add_offsets(client, &mut group).await?;
-        }
-        described.insert(id.clone(), group);
+    let mut results = collect::describe_each(client, groups).await;
+    let described = groups.iter().filter_map(|id| results.remove(id.as_str()));
+    let mut described = described.collect::<Result<Vec<_>, _>>()?;
+    if with_offsets {
+        collect::add_offsets(client, &mut described).await?;
     }
-    for group in described.values() {
+
+    described.sort_by(|a, b| a.id.cmp(&b.id));
+    for group in &described {
         let report = match view {
             View::Offsets => tables::offsets(group, verbose),
             View::Members => tables::members(group, verbose),

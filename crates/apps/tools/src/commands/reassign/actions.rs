@@ -10,7 +10,6 @@ use milena_admin::throttles::{
 use milena_base::{BrokerId, TopicPartition};
 use milena_cli::output::out;
 use milena_client::{Client, Error};
-use milena_metadata::ConfigResource;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
@@ -167,15 +166,15 @@ impl Reassigner {
             let sources: fn(&Move) -> &BTreeSet<BrokerId> = |m| &m.sources;
             let leaders = throttles::throttled(&moves, sources);
             let followers = throttles::throttled(&moves, |m| &m.destinations);
-            for (topic, leaders) in &leaders {
+            let topics = leaders.iter().map(|(topic, leaders)| {
                 let followers = followers.get(topic).map_or("", String::as_str);
                 let set = [
-                    (LEADER_REPLICAS, leaders.as_str()),
-                    (FOLLOWER_REPLICAS, followers),
+                    (LEADER_REPLICAS, Some(leaders.as_str())),
+                    (FOLLOWER_REPLICAS, Some(followers)),
                 ];
-                config_resources::alter(&mut self.client, ConfigResource::TOPIC, topic, set, [])
-                    .await?;
-            }
+                (&topic[..], set)
+            });
+            config_resources::alter_topics(&mut self.client, topics).await?;
             let keys = [LEADER_RATE, FOLLOWER_RATE];
             for broker in throttles::brokers(&moves) {
                 cluster::alter_rates(&mut self.client, broker, &keys, Some(inter_broker)).await?;
@@ -320,13 +319,9 @@ impl Reassigner {
             plural(topics.len()),
             joined(&topics)
         ));
-        let keys = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
-        for topic in topics {
-            let cleared =
-                config_resources::alter(&mut self.client, ConfigResource::TOPIC, topic, [], keys);
-            result = result.and(cleared.await);
-        }
-        result
+        let changes = [(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)];
+        let topics = topics.into_iter().map(|topic| (topic, changes));
+        result.and(config_resources::alter_topics(&mut self.client, topics).await)
     }
 }
 

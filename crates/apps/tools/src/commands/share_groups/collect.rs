@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::BrokerId;
+use milena_client::batches::{Batched, Parsed, Recipient, Route, call_each};
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{self as collect, at_coordinator, missing};
-use milena_client::{Client, Error, Node, Target};
+use milena_client::groups::{ByGroup, at_coordinator, coordinator_of, keys, missing};
+use milena_client::share::Offsets;
+use milena_client::{Client, Connection, Error, Node, Target};
 use milena_protocol::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use milena_protocol::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
-use milena_protocol::share_group_describe_response;
+use milena_protocol::share_group_describe_response::{self, DescribedGroup};
 use milena_protocol::{
-    DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
-    Str,
+    DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str,
 };
 
 /// A described share group.
@@ -37,40 +36,61 @@ pub struct Member {
     pub assigned: BTreeSet<TopicPartition>,
 }
 
-/// A group's offsets in a partition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Offsets {
-    pub start: Option<i64>,
-    pub leader_epoch: Option<i32>,
-    /// The number of records that remain to be processed.
-    pub lag: Option<i64>,
+/// Describes groups without their offsets. A group that does not exist has an error.
+pub async fn describe_each(client: &mut Client, ids: &[&str]) -> ByGroup<Group> {
+    call_each(client, &Describe, keys(ids)).await
 }
 
-/// Describes a group without its offsets. Fails if the group does not exist.
-pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
-    let request = ShareGroupDescribeRequest {
-        group_ids: vec![Str::copy(id)],
-        ..Default::default()
-    };
-    let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
-        let group = response.groups.first().ok_or_else(|| missing(id))?;
-        Error::check(group.error_code, group.error_message.as_deref())?;
-        let members = group.members.iter();
-        Ok(Group {
-            id: id.to_string(),
-            coordinator: collect::coordinator(node),
-            state: group.group_state.to_string(),
-            epoch: group.group_epoch,
-            assignment_epoch: group.assignment_epoch,
-            members: members
-                .map(|entry| (entry.member_id.to_string(), member(entry)))
-                .collect(),
-            offsets: BTreeMap::new(),
-        })
-    };
-    at_coordinator(client, id, "describeShareGroups", call).await
+struct Describe;
+
+impl Batched for Describe {
+    type Key = Str;
+    type Output = Group;
+    type Request = ShareGroupDescribeRequest;
+    const CALL: &'static str = "describeShareGroups";
+
+    fn route(&self, id: &Str) -> Route {
+        Route::Group(id.clone())
+    }
+
+    fn request(&self, ids: &[Str], _: &Connection) -> ShareGroupDescribeRequest {
+        ShareGroupDescribeRequest {
+            group_ids: ids.to_vec(),
+            ..Default::default()
+        }
+    }
+
+    fn parse(
+        &self,
+        _: &[Str],
+        response: ShareGroupDescribeResponse,
+        from: &Recipient,
+    ) -> Parsed<Str, Group> {
+        let groups = response.groups.iter();
+        Ok(groups
+            .map(|it| (it.group_id.clone(), group(it, from)))
+            .collect())
+    }
+
+    fn omitted(&self, id: &Str) -> Error {
+        missing(id)
+    }
+}
+
+fn group(group: &DescribedGroup, from: &Recipient) -> Result<Group, Error> {
+    Error::check(group.error_code, group.error_message.as_deref())?;
+    let members = group.members.iter();
+    Ok(Group {
+        id: group.group_id.to_string(),
+        coordinator: coordinator_of(from),
+        state: group.group_state.to_string(),
+        epoch: group.group_epoch,
+        assignment_epoch: group.assignment_epoch,
+        members: members
+            .map(|entry| (entry.member_id.to_string(), member(entry)))
+            .collect(),
+        offsets: BTreeMap::new(),
+    })
 }
 
 fn member(member: &share_group_describe_response::Member) -> Member {
@@ -82,47 +102,6 @@ fn member(member: &share_group_describe_response::Member) -> Member {
         client_id: member.client_id.to_string(),
         epoch: member.member_epoch,
         assigned: partitions.collect(),
-    }
-}
-
-/// A group's offsets in each of its partitions.
-pub async fn offsets(
-    client: &mut Client,
-    id: &str,
-) -> Result<BTreeMap<TopicPartition, Offsets>, Error> {
-    let group = DescribeShareGroupOffsetsRequestGroup {
-        group_id: Str::copy(id),
-        topics: None,
-    };
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![group],
-    };
-    let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
-        let group = response.groups.first().ok_or_else(|| missing(id))?;
-        Error::check(group.error_code, group.error_message.as_deref())?;
-        let mut partitions = BTreeMap::new();
-        for topic in &group.topics {
-            for part in topic.partitions.iter().filter(|part| part.error_code == 0) {
-                let topic_partition = (topic.topic_name.detached(), part.partition_index);
-                partitions.insert(topic_partition, offsets_of(part));
-            }
-        }
-        Ok(partitions)
-    };
-    at_coordinator(client, id, "listShareGroupOffsets", call).await
-}
-
-/// Negative values mean unknown.
-fn offsets_of(part: &DescribeShareGroupOffsetsResponsePartition) -> Offsets {
-    match part.start_offset {
-        0.. => Offsets {
-            start: Some(part.start_offset),
-            leader_epoch: Some(part.leader_epoch).filter(|epoch| *epoch >= 0),
-            lag: Some(part.lag).filter(|lag| *lag >= 0),
-        },
-        _ => Offsets::default(),
     }
 }
 

@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
 use milena_cli::output::{self, Stop, out};
-use milena_client::{Client, Error, now_millis};
+use milena_client::batches::only;
+use milena_client::{Client, Error, groups, now_millis, share};
 
 use self::action::{Action, View};
 use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
-use crate::shared::groups::delete::{Deletions, is_not_found};
+use crate::shared::groups::delete::{Deletions, empty_groups, is_not_found};
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::reset_offsets::{self, Failure, Plan};
+use crate::shared::reset_offsets::{self, Failure, Lookups, Plan};
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -64,21 +65,21 @@ async fn describe(
     view: View,
     verbose: bool,
 ) -> Result<(), Error> {
+    let ids = Vec::from_iter(groups.iter().map(String::as_str));
     if view == View::Backlog {
-        for id in groups {
-            let backlog = milena_client::share::backlog(client, id).await?;
-            out(tables::backlog(id, &backlog, now_millis(), verbose));
+        for (id, backlogs) in share::backlogs(client, &ids, None).await {
+            out(tables::backlog(&id, &backlogs?, now_millis(), verbose));
         }
         return Ok(());
     }
     let with_offsets = view == View::Offsets;
-    let mut described = Vec::new();
-    for id in groups {
-        let mut group = collect::describe(client, id).await?;
-        if with_offsets {
-            group.offsets = collect::offsets(client, id).await?;
+    let described = collect::describe_each(client, &ids).await.into_values();
+    let mut described = described.collect::<Result<Vec<_>, _>>()?;
+    if with_offsets {
+        let offsets = share::offsets_of_each(client, &ids).await.into_values();
+        for (group, offsets) in described.iter_mut().zip(offsets) {
+            group.offsets = offsets?;
         }
-        described.push(group);
     }
     for group in &described {
         if with_offsets {
@@ -103,10 +104,11 @@ async fn describe(
 /// Deletes groups. Returns true if none of them remain.
 async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, Failure> {
     let listed = Kind::Share.list(client, &[]).await?;
+    let results = groups::delete_each(client, &empty_groups(&listed, groups)).await;
     let mut deletions = Deletions::default();
     for id in groups {
         if deletions.check_empty(Kind::Share, &listed, id) {
-            deletions.record(id, milena_client::groups::delete(client, id).await);
+            deletions.record(id, results[id.as_str()].clone());
         }
     }
     Ok(deletions.print(Kind::Share))
@@ -114,7 +116,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
 
 /// Resets offsets, or shows the new ones. Returns false if there were none.
 async fn reset_group(client: &mut Client, group: &str, reset: &Reset<'_>) -> Result<bool, Failure> {
-    match collect::describe(client, group).await {
+    match only(collect::describe_each(client, &[group]).await) {
         Ok(described) if !matches!(&described.state[..], "Empty" | "Dead") => {
             output::err(format_args!("Share group '{group}' is not empty.\n"));
             return Ok(false);
@@ -124,18 +126,19 @@ async fn reset_group(client: &mut Client, group: &str, reset: &Reset<'_>) -> Res
     }
     let mut start_offsets = Plan::new();
     if reset.needs_current_offsets() {
-        let offsets = collect::offsets(client, group).await?.into_iter();
+        let offsets = only(share::offsets_of_each(client, &[group]).await)?.into_iter();
         start_offsets
             .extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
     }
+    let mut lookups = Lookups::default();
     let partitions = match reset.scope()? {
-        Scope::Topics(topics) => resolve_partitions(client, topics).await?,
+        Scope::Topics(topics) => resolve_partitions(client, &mut lookups, topics).await?,
         Scope::AllTopics | Scope::File => start_offsets.keys().cloned().collect(),
     };
     start_offsets.retain(|_, start| *start >= 0);
     let plan = reset
         .strategy()?
-        .plan(client, group, &partitions, &start_offsets)
+        .plan(client, &mut lookups, group, &partitions, &start_offsets)
         .await?;
     if reset.executes && !plan.is_empty() {
         crate::shared::groups::share_offsets::alter(client, group, &plan).await?;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
 use milena_cli::output::{self, out};
+use milena_client::batches::only;
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{commit, committed_offsets, missing};
+use milena_client::groups::{ByGroup, committed_offsets, delete_each, missing};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
@@ -14,9 +14,10 @@ use super::collect::{self, Group};
 use super::tables;
 use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
-use crate::shared::groups::delete::Deletions;
+use crate::shared::groups::delete::{Deletions, empty_groups};
 use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
-use crate::shared::reset_offsets::{self, Failure, Plan};
+use crate::shared::groups::reset::{Inputs, check_kinds, commit};
+use crate::shared::reset_offsets::{self, Failure, Lookups, Plan};
 use crate::shared::{streams_topics, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
@@ -27,47 +28,81 @@ pub async fn reset(
     groups: &[String],
 ) -> Result<bool, Failure> {
     let strategy = reset.strategy()?;
+    let described = collect::describe_each(client, groups, false).await;
+    let described = check_kinds(client, Kind::Streams, described).await;
+    let is_inactive = |id: &&str| {
+        let group = described[*id].as_ref();
+        group.is_ok_and(|group| reset_offsets::is_inactive(state(group)))
+    };
+    let inactive = Vec::from_iter(groups.iter().map(String::as_str).filter(is_inactive));
+    let mut inputs = Inputs::load(client, reset, &inactive, true).await;
+
     let mut plans = BTreeMap::new();
+    let mut uncommitted = Vec::new();
     let mut succeeded = true;
-    for id in groups {
-        let group = match collect::describe(client, id, false).await {
-            Ok(group) => Some(group),
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                Kind::Streams.check_not_other_kind(client, id).await?;
-                None
+    let planning = async {
+        for id in groups {
+            let group = described[id].as_ref().map_err(Failure::clone)?;
+            if !reset_offsets::check_inactive(id, state(group)) {
+                plans.insert(id.clone(), Plan::new());
+                succeeded = false;
+                continue;
             }
-            Err(error) => return Err(error.into()),
-        };
-        let state = group.as_ref().map(|group| &group.described.group_state);
-        if state.is_some_and(|state| !reset_offsets::check_inactive(id, state)) {
-            plans.insert(id.clone(), Plan::new());
-            succeeded = false;
-            continue;
+            let committed = inputs.committed(id)?;
+            let lookups = &mut inputs.lookups;
+            let partitions = partitions(
+                client,
+                lookups,
+                reset.scope()?,
+                (id, group.as_ref()),
+                &committed,
+            )
+            .await?;
+            let plan = strategy
+                .plan(client, lookups, id, &partitions, &committed)
+                .await?;
+            let internal = topics_to_delete(internal_topics, id, group.as_ref(), &plan)?;
+            plans.insert(id.clone(), plan);
+            uncommitted.push(id.clone());
+            // A group's state may be deleted only after its reset has succeeded.
+            if !internal.is_empty() {
+                commit(client, reset, &std::mem::take(&mut uncommitted), &plans).await?;
+                succeeded &= delete_state(client, id, &internal).await;
+            }
         }
-        let committed = reset_offsets::committed(client, id).await?;
-        let partitions =
-            partitions(client, reset.scope()?, (id, group.as_ref()), &committed).await?;
-        let plan = strategy.plan(client, id, &partitions, &committed).await?;
-        let internal = topics_to_delete(internal_topics, id, group.as_ref(), &plan)?;
-        if reset.executes && !plan.is_empty() {
-            commit(client, id, &plan).await?;
-        }
-        if let Err(error) = delete_topics(client, &internal).await {
-            let reason = output::with_exception(&error);
-            out(format_args!(
-                "\nError: Deleting internal topics for group '{id}' failed due to {reason}\n"
-            ));
-            succeeded = false;
-        }
-        plans.insert(id.clone(), plan);
-    }
+        Ok::<_, Failure>(())
+    };
+    // The groups before one that cannot be planned are still reset.
+    let planned = planning.await;
+    commit(client, reset, &uncommitted, &plans).await?;
+    planned?;
+
     reset.print(&plans, tables::plans);
     Ok(succeeded && plans.values().any(|plan| !plan.is_empty()))
+}
+
+fn state(group: &Option<Group>) -> &str {
+    group
+        .as_ref()
+        .map_or("Dead", |group| &group.described.group_state)
+}
+
+/// Deletes the internal topics of a group that was reset. Returns true on success.
+async fn delete_state(client: &mut Client, id: &str, internal: &[Str]) -> bool {
+    let Err(error) = delete_topics(client, internal).await else {
+        return true;
+    };
+    let reason = output::with_exception(&error);
+    out(format_args!(
+        "\nError: Deleting internal topics for group '{id}' failed due to {reason}\n"
+    ));
+    false
 }
 
 /// The selected partitions. The group must read their topics, or have offsets for them.
 async fn partitions(
     client: &mut Client,
+    lookups: &mut Lookups,
     scope: &Scope<'_>,
     (id, group): (&str, Option<&Group>),
     committed: &Plan,
@@ -79,7 +114,7 @@ async fn partitions(
             Ok(inputs.cloned().collect())
         }
         Scope::Topics(topics) => {
-            let partitions = resolve_partitions(client, topics).await?;
+            let partitions = resolve_partitions(client, lookups, topics).await?;
             let is_read = |tp: &TopicPartition| {
                 committed.contains_key(tp) || group.is_some_and(|group| group.is_input(&tp.0))
             };
@@ -104,7 +139,7 @@ pub async fn delete_offsets(
     if let Topics::Named(topics) = input_topics {
         return offsets::delete_offsets(client, id, topics).await;
     }
-    let group = collect::describe(client, id, false).await?;
+    let group = only(collect::describe_each(client, &[id], false).await)?;
     let committed = committed_offsets(client, id).await?.into_keys();
     let partitions = committed.filter(|tp| group.is_input(&tp.0)).collect();
     Ok(delete_partitions(client, id, partitions, BTreeMap::new()).await)
@@ -117,11 +152,12 @@ pub async fn delete(
     with_internal_topics: bool,
 ) -> Result<bool, Failure> {
     let listed = Kind::Streams.list(client, &[]).await?;
+    let results = delete_groups(client, empty_groups(&listed, groups), with_internal_topics).await;
     let mut deletions = Deletions::default();
     let mut internal = BTreeMap::new();
     for id in groups {
         if deletions.check_empty(Kind::Streams, &listed, id) {
-            let result = delete_group(client, id, with_internal_topics).await;
+            let result = results[id.as_str()].clone();
             deletions.record(id, result.map(|topics| drop(internal.insert(id, topics))));
         }
     }
@@ -130,18 +166,26 @@ pub async fn delete(
     Ok(delete_internal(client, &internal).await && all_deleted)
 }
 
-/// Deletes a group. Returns the internal topics to delete with it.
-async fn delete_group(
+/// Deletes groups. Returns the internal topics to delete with each.
+async fn delete_groups(
     client: &mut Client,
-    id: &str,
+    mut ids: Vec<&str>,
     with_internal_topics: bool,
-) -> Result<Vec<Str>, Error> {
-    let mut internal = Vec::new();
+) -> ByGroup<Vec<Str>> {
+    let mut results = ByGroup::from_iter(ids.iter().map(|id| (Str::copy(id), Ok(Vec::new()))));
     if with_internal_topics {
-        internal = internal_topics_of(id, &collect::describe(client, id, false).await?);
+        for (id, group) in collect::describe_each(client, &ids, false).await {
+            let internal = group.map(|group| internal_topics_of(&id, &group));
+            results.insert(id, internal);
+        }
+        ids.retain(|id| results[*id].is_ok());
     }
-    milena_client::groups::delete(client, id).await?;
-    Ok(internal)
+    for (id, deleted) in delete_each(client, &ids).await {
+        if let Err(error) = deleted {
+            results.insert(id, Err(error));
+        }
+    }
+    results
 }
 
 /// Deletes the internal topics of deleted groups. Returns true on success.

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::BrokerId;
 use milena_base::list_offsets::{EARLIEST, LATEST};
-use milena_cli::offsets;
+use milena_client::batches::{Batched, Parsed, Recipient, Route, call_each};
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{self as collect, at_coordinator, missing};
-use milena_client::{Client, Error, Node, Target};
+use milena_client::groups::{
+    ByGroup, CommittedOffsets, committed_offsets_of_each, coordinator_of, keys, missing,
+};
+use milena_client::{Client, Connection, Error};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
-use milena_protocol::{Str, StreamsGroupDescribeRequest};
+use milena_protocol::{Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+
+use crate::shared::reset_offsets::lookups::{Lookups, topics_of, with_leader};
 
 /// A streams group as its coordinator describes it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -72,59 +76,111 @@ impl Group {
     }
 }
 
-/// Describes a group. Fails if it does not exist.
-pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result<Group, Error> {
-    let request = StreamsGroupDescribeRequest {
-        group_ids: vec![Str::copy(id)],
-        include_topology_description: with_nodes,
-        ..Default::default()
-    };
-    let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let response = connection.call(&request).await?;
-        let described = response.groups.into_iter().next();
-        let described = described.ok_or_else(|| missing(id))?;
-        Error::check(described.error_code, described.error_message.as_deref())?;
-        let coordinator = collect::coordinator(node);
-        Ok(Group {
-            coordinator,
-            described,
-        })
-    };
-    at_coordinator(client, id, "describeStreamsGroups", call).await
+/// Describes groups. A group that does not exist has an error.
+pub async fn describe_each(
+    client: &mut Client,
+    ids: &[impl AsRef<str>],
+    with_nodes: bool,
+) -> ByGroup<Group> {
+    call_each(client, &Describe { with_nodes }, keys(ids)).await
 }
 
-/// The group's position in the partitions that its members currently read, or for which it has committed offsets.
-pub async fn progress(
-    client: &mut Client,
-    group: &Group,
-) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
-    let committed = collect::committed_offsets(client, &group.described.group_id).await?;
-    let mut partitions = group.active_partitions();
-    partitions.extend(committed.keys().cloned());
-    let topics = BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
-    client
-        .metadata("describeTopics", Some(&Vec::from_iter(topics)))
-        .await?;
-    // A running group can still have the tasks of a deleted topic.
-    let is_online = |(topic, index): &TopicPartition| {
-        let leader = client.topic(topic).and_then(|it| it.partitions.get(index));
-        leader.is_some_and(|leader| leader.exists())
-    };
-    let mut online = partitions.clone();
-    online.retain(is_online);
+struct Describe {
+    with_nodes: bool,
+}
 
-    let at_time = |time: i64| online.iter().map(|tp| (tp.clone(), time)).collect();
-    let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;
-    let end_offsets = offsets::look_up(client, &at_time(LATEST)).await?;
-    let progress_of = |tp: TopicPartition| {
-        let start = starts.get(&tp).cloned().transpose()?;
-        let end = end_offsets.get(&tp).cloned().transpose()?;
-        let progress = Progress {
-            committed: committed.get(&tp).copied(),
-            log: start.zip(end),
+impl Batched for Describe {
+    type Key = Str;
+    type Output = Group;
+    type Request = StreamsGroupDescribeRequest;
+    const CALL: &'static str = "describeStreamsGroups";
+
+    fn route(&self, id: &Str) -> Route {
+        Route::Group(id.clone())
+    }
+
+    fn request(&self, ids: &[Str], _: &Connection) -> StreamsGroupDescribeRequest {
+        StreamsGroupDescribeRequest {
+            group_ids: ids.to_vec(),
+            include_topology_description: self.with_nodes,
+            ..Default::default()
+        }
+    }
+
+    fn parse(
+        &self,
+        _: &[Str],
+        response: StreamsGroupDescribeResponse,
+        from: &Recipient,
+    ) -> Parsed<Str, Group> {
+        let group = |described: DescribedGroup| {
+            Error::check(described.error_code, described.error_message.as_deref())?;
+            let coordinator = coordinator_of(from);
+            Ok(Group {
+                coordinator,
+                described,
+            })
         };
-        Ok::<_, Error>((tp, progress))
-    };
-    partitions.iter().cloned().map(progress_of).collect()
+        let groups = response.groups.into_iter();
+        Ok(groups.map(|it| (it.group_id.clone(), group(it))).collect())
+    }
+
+    fn omitted(&self, id: &Str) -> Error {
+        missing(id)
+    }
+}
+
+/// The committed offsets of groups, and the logs that they read.
+#[derive(Default)]
+pub struct Positions {
+    committed: ByGroup<CommittedOffsets>,
+    lookups: Lookups,
+}
+
+impl Positions {
+    pub async fn load(client: &mut Client, groups: &[&Group]) -> Positions {
+        let ids = Vec::from_iter(groups.iter().map(|it| it.described.group_id.as_str()));
+        let committed = committed_offsets_of_each(client, &ids).await;
+        let active = groups.iter().flat_map(|group| group.active_partitions());
+        let mut partitions = BTreeSet::from_iter(active);
+        partitions.extend(
+            committed
+                .values()
+                .flatten()
+                .flat_map(BTreeMap::keys)
+                .cloned(),
+        );
+
+        let mut lookups = Lookups::default();
+        lookups.load(client, &partitions, &[EARLIEST, LATEST]).await;
+        Positions { committed, lookups }
+    }
+
+    /// A loaded group's position in the partitions that its members currently read, or for which it has committed
+    /// offsets.
+    pub async fn progress(
+        &mut self,
+        client: &mut Client,
+        group: &Group,
+    ) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
+        let committed = self.committed[&group.described.group_id].clone()?;
+        let mut partitions = group.active_partitions();
+        partitions.extend(committed.keys().cloned());
+        self.lookups
+            .describe(client, &topics_of(&partitions))
+            .await?;
+
+        // A running group can still have the tasks of a deleted topic.
+        let online = with_leader(client, &partitions);
+        let starts = self.lookups.offsets(client, &online, EARLIEST).await?;
+        let end_offsets = self.lookups.offsets(client, &online, LATEST).await?;
+        let progress_of = |tp: TopicPartition| {
+            let progress = Progress {
+                committed: committed.get(&tp).copied(),
+                log: starts.get(&tp).copied().zip(end_offsets.get(&tp).copied()),
+            };
+            (tp, progress)
+        };
+        Ok(partitions.into_iter().map(progress_of).collect())
+    }
 }

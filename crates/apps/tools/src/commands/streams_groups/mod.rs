@@ -10,10 +10,10 @@ pub(crate) mod tables;
 mod tests;
 
 use milena_cli::output::{self, Stop, out};
-use milena_client::Client;
+use milena_client::{Client, Error};
 
 use self::action::{Action, View};
-use self::collect::Group;
+use self::collect::{Group, Positions};
 use crate::shared::groups::Kind;
 use crate::shared::reset_offsets::Failure;
 
@@ -47,12 +47,7 @@ async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failur
             verbose,
         } => {
             let groups = Kind::Streams.selected(client, &groups).await?;
-            let mut all_shown = true;
-            for id in &groups {
-                let group = collect::describe(client, id, view == View::Topology).await?;
-                all_shown &= show(client, &group, view, verbose).await?;
-            }
-            Ok(all_shown)
+            describe(client, &groups, view, verbose).await
         }
         Action::Delete {
             groups,
@@ -76,9 +71,33 @@ async fn execute(client: &mut Client, action: Action<'_>) -> Result<bool, Failur
     }
 }
 
+/// Prints the groups up to the first that fails. Returns false if the information about one is not available.
+async fn describe(
+    client: &mut Client,
+    ids: &[String],
+    view: View,
+    verbose: bool,
+) -> Result<bool, Failure> {
+    let described = collect::describe_each(client, ids, view == View::Topology).await;
+    let groups = ids.iter().map(|id| described[id.as_str()].as_ref());
+    let mut positions = Positions::default();
+    if view == View::Offsets {
+        let shown = Vec::from_iter(groups.clone().map_while(Result::ok));
+        positions = Positions::load(client, &shown).await;
+    }
+
+    let mut all_shown = true;
+    for group in groups {
+        let group = group.map_err(Error::clone)?;
+        all_shown &= show(client, &mut positions, group, view, verbose).await?;
+    }
+    Ok(all_shown)
+}
+
 /// Prints a group. Returns false if the requested information is not available.
 async fn show(
     client: &mut Client,
+    positions: &mut Positions,
     group: &Group,
     view: View,
     verbose: bool,
@@ -95,7 +114,7 @@ async fn show(
     out(match view {
         View::State => tables::state(group, verbose),
         View::Members => tables::members(group, verbose),
-        _ => tables::offsets(group, &collect::progress(client, group).await?, verbose),
+        _ => tables::offsets(group, &positions.progress(client, group).await?, verbose),
     });
     Ok(true)
 }

@@ -8,6 +8,7 @@ use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
+use milena_protocol::describe_transactions_response::TransactionState;
 
 use super::{TOOL, requests, with_context};
 use crate::shared::pretty;
@@ -63,10 +64,12 @@ impl Search {
         let context = format!("Failed to list transactions for {} producers", ids.len());
         let listed = requests::list(client, -1, None, &ids).await;
         let listed = listed.map_err(with_context(&context))?;
+        let context = format!("Failed to describe {} transactions", ids.len());
+        let transactional_ids = listed.iter().map(|it| it.id.clone()).collect();
+        let described = requests::describe_each(client, transactional_ids).await;
         let mut expected = BTreeMap::new();
         for listed in &listed {
-            let found = transaction_partitions(client, &listed.id).await;
-            let context = format!("Failed to describe {} transactions", ids.len());
+            let found = transaction_partitions(&described[&listed.id]);
             expected.insert(listed.producer_id, found.map_err(with_context(&context))?);
         }
         hanging(candidates, &expected, move |partitions| async move {
@@ -111,9 +114,9 @@ impl Search {
         let count = partitions.len();
         let context =
             format!("Failed to describe producers for {count} partitions on broker {broker}");
+        let described = requests::producers_of_each(client, partitions, self.broker).await;
         let mut found = Vec::new();
-        for partition in partitions {
-            let producers = requests::producers(client, partition, self.broker).await;
+        for (partition, producers) in described.map_err(with_context(&context))? {
             let now_ms = milena_client::now_millis();
             let is_old = |p: &ProducerState| {
                 p.current_txn_start_offset >= 0 && now_ms - p.last_timestamp > self.longer_than_ms
@@ -130,16 +133,15 @@ impl Search {
 }
 
 /// The partitions of a transaction; none if the transactional id is unknown.
-async fn transaction_partitions(
-    client: &mut Client,
-    id: &Str,
+fn transaction_partitions(
+    described: &Result<(BrokerId, TransactionState), Error>,
 ) -> Result<BTreeSet<TopicPartition>, Error> {
-    match requests::describe(client, id).await {
-        Ok((_, state)) => Ok(partitions_of(&state)),
+    match described {
+        Ok((_, state)) => Ok(partitions_of(state)),
         Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {
             Ok(BTreeSet::new())
         }
-        Err(error) => Err(error),
+        Err(error) => Err(error.clone()),
     }
 }
 

@@ -1,15 +1,21 @@
 //! The requests of `kafka-transactions`.
 
+use std::slice;
+
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::offsets::check_exists;
-use milena_client::{Client, Error, Target};
+use milena_client::batches::{
+    Batched, Parsed, Recipient, Results, Route, call_each, call_one, only,
+};
+use milena_client::{Client, Connection, Error, Target};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;
 use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use milena_protocol::{
-    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest,
-    ListTransactionsRequest, Str, WriteTxnMarkersRequest,
+    DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
+    DescribeTransactionsResponse, InitProducerIdRequest, ListTransactionsRequest, Str,
+    WriteTxnMarkersRequest,
 };
 
 use super::{Listed, with_context};
@@ -60,58 +66,85 @@ pub(super) async fn describe(
     client: &mut Client,
     id: &Str,
 ) -> Result<(BrokerId, TransactionState), Error> {
-    let request = DescribeTransactionsRequest {
-        transactional_ids: vec![id.clone()],
-    };
-    let call = client.retry("describeTransactions", async |client: &mut Client| {
-        let node = client.transaction_coordinator_once(id).await?;
-        let mut response = client.call_once(Target::Node(node.id), &request).await?;
-        let state = response.transaction_states.pop();
-        let state = state.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
-        let reason = format!(
-            "DescribeTransactions request for transactionalId `{id}` failed {}",
-            match ErrorCode::from_code(state.error_code) {
-                Some(ErrorCode::TransactionalIdNotFound) => "because the ID could not be found",
-                Some(ErrorCode::TransactionalIdAuthorizationFailed) =>
-                    "due to transactional ID authorization failure",
-                _ => "due to unexpected error",
-            }
-        );
-        Error::check(state.error_code, Some(&reason))?;
-        Ok((node.id, state))
-    });
-    call.await
+    call_one(client, &Describe, id.clone()).await
 }
 
-/// The current leader of a partition, without retries.
-async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<BrokerId, Error> {
-    let name = Str::copy(&topic_partition.topic);
-    client.metadata_once(Some(&[name]), false).await?;
-    let topic = client.topic(&topic_partition.topic);
+/// Like [`describe`], for many transactional ids.
+pub(super) async fn describe_each(
+    client: &mut Client,
+    ids: Vec<Str>,
+) -> Results<Str, (BrokerId, TransactionState)> {
+    call_each(client, &Describe, ids).await
+}
+
+struct Describe;
+
+impl Batched for Describe {
+    type Key = Str;
+    type Output = (BrokerId, TransactionState);
+    type Request = DescribeTransactionsRequest;
+    const CALL: &'static str = "describeTransactions";
+
+    fn route(&self, id: &Str) -> Route {
+        Route::Transaction(id.clone())
+    }
+
+    fn request(&self, ids: &[Str], _: &Connection) -> DescribeTransactionsRequest {
+        DescribeTransactionsRequest {
+            transactional_ids: ids.to_vec(),
+        }
+    }
+
+    fn parse(
+        &self,
+        _: &[Str],
+        response: DescribeTransactionsResponse,
+        from: &Recipient,
+    ) -> Parsed<Str, Self::Output> {
+        let coordinator = from.node.as_ref().map_or(BrokerId::NONE, |node| node.id);
+        let results = response.transaction_states.into_iter().map(|state| {
+            let id = state.transactional_id.clone();
+            (id, check_state(&state).map(|()| (coordinator, state)))
+        });
+        Ok(results.collect())
+    }
+}
+
+fn check_state(state: &TransactionState) -> Result<(), Error> {
+    let cause = match ErrorCode::from_code(state.error_code) {
+        Some(ErrorCode::TransactionalIdNotFound) => "because the ID could not be found",
+        Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
+            "due to transactional ID authorization failure"
+        }
+        _ => "due to unexpected error",
+    };
+    let id = &state.transactional_id;
+    let reason = format!("DescribeTransactions request for transactionalId `{id}` failed {cause}");
+    Error::check(state.error_code, Some(&reason))
+}
+
+/// The leader of a partition in the client's metadata.
+fn leader(client: &Client, topic: &str, partition: i32) -> Result<BrokerId, Error> {
     let unknown = || Error::refused(ErrorCode::UnknownTopicOrPartition, None);
-    let topic = topic.ok_or_else(unknown)?;
+    let topic = client.topic(topic).ok_or_else(unknown)?;
     Error::check(topic.error, None)?;
-    let leader = topic
-        .partitions
-        .get(&topic_partition.partition)
-        .ok_or_else(unknown)?;
-    match leader.node {
+    match topic.partitions.get(&partition).ok_or_else(unknown)?.node {
         BrokerId::NONE => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
         node => Ok(node),
     }
 }
 
-/// Fails immediately if the partition does not exist.
-async fn check_partition(
+/// Fails immediately if one of these sorted partitions does not exist.
+async fn check_partitions(
     client: &mut Client,
     call: &'static str,
-    topic_partition: &TopicPartition,
+    partitions: &[TopicPartition],
 ) -> Result<(), Error> {
-    let topic = Str::copy(&topic_partition.topic);
-    client
-        .metadata(call, Some(std::slice::from_ref(&topic)))
-        .await?;
-    check_exists(client, &(topic, topic_partition.partition))
+    let mut topics = Vec::from_iter(partitions.iter().map(|tp| Str::copy(&tp.topic)));
+    topics.dedup();
+    client.metadata(call, Some(&topics)).await?;
+    let exists = |tp: &TopicPartition| check_exists(client, &(Str::copy(&tp.topic), tp.partition));
+    partitions.iter().try_for_each(exists)
 }
 
 /// The producers of a partition, from the replica on `broker` or from the leader.
@@ -120,36 +153,68 @@ pub(super) async fn producers(
     topic_partition: &TopicPartition,
     broker: Option<BrokerId>,
 ) -> Result<Vec<ProducerState>, Error> {
-    let request = DescribeProducersRequest {
-        topics: vec![TopicRequest {
-            name: Str::copy(&topic_partition.topic),
-            partition_indexes: vec![topic_partition.partition],
-        }],
-        ..Default::default()
-    };
-    check_partition(client, "describeProducers", topic_partition).await?;
-    let call = client.retry("describeProducers", async |client: &mut Client| {
-        let node = match broker {
-            Some(node) => {
-                if !client.nodes().contains_key(&node) {
-                    client.describe_cluster(false).await?;
-                }
-                node
-            }
-            None => leader(client, topic_partition).await?,
+    only(producers_of_each(client, slice::from_ref(topic_partition), broker).await?)
+}
+
+/// Like [`producers`], for many sorted partitions.
+pub(super) async fn producers_of_each(
+    client: &mut Client,
+    partitions: &[TopicPartition],
+    broker: Option<BrokerId>,
+) -> Parsed<TopicPartition, Vec<ProducerState>> {
+    check_partitions(client, DescribeProducers::CALL, partitions).await?;
+    Ok(call_each(client, &DescribeProducers { broker }, partitions.to_vec()).await)
+}
+
+struct DescribeProducers {
+    broker: Option<BrokerId>,
+}
+
+impl Batched for DescribeProducers {
+    type Key = TopicPartition;
+    type Output = Vec<ProducerState>;
+    type Request = DescribeProducersRequest;
+    const CALL: &'static str = "describeProducers";
+
+    fn route(&self, tp: &TopicPartition) -> Route {
+        match self.broker {
+            Some(broker) => Route::To(Target::Node(broker)),
+            None => Route::Leader(Str::copy(&tp.topic), tp.partition),
+        }
+    }
+
+    fn leader(&self, client: &Client, topic: &str, partition: i32) -> Result<BrokerId, Error> {
+        leader(client, topic, partition)
+    }
+
+    fn request(&self, partitions: &[TopicPartition], _: &Connection) -> DescribeProducersRequest {
+        let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+        let topic = |partitions: &[TopicPartition]| TopicRequest {
+            name: Str::copy(&partitions[0].topic),
+            partition_indexes: partitions.iter().map(|tp| tp.partition).collect(),
         };
-        let response = client.call_once(Target::Node(node), &request).await?;
-        let partition = response
-            .topics
-            .into_iter()
-            .flat_map(|t| t.partitions)
-            .next();
-        let partition =
-            partition.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
-        Error::check(partition.error_code, partition.error_message.as_deref())?;
-        Ok(partition.active_producers)
-    });
-    call.await
+        DescribeProducersRequest {
+            topics: topics.map(topic).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn parse(
+        &self,
+        _: &[TopicPartition],
+        response: DescribeProducersResponse,
+        _: &Recipient,
+    ) -> Parsed<TopicPartition, Self::Output> {
+        let mut results = Results::new();
+        for topic in response.topics {
+            for it in topic.partitions {
+                let tp = TopicPartition::new(topic.name.as_str(), it.partition_index);
+                let checked = Error::check(it.error_code, it.error_message.as_deref());
+                results.insert(tp, checked.map(|()| it.active_producers));
+            }
+        }
+        Ok(results)
+    }
 }
 
 /// A transaction to be aborted in one partition.
@@ -213,11 +278,15 @@ impl Abort {
     /// Writes the marker at the partition's leader.
     pub(super) async fn execute(&self, client: &mut Client) -> Result<(), String> {
         let context = format!("Failed to abort transaction {}", self.spec_text());
-        let found = check_partition(client, "abortTransaction", &self.topic_partition).await;
+        let tp = &self.topic_partition;
+        let found = check_partitions(client, "abortTransaction", slice::from_ref(tp)).await;
         found.map_err(with_context(&context))?;
         let request = self.request();
         let call = client.retry("abortTransaction", async |client: &mut Client| {
-            let node = leader(client, &self.topic_partition).await?;
+            client
+                .metadata_once(Some(&[Str::copy(&tp.topic)]), false)
+                .await?;
+            let node = leader(client, &tp.topic, tp.partition)?;
             let response = client.call_once(Target::Node(node), &request).await?;
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             let result = topics.flat_map(|topic| &topic.partitions).next();

@@ -1,5 +1,7 @@
 //! The results of `--delete`.
 
+use std::collections::BTreeSet;
+
 use milena_base::ErrorCode;
 use milena_cli::exceptions::exception;
 use milena_cli::output::{self, out};
@@ -20,7 +22,7 @@ pub struct Deletions {
 impl Deletions {
     /// Whether the group is listed as empty. Records a failure if not.
     pub fn check_empty(&mut self, kind: Kind, listed: &[GroupListing], id: &str) -> bool {
-        let reason = match listed.iter().find(|group| group.id == id) {
+        let reason = match find(listed, id) {
             Some(group) if group.state == "Empty" => return true,
             Some(_) => {
                 self.any_remain = true;
@@ -81,6 +83,18 @@ impl Deletions {
         }
         !self.any_remain
     }
+}
+
+/// The ids that are listed as empty groups.
+pub fn empty_groups<'a>(listed: &[GroupListing], ids: &'a BTreeSet<String>) -> Vec<&'a str> {
+    let is_empty = |id: &&str| find(listed, id).is_some_and(|group| group.state == "Empty");
+    ids.iter().map(String::as_str).filter(is_empty).collect()
+}
+
+/// `listed` is sorted by id.
+fn find<'a>(listed: &'a [GroupListing], id: &str) -> Option<&'a GroupListing> {
+    let index = listed.partition_point(|group| group.id.as_str() < id);
+    listed.get(index).filter(|group| group.id == id)
 }
 
 /// Whether the error means that the target of a deletion does not exist. Kafka's tool prints this as an error, but it

@@ -4,6 +4,7 @@ pub mod action;
 pub mod delete;
 pub mod flags;
 pub mod offsets;
+pub mod reset;
 pub mod share_offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,8 @@ use milena_cli::output::{self, Stop, out};
 use milena_cli::{connect, progress};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, GroupListing};
-use milena_client::{Client, Error, Node, Target};
-use milena_protocol::{ListGroupsRequest, Str};
+use milena_client::{Client, Error};
+use milena_protocol::Str;
 
 use self::action::Groups;
 use crate::shared::reset_offsets::Failure;
@@ -115,35 +116,6 @@ impl Kind {
         Ok(listed)
     }
 
-    /// Fails if an id that this tool cannot describe belongs to a group of another kind. A reset would otherwise take
-    /// it for a new group, and overwrite its offsets.
-    pub async fn check_not_other_kind(self, client: &mut Client, id: &str) -> Result<(), Failure> {
-        let call = async |client: &mut Client, node: &Node| {
-            let connection = client.connection(Target::Node(node.id)).await?;
-            let response = connection.call(&ListGroupsRequest::default()).await?;
-            Error::check(response.error_code, None)?;
-            let listed = response.groups.iter().find(|group| group.group_id == id);
-            Ok(listed.map(GroupListing::from))
-        };
-        let Some(group) = groups::at_coordinator(client, id, "listGroups", call).await? else {
-            return Ok(());
-        };
-        let kind = match group.group_type.as_str() {
-            "Streams" => Kind::Streams,
-            "Share" => Kind::Share,
-            "Consumer" => Kind::Consumer,
-            // An application may be about to leave the classic protocol, and a first reset creates such a group.
-            _ => self,
-        };
-        if kind == self {
-            return Ok(());
-        }
-        let noun = kind.noun();
-        Err(Failure::Usage(format!(
-            "The group '{id}' is a {noun} group. Use kafka-{noun}-groups to reset its offsets."
-        )))
-    }
-
     /// `--list` of share and streams groups.
     pub async fn print_list(
         self,
@@ -166,7 +138,7 @@ impl Kind {
         Ok(())
     }
 
-    /// The ids of the groups that `--all-groups` or `--group` selects.
+    /// The ids of the groups that `--all-groups` or `--group` selects, each once.
     pub async fn selected(
         self,
         client: &mut Client,
@@ -177,7 +149,11 @@ impl Kind {
                 let listed = self.list(client, &[]).await?;
                 Ok(listed.into_iter().map(|group| group.id).collect())
             }
-            Groups::Named(ids) => Ok(ids.iter().copied().map(str::to_owned).collect()),
+            Groups::Named(ids) => {
+                let mut seen = BTreeSet::new();
+                let distinct = ids.iter().copied().filter(|id| seen.insert(*id));
+                Ok(distinct.map(str::to_owned).collect())
+            }
         }
     }
 }

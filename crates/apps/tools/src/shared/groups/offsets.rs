@@ -9,16 +9,17 @@ use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
 use super::delete::is_not_found;
-use crate::shared::reset_offsets::{self, Failure};
+use crate::shared::reset_offsets::{self, Failure, Lookups};
 use crate::shared::table::{Table, or_dash};
 
 /// The partitions that arguments like `topic` and `topic:0,1,2` name.
 pub async fn resolve_partitions(
     client: &mut Client,
+    lookups: &mut Lookups,
     arguments: &[&str],
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     let (explicit, whole_topics) = split_arguments(arguments).map_err(Failure::Usage)?;
-    let mut partitions = reset_offsets::partitions_of_topics(client, &whole_topics).await?;
+    let mut partitions = lookups.partitions(client, &whole_topics).await?;
     partitions.extend(explicit);
     Ok(partitions)
 }
@@ -46,8 +47,13 @@ pub async fn delete_offsets(
     let (explicit, whole_topics) = split_arguments(topics).map_err(Failure::Usage)?;
     let mut partitions: BTreeSet<TopicPartition> = explicit.into_iter().collect();
     let mut missing = BTreeMap::new();
+    let mut lookups = Lookups::default();
+    lookups.load_topics(client, &whole_topics).await;
     for topic in whole_topics {
-        match reset_offsets::partitions_of_topics(client, std::slice::from_ref(&topic)).await {
+        match lookups
+            .partitions(client, std::slice::from_ref(&topic))
+            .await
+        {
             Ok(found) => partitions.extend(found),
             Err(error) => drop(missing.insert((topic, -1), Err(error))),
         }

@@ -2,6 +2,7 @@
 
 pub mod csv;
 mod csv_rows;
+pub mod lookups;
 pub mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect;
-use milena_cli::offsets::{at_time_or_end, look_up_all};
 use milena_cli::options::Options;
 use milena_cli::output::{self, out};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, groups};
 use milena_protocol::Str;
 
+pub use self::lookups::Lookups;
 use crate::shared::table::Table;
 
 /// New offsets by partition.
@@ -133,36 +134,51 @@ impl Strategy {
         })
     }
 
+    /// The timestamps that [`Strategy::plan`] can look up, in its order.
+    pub fn times(&self) -> Vec<i64> {
+        match self {
+            Strategy::Offset(_) | Strategy::Shift(_) | Strategy::File(_) => vec![EARLIEST, LATEST],
+            Strategy::Time(time) => vec![*time, LATEST],
+            Strategy::Earliest => vec![EARLIEST],
+            Strategy::Latest | Strategy::Current => vec![LATEST],
+        }
+    }
+
     /// The new offsets of these partitions. `committed` has the group's committed offsets.
     pub async fn plan(
         &self,
         client: &mut Client,
+        lookups: &mut Lookups,
         group: &str,
         partitions: &BTreeSet<TopicPartition>,
         committed: &Plan,
     ) -> Result<Plan, Failure> {
-        check_partitions(client, partitions).await?;
+        check_partitions(client, lookups, partitions).await?;
         let all = |offset: i64| partitions.iter().map(|tp| (tp.clone(), offset)).collect();
         Ok(match self {
-            Strategy::Offset(offset) => clamp(client, all(*offset)).await?,
-            Strategy::Earliest => look_up_all(client, partitions, EARLIEST).await?,
-            Strategy::Latest => look_up_all(client, partitions, LATEST).await?,
+            Strategy::Offset(offset) => clamp(client, lookups, all(*offset)).await?,
+            Strategy::Earliest => lookups.offsets(client, partitions, EARLIEST).await?,
+            Strategy::Latest => lookups.offsets(client, partitions, LATEST).await?,
             Strategy::Shift(delta) => {
-                clamp(client, shifted(partitions, committed, *delta)?).await?
+                clamp(client, lookups, shifted(partitions, committed, *delta)?).await?
             }
-            Strategy::Time(time) => at_time_or_end(client, partitions, *time, warn_empty).await?,
+            Strategy::Time(time) => {
+                lookups
+                    .at_time_or_end(client, partitions, *time, warn_empty)
+                    .await?
+            }
             Strategy::Current => {
                 let has_offset = |tp: &TopicPartition| committed.contains_key(tp);
                 let (with_offset, without_offset): (BTreeSet<_>, _) =
                     partitions.iter().cloned().partition(has_offset);
-                let mut plan = look_up_all(client, &without_offset, LATEST).await?;
+                let mut plan = lookups.offsets(client, &without_offset, LATEST).await?;
                 plan.extend(with_offset.iter().map(|tp| (tp.clone(), committed[tp])));
                 plan
             }
             Strategy::File(plans) => match plans.get(group) {
                 Some(plan) => {
-                    check_partitions(client, &plan.keys().cloned().collect()).await?;
-                    clamp(client, plan.clone()).await?
+                    check_partitions(client, lookups, &plan.keys().cloned().collect()).await?;
+                    clamp(client, lookups, plan.clone()).await?
                 }
                 None => {
                     out(format_args!(
@@ -183,9 +199,14 @@ pub fn single_group(options: &Options) -> Option<&str> {
     }
 }
 
-/// Whether the offsets of a group in this state can be reset. Prints an error if not.
+/// Whether the offsets of a group in this state can be reset.
+pub fn is_inactive(state: &str) -> bool {
+    matches!(state, "Empty" | "Dead")
+}
+
+/// Like [`is_inactive`], and prints an error if not.
 pub fn check_inactive(group: &str, state: &str) -> bool {
-    let is_inactive = matches!(state, "Empty" | "Dead");
+    let is_inactive = is_inactive(state);
     if !is_inactive {
         out(format_args!(
             "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"
@@ -196,8 +217,16 @@ pub fn check_inactive(group: &str, state: &str) -> bool {
 
 /// A group's committed offsets, without their leader epochs.
 pub async fn committed(client: &mut Client, group: &str) -> Result<Plan, Error> {
-    let found = groups::committed_offsets(client, group).await?.into_iter();
-    Ok(found.map(|(tp, (offset, _))| (tp, offset)).collect())
+    groups::committed_offsets(client, group)
+        .await
+        .map(without_epochs)
+}
+
+pub fn without_epochs(committed: groups::CommittedOffsets) -> Plan {
+    committed
+        .into_iter()
+        .map(|(tp, (offset, _))| (tp, offset))
+        .collect()
 }
 
 fn shifted(
@@ -222,10 +251,10 @@ fn warn_empty((topic, partition): &TopicPartition) {
 }
 
 /// Clamps the offsets to the range of each log.
-async fn clamp(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
+async fn clamp(client: &mut Client, lookups: &mut Lookups, plan: Plan) -> Result<Plan, Failure> {
     let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
-    let starts = look_up_all(client, &partitions, EARLIEST).await?;
-    let end_offsets = look_up_all(client, &partitions, LATEST).await?;
+    let starts = lookups.offsets(client, &partitions, EARLIEST).await?;
+    let end_offsets = lookups.offsets(client, &partitions, LATEST).await?;
     let clamped = plan.into_iter().map(|(tp, offset)| {
         let start = starts[&tp];
 let end = end_offsets[&tp];
@@ -244,35 +273,15 @@ let end = end_offsets[&tp];
     Ok(clamped.collect())
 }
 
-/// All partitions of these topics. It is an error if one topic has an error.
-pub async fn partitions_of_topics(
-    client: &mut Client,
-    topics: &[Str],
-) -> Result<BTreeSet<TopicPartition>, Error> {
-    let mut partitions = BTreeSet::new();
-    if topics.is_empty() {
-        return Ok(partitions);
-    }
-    client.metadata("describeTopics", Some(topics)).await?;
-    for name in topics {
-        let topic = client.topic(name).cloned().unwrap_or_default();
-        Error::check_topic(name, topic.error)?;
-        partitions.extend(topic.partitions.keys().map(|index| (name.clone(), *index)));
-    }
-    Ok(partitions)
-}
-
 /// Fails if a partition does not exist or has no leader.
 async fn check_partitions(
     client: &mut Client,
+    lookups: &mut Lookups,
     topic_partitions: &BTreeSet<TopicPartition>,
 ) -> Result<(), Error> {
-    let mut topics: Vec<Str> = topic_partitions.iter().map(|tp| tp.0.clone()).collect();
-    topics.dedup();
-    if topics.is_empty() {
-        return Ok(());
-    }
-    client.metadata("describeTopics", Some(&topics)).await?;
+    lookups
+        .describe(client, &lookups::topics_of(topic_partitions))
+        .await?;
     let leader = |tp: &&TopicPartition| {
         let topic = client.topic(&tp.0);
         topic

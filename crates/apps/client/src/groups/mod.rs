@@ -1,24 +1,36 @@
 //! Admin requests for consumer groups: describes and alters their members and offsets.
 
+pub(crate) mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{BrokerId, ErrorCode};
-use milena_protocol::consumer_group_describe_response::{self, Assignment};
-use milena_protocol::describe_groups_response;
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
-use milena_protocol::{
-    ApiKey, ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    LeaveGroupRequest, ListGroupsRequest, OffsetDeleteRequest, OffsetFetchRequest, Str,
-};
+use milena_protocol::{LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest, Str};
 
-use crate::consumer::{TopicPartition, assigned, committed, list_offsets};
-use crate::offsets::{NAMED_VERSION_MAX, commit_request};
+use self::requests::{
+    Commit, Delete, DescribeClassic, DescribeConsumer, FetchOffsets, FindListing, List,
+};
+use crate::batches::{
+    Coordinators, Recipient, Results, call_each, call_each_at, call_one, only, try_each,
+};
+use crate::consumer::{TopicPartition, list_offsets};
 use crate::{Client, Error, Node, Target};
+
+/// The result of each requested group, by id.
+pub type ByGroup<T> = Results<Str, T>;
+/// Committed offsets with their leader epochs (−1: none).
+pub type CommittedOffsets = BTreeMap<TopicPartition, (i64, i32)>;
+
+/// Group ids as the keys of a batched call.
+pub fn keys(ids: &[impl AsRef<str>]) -> Vec<Str> {
+    ids.iter().map(|id| Str::copy(id.as_ref())).collect()
+}
 
 /// A group in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +52,7 @@ pub struct Group {
     /// The epochs of the group and of its target assignment, for groups of the consumer protocol.
     pub epochs: Option<(i32, i32)>,
     pub members: Vec<Member>,
-    /// Committed offsets with their leader epochs (−1: none).
-    pub committed: BTreeMap<TopicPartition, (i64, i32)>,
+    pub committed: CommittedOffsets,
     pub end_offsets: BTreeMap<TopicPartition, i64>,
 }
 
@@ -80,18 +91,28 @@ pub async fn list(
 
 /// The groups of all brokers and of every type, sorted by id.
 pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
-    let request = ListGroupsRequest::default();
     let groups = client.retry("findAllBrokers", async |client: &mut Client| {
         client.metadata_once(Some(&[]), false).await?;
+        let brokers = client.node_ids();
+        let mut results = BTreeMap::new();
+        let add = |broker, result| drop(results.insert(broker, result));
+        try_each(client, &mut Coordinators::default(), &List, brokers, add).await;
+
         let mut groups = BTreeSet::new();
-        for broker in client.node_ids() {
-            let response = client.call_once(Target::Node(broker), &request).await?;
-            Error::check(response.error_code, None)?;
-            groups.extend(response.groups.iter().map(GroupListing::from));
+        for listed in results.into_values() {
+            groups.extend(listed?);
         }
         Ok(groups)
     });
     Ok(groups.await?.into_iter().collect())
+}
+
+/// Each group as its coordinator lists it, whatever its type is.
+pub async fn find_each(
+    client: &mut Client,
+    ids: &[impl AsRef<str>],
+) -> ByGroup<Option<GroupListing>> {
+    call_each(client, &FindListing, keys(ids)).await
 }
 
 impl From<&ListedGroup> for GroupListing {
@@ -129,124 +150,37 @@ pub async fn at_coordinator<T>(
 
 /// Describes a group of either protocol. An error if it does not exist.
 pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
-    at_coordinator(
-        client,
-        id,
-        "describeConsumerGroups",
-        async |client: &mut Client, node: &Node| {
-            let connection = client.connection(Target::Node(node.id)).await?;
-            if connection.version(ApiKey::ConsumerGroupDescribe).is_some() {
-                match describe_consumer_group(client, id, node).await {
-                    Err(error) if is_other_protocol(&error) => {}
-                    result => return result,
-                }
-            }
-            describe_classic_group(client, id, node).await
-        },
-    )
-    .await
+    only(describe_each(client, &[id]).await)
+}
+
+/// Like [`describe`], for many groups.
+pub async fn describe_each(client: &mut Client, ids: &[impl AsRef<str>]) -> ByGroup<Group> {
+    let mut coordinators = Coordinators::default();
+    let mut groups = call_each_at(client, &mut coordinators, &DescribeConsumer, keys(ids)).await;
+    let mut classic = Vec::new();
+    for (id, result) in &groups {
+        if result.as_ref().is_err_and(is_other_protocol) {
+            classic.push(id.clone());
+        }
+    }
+    let classic = call_each_at(client, &mut coordinators, &DescribeClassic, classic).await;
+    groups.extend(classic);
+    groups
 }
 
 fn is_other_protocol(error: &Error) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
-    )
+    use ErrorCode::{GroupIdNotFound, UnsupportedVersion};
+    matches!(error, Error::Unsupported { .. })
+        || matches!(error.code(), Some(GroupIdNotFound | UnsupportedVersion))
 }
 
 pub fn coordinator(node: &Node) -> (String, u16, BrokerId) {
     (node.address.host.clone(), node.address.port, node.id)
 }
 
-async fn describe_consumer_group(
-    client: &mut Client,
-    id: &str,
-    node: &Node,
-) -> Result<Group, Error> {
-    let request = ConsumerGroupDescribeRequest {
-        group_ids: vec![Str::copy(id)],
-        ..Default::default()
-    };
-    let response = client.call_once(Target::Node(node.id), &request).await?;
-    let group = response.groups.first().ok_or_else(|| missing(id))?;
-    Error::check(group.error_code, group.error_message.as_deref())?;
-    Ok(Group {
-        id: id.to_string(),
-        coordinator: coordinator(node),
-        assignor: group.assignor_name.to_string(),
-        state: group.group_state.to_string(),
-        epochs: Some((group.group_epoch, group.assignment_epoch)),
-        members: group.members.iter().map(consumer_member).collect(),
-        ..Group::default()
-    })
-}
-
-fn consumer_member(member: &consumer_group_describe_response::Member) -> Member {
-    let partitions = |assignment: &Assignment| {
-        let topics = assignment.topic_partitions.iter();
-        topics
-            .flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.detached(), *p)))
-            .collect()
-    };
-    Member {
-        id: member.member_id.to_string(),
-        instance_id: member.instance_id.as_ref().map(Str::to_string),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.to_string(),
-        assigned: partitions(&member.assignment),
-        epoch: Some(member.member_epoch),
-        target: partitions(&member.target_assignment),
-    }
-}
-
-async fn describe_classic_group(
-    client: &mut Client,
-    id: &str,
-    node: &Node,
-) -> Result<Group, Error> {
-    let request = DescribeGroupsRequest {
-        groups: vec![Str::copy(id)],
-        ..Default::default()
-    };
-    let response = client.call_once(Target::Node(node.id), &request).await?;
-    let group = response.groups.first().ok_or_else(|| missing(id))?;
-    Error::check(group.error_code, group.error_message.as_deref())?;
-    let protocol = &group.protocol_type;
-    if !protocol.is_empty() && *protocol != "consumer" {
-        return Err(Error::Config(format!(
-            "GroupId {id} is not a consumer group ({protocol})."
-        )));
-    }
-    let members = group
-        .members
-        .iter()
-        .map(classic_member)
-        .collect::<Result<_, _>>()?;
-    Ok(Group {
-        id: id.to_string(),
-        coordinator: coordinator(node),
-        assignor: group.protocol_data.to_string(),
-        state: group.group_state.to_string(),
-        members,
-        ..Group::default()
-    })
-}
-
-fn classic_member(
-    member: &describe_groups_response::DescribedGroupMember,
-) -> Result<Member, Error> {
-    let assigned = assigned(&member.member_assignment).map_err(|error| Error::Malformed {
-        peer: "the coordinator".into(),
-        description: format!("a malformed assignment for {}: {error}", member.member_id),
-    })?;
-    Ok(Member {
-        id: member.member_id.to_string(),
-        instance_id: member.group_instance_id.as_ref().map(Str::to_string),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.to_string(),
-        assigned,
-        ..Member::default()
-    })
+/// The [`coordinator`] that sent a response.
+pub fn coordinator_of(from: &Recipient) -> (String, u16, BrokerId) {
+    from.node.as_ref().map(coordinator).unwrap_or_default()
 }
 
 pub fn missing(id: &str) -> Error {
@@ -254,15 +188,16 @@ pub fn missing(id: &str) -> Error {
     Error::refused(ErrorCode::GroupIdNotFound, Some(&message))
 }
 
-/// The committed offsets with their leader epochs (−1: none).
-pub async fn committed_offsets(
+pub async fn committed_offsets(client: &mut Client, id: &str) -> Result<CommittedOffsets, Error> {
+    call_one(client, &FetchOffsets, Str::copy(id)).await
+}
+
+/// Like [`committed_offsets`], for many groups.
+pub async fn committed_offsets_of_each(
     client: &mut Client,
-    id: &str,
-) -> Result<BTreeMap<TopicPartition, (i64, i32)>, Error> {
-    let id = Str::copy(id);
-    let operation =
-        async |client: &mut Client, node: &Node| committed(client, node.id, &id, None).await;
-    at_coordinator(client, &id, "listConsumerGroupOffsets", operation).await
+    ids: &[impl AsRef<str>],
+) -> ByGroup<CommittedOffsets> {
+    call_each(client, &FetchOffsets, keys(ids)).await
 }
 
 /// Removes members from a classic group.
@@ -302,17 +237,28 @@ pub async fn commit_with_metadata(
     offsets: &BTreeMap<TopicPartition, i64>,
     metadata: &Str,
 ) -> Result<(), Error> {
-    let partitions = offsets.iter();
-    let partitions = partitions.map(|(tp, offset)| (tp, *offset, -1, Some(metadata.clone())));
-    let request = commit_request(&Str::copy(id), partitions);
-    let call = async |client: &mut Client, node: &Node| {
-        let connection = client.connection(Target::Node(node.id)).await?;
-        let pending = connection.send_capped(&request, NAMED_VERSION_MAX)?;
-        let response = pending.response().await?;
-        let mut parts = response.topics.iter().flat_map(|topic| &topic.partitions);
-        parts.try_for_each(|part| Error::check(part.error_code, None))
+    let id = Str::copy(id);
+    let commit = Commit {
+        offsets: BTreeMap::from([(id.clone(), offsets)]),
+        metadata: metadata.clone(),
     };
-    at_coordinator(client, id, "alterConsumerGroupOffsets", call).await
+    call_one(client, &commit, id).await
+}
+
+/// Like [`commit`], for many groups.
+pub async fn commit_each(
+    client: &mut Client,
+    offsets: &[(&str, &BTreeMap<TopicPartition, i64>)],
+) -> ByGroup<()> {
+    let commit = Commit {
+        offsets: offsets
+            .iter()
+            .map(|(id, offsets)| (Str::copy(id), *offsets))
+            .collect(),
+        metadata: Str::EMPTY,
+    };
+    let ids = commit.offsets.keys().cloned().collect();
+    call_each(client, &commit, ids).await
 }
 
 /// Deletes committed offsets. Returns the result of each partition, or the error of the whole group.
@@ -352,15 +298,40 @@ pub async fn delete_offsets(
     at_coordinator(client, id, "offsetDelete", call).await
 }
 
-/// Adds the committed offsets, and the log end offset of each assigned or committed partition.
-pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), Error> {
-    group.committed = committed_offsets(client, &group.id).await?;
+/// Adds the committed offsets, and the log end offset of each assigned or committed partition. The groups must have
+/// different ids.
+pub async fn add_offsets(client: &mut Client, groups: &mut [Group]) -> Result<(), Error> {
+    let ids = Vec::from_iter(groups.iter().map(|group| group.id.clone()));
+    let mut committed = committed_offsets_of_each(client, &ids).await;
+    let mut partitions = BTreeSet::new();
+    for group in groups.iter_mut() {
+        group.committed = committed
+            .remove(group.id.as_str())
+            .expect("it was requested")?;
+        partitions.extend(partitions_of(group).cloned());
+    }
+
+    let end_offsets = end_offsets(client, &partitions).await?;
+    for group in groups {
+        let known = partitions_of(group).filter_map(|tp| Some((tp.clone(), *end_offsets.get(tp)?)));
+        group.end_offsets = known.collect();
+    }
+    Ok(())
+}
+
+fn partitions_of(group: &Group) -> impl Iterator<Item = &TopicPartition> {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let partitions: BTreeSet<TopicPartition> =
-        assigned.chain(group.committed.keys()).cloned().collect();
+    assigned.chain(group.committed.keys())
+}
+
+/// Partitions without a leader are omitted.
+async fn end_offsets(
+    client: &mut Client,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
     let topics: BTreeSet<Str> = partitions.iter().map(|tp| tp.0.clone()).collect();
     if topics.is_empty() {
-        return Ok(());
+        return Ok(BTreeMap::new());
     }
     let topics: Vec<Str> = topics.into_iter().collect();
     let end_offsets = client.retry("listOffsets", async |client: &mut Client| {
@@ -379,26 +350,17 @@ pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), E
         .await?
         .into_iter()
         .map(|(tp, (offset, _))| (tp, offset));
-    group.end_offsets = end_offsets.collect();
-    Ok(())
+    Ok(end_offsets.collect())
 }
 
 /// Deletes a group that has no members.
 pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
-    let name = Str::copy(id);
-    let request = DeleteGroupsRequest {
-        groups_names: vec![name.clone()],
-    };
-    let delete = async |client: &mut Client| {
-        let node = client.coordinator_once(&name).await?;
-        let response = client.call_once(Target::Node(node.id), &request).await?;
-        let result = response.results.first().ok_or_else(|| missing(id))?;
-        Error::check(result.error_code, None)
-    };
-    let already_applied = ErrorCode::GroupIdNotFound;
-    client
-        .change("deleteConsumerGroups", already_applied, delete)
-        .await
+    call_one(client, &Delete, Str::copy(id)).await
+}
+
+/// Like [`delete`], for many groups.
+pub async fn delete_each(client: &mut Client, ids: &[impl AsRef<str>]) -> ByGroup<()> {
+    call_each(client, &Delete, keys(ids)).await
 }
 
 /// A group's lag in the topics that the user may see.
