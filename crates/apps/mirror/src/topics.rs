@@ -65,9 +65,9 @@ impl Session<'_> {
                 .await?,
         );
         names.retain(|name| !failures.contains_key(name));
-        let counts = names.iter().filter_map(|name| {
-            Some((name, catalog.topics[name].0.source.as_ref()?.partitions))
-        });
+        let counts = names
+            .iter()
+            .filter_map(|name| Some((name, catalog.topics[name].0.source.as_ref()?.partitions)));
         self.shared.store_starts(&mut self.target, counts).await;
 
         let mut start = Changes::from([(MIRROR_STARTED.into(), Some("true".into()))]);

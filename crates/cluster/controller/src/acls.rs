@@ -239,7 +239,9 @@ impl<'a> AclSearch<'a> {
 }
 
 fn too_broad() -> ApiError {
-    invalid("The filters are too broad for a single delete operation. Send fewer filters per request.")
+    invalid(
+        "The filters are too broad for a single delete operation. Send fewer filters per request.",
+    )
 }
 
 fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {

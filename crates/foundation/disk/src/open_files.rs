@@ -6,9 +6,9 @@
 //! the others to a background thread. It syncs one itself only if that thread has fallen far behind.
 
 use std::collections::VecDeque;
-use std::{fmt, io};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::{fmt, io};
 
 use milena_base::{Plant, planted};
 
@@ -82,7 +82,10 @@ impl OpenFiles {
 
     fn max(&self, limits: &FileLimits) -> usize {
         let connections = self.connections.load(Ordering::Relaxed);
-        limits.shared.saturating_sub(connections).max(limits.guaranteed)
+        limits
+            .shared
+            .saturating_sub(connections)
+            .max(limits.guaranteed)
     }
 
     /// Number of open files.
@@ -126,7 +129,10 @@ impl OpenFiles {
             let Some(slot) = self.slots().pop_front() else {
                 break;
             };
-            if slot.upgrade().is_some_and(|slot| !slot.close_if_unused(dirty)) {
+            if slot
+                .upgrade()
+                .is_some_and(|slot| !slot.close_if_unused(dirty))
+            {
                 self.slots().push_back(slot);
             }
             if has_room() {
@@ -440,7 +446,9 @@ mod tests {
             (cached, file.unwrap())
         };
         let in_use = Vec::from_iter((0..1000).map(open));
-        in_use.iter().for_each(|(it, _)| it.slot().state().used = true);
+        in_use
+            .iter()
+            .for_each(|(it, _)| it.slot().state().used = true);
         let _last = open(0);
         let examined = in_use.iter().filter(|(it, _)| !it.slot().state().used);
         assert_eq!(examined.count(), 2 * EVICTION_ATTEMPTS_MAX);

@@ -65,7 +65,8 @@ impl CheckpointFiles {
             return Ok(());
         }
         for checkpoint in Checkpoint::ALL {
-            let remove = |rows: &mut Rows| rows.retain(|name, _| !lines.is_stale_in(checkpoint, name));
+            let remove =
+                |rows: &mut Rows| rows.retain(|name, _| !lines.is_stale_in(checkpoint, name));
             let count = self.edit(checkpoint, remove)?;
             lines.written(checkpoint, count);
         }

@@ -63,8 +63,8 @@ pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
     CheckOutcome, Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened,
-    RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRemoval, SegmentRepair,
-    SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
+    RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRemoval,
+    SegmentRepair, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
 pub use options::{Cleanup, LogOptions, Tiering};

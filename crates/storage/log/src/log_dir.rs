@@ -349,7 +349,10 @@ impl LogDir {
     /// Compares a log that has just opened with its recovery point and its cleaner offset. If it ends below one, it
     /// corrects the files before its first append.
     pub fn limit_checkpoints(&self, log: &mut Log) {
-        if self.lines().limit_to_log_end(log.partition(), log.log_end()) {
+        if self
+            .lines()
+            .limit_to_log_end(log.partition(), log.log_end())
+        {
             log.wrong_checkpoints = Some(Arc::clone(&self.checkpoints));
         }
     }

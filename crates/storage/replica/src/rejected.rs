@@ -111,7 +111,8 @@ impl RejectedBatches {
             reached("the first batch of a log has a later sequence number");
             let code = ErrorCode::NotLeaderOrFollower;
             self.insert(header, leader.first_epoch, code, now);
-            let reason = "the producer has no records here, so an earlier batch may be missing".into();
+            let reason =
+                "the producer has no records here, so an earlier batch may be missing".into();
             return Err(AppendFailure::Rejected(code, reason));
         }
         check_gap_after_election(log, leader, header, now)

@@ -111,7 +111,12 @@ fn lock(version: &Mutex<u64>) -> MutexGuard<'_, u64> {
 }
 
 /// Several flushes may run at the same time. An earlier version of the checkpoint never replaces a later one.
-pub(super) fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
+pub(super) fn write_epochs(
+    env: &Env,
+    text: &str,
+    version: u64,
+    written: &Mutex<u64>,
+) -> io::Result<()> {
     let mut written = lock(written);
     if *written < version {
         env.change_files(|dir| {

@@ -59,14 +59,20 @@ impl SegmentRemoval {
     /// Runs the next step, if there is one, and waits for the disk. A failed step can be repeated. After the last one,
     /// call [`Log::end_removal`].
     pub fn step(&self) -> Result<(), Fault> {
-        self.try_step().map_err(|error| self.shared.env.fault(error))
+        self.try_step()
+            .map_err(|error| self.shared.env.fault(error))
     }
 
     fn try_step(&self) -> io::Result<()> {
-        let _step_guard = self.step_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _step_guard = self
+            .step_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match self.steps_done.load(Ordering::Acquire) {
             0 => self.prepare()?,
-            step if step <= self.segments.len() => rename_log(&self.shared, &self.segments[step - 1])?,
+            step if step <= self.segments.len() => {
+                rename_log(&self.shared, &self.segments[step - 1])?
+            }
             _ => return Ok(()),
         }
         self.steps_done.fetch_add(1, Ordering::Release);
@@ -161,7 +167,11 @@ impl Log {
     }
 
     /// Renames all files of a segment that a truncation removes. This waits for the disk.
-    pub(super) fn delete_files(&mut self, segment: &Arc<Segment>, now: Instant) -> Result<(), Fault> {
+    pub(super) fn delete_files(
+        &mut self,
+        segment: &Arc<Segment>,
+        now: Instant,
+    ) -> Result<(), Fault> {
         self.complete_removal(now)?;
         let renamed = rename_log(&self.shared, segment);
         self.guard(renamed)?;
@@ -174,7 +184,9 @@ impl Log {
         let mut paths = Vec::new();
         for segment in segments {
             if !segment.is_planned() {
-                paths.push(deleted_name(&FileKind::Log.path(&env.dir(), segment.base())));
+                paths.push(deleted_name(
+                    &FileKind::Log.path(&env.dir(), segment.base()),
+                ));
             }
             segment.remove_abort_mark();
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);

@@ -93,7 +93,8 @@ fn a_truncation_completes_an_unfinished_removal() {
     let result = log.begin_retention(at(1_000), Offset(3)).unwrap();
 
     // The new segment has the name of one that the removal has not reached.
-    log.truncate_fully_and_start_at(Offset::ZERO, at(1_000)).unwrap();
+    log.truncate_fully_and_start_at(Offset::ZERO, at(1_000))
+        .unwrap();
     append(&mut log, batch(1, 60, 500));
     assert!(result.removal.unwrap().is_done());
     log.end_removal(at(1_000).mono).unwrap();

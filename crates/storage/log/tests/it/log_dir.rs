@@ -109,7 +109,14 @@ fn the_first_append_corrects_the_checkpoints_of_all_shortened_logs() {
     let mut logs = ["short", "shorter"].map(|topic| {
         let name = partition(topic);
         let path = dir.partition_path(&name);
-        let opened = Log::open(disk.clone(), &path, name, small_options(), OpenHints::NEW, at(0));
+        let opened = Log::open(
+            disk.clone(),
+            &path,
+            name,
+            small_options(),
+            OpenHints::NEW,
+            at(0),
+        );
         let mut log = opened.unwrap().0;
         dir.limit_checkpoints(&mut log);
         assert_eq!(dir.cleaned_to(log.partition()), None);

@@ -102,7 +102,11 @@ fn a_new_leader_waits_for_the_oldest_batch_of_an_unknown_producer() {
     assert_eq!(send(&partition, 0, 0, 100), Ok(2));
     assert_eq!(send(&partition, 0, 2, 100), Ok(4));
 
-    assert_eq!(send(&new_leader(), 0, 2, 105), Ok(2), "its state has expired");
+    assert_eq!(
+        send(&new_leader(), 0, 2, 105),
+        Ok(2),
+        "its state has expired"
+    );
 }
 
 #[test]
