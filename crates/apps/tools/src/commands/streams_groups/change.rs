@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cli::output::{self, out};
-use milena_client::batches::only;
+use milena_client::batches::{ITEMS_MAX, only};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{ByGroup, committed_offsets, delete_each, missing};
 use milena_client::{Client, Error};
@@ -190,8 +190,15 @@ async fn delete_groups(
 
 /// Deletes the internal topics of deleted groups. Returns true on success.
 async fn delete_internal(client: &mut Client, groups: &BTreeMap<&String, Vec<Str>>) -> bool {
+    let all = Vec::from_iter(groups.values().flatten().cloned());
+    let mut are_deleted = true;
+    for topics in all.chunks(ITEMS_MAX) {
+        are_deleted = are_deleted && delete_topics(client, topics).await.is_ok();
+    }
+
+    // After a failure, a request for each group shows which groups it belongs to.
     let mut failed = String::new();
-    for (id, topics) in groups {
+    for (id, topics) in groups.iter().filter(|_| !are_deleted) {
         if let Err(error) = delete_topics(client, topics).await {
             let reason = output::with_exception(&error);
             failed += &format!(
