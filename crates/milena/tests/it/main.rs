@@ -70,6 +70,7 @@ mod replay_effects;
 mod replication;
 mod responses;
 mod restore;
+mod round_trips;
 mod runbooks;
 mod schema_registry;
 mod secure;
