@@ -3,4 +3,5 @@
 mod all_messages;
 mod known_bytes;
 mod limits;
+mod redirects;
 mod text;
