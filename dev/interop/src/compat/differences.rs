@@ -238,7 +238,7 @@ operators see during a failure.
 | A share partition's state cannot be loaded, because its coordinator stays unavailable | returns COORDINATOR_NOT_AVAILABLE, which Java's `poll` throws | returns NOT_LEADER_OR_FOLLOWER, so the consumer fetches again |
 | A share session includes a partition for which the group has no state | returns its error in every response | can return it in a later response |
 | The initialization of a share partition is repeated | resets its state | keeps its state |
-| A share session is used from another connection | allows it | returns SHARE_SESSION_NOT_FOUND |
+| A ShareFetch request continues a session from another connection | allows it | returns SHARE_SESSION_NOT_FOUND |
 | WriteShareGroupState has a batch with a negative delivery count or an unknown state | stores it | returns INVALID_REQUEST |
 | AlterShareGroupOffsets names only missing partitions of a topic, and the group is deleted | can return UNKNOWN_SERVER_ERROR | deletes the group |
 | AlterShareGroupOffsets names only missing partitions of a topic, and a member subscribes later | starts the topic at offset 0 | applies `share.auto.offset.reset` |

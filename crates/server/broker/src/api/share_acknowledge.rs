@@ -27,10 +27,7 @@ pub(super) fn handle(
     let epoch = request.share_session_epoch;
     let checked = check_caller(broker, caller, &request.group_id, &request.member_id);
     let checked = checked.and_then(|member| {
-        let session = broker
-            .shares
-            .sessions
-            .acknowledge(&member, epoch, caller.to.connection);
+        let session = broker.shares.sessions.acknowledge(&member, epoch);
         session.map_err(|code| (code, None)).map(|()| member)
     });
     let member = match checked {

@@ -1,5 +1,5 @@
 //! Share sessions: the partitions that a member fetches from this broker, and its connection. A session ends when its
-//! connection closes, and the member's records are then released. Other connections cannot use it, so a late request on
+//! connection closes, and the member's records are then released. Other connections cannot fetch with it, so a late fetch on
 //! an abandoned connection does not affect the session that the member has begun since.
 //!
 //! A request names only the partitions that it adds or removes. Its *epoch* numbers the requests of a session, so a
@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 
-use milena_base::{BytePool, ErrorCode, HeldBytes, TopicIdPartition};
+use milena_base::{BytePool, ErrorCode, HeldBytes, Standing, TopicIdPartition};
 use milena_protocol::Str;
 
 use crate::events::reply::ConnectionId;
@@ -176,13 +176,17 @@ impl Sessions {
         match change.epoch {
             FINAL_EPOCH => return table.find(member, change.connection).map(|_| Vec::new()),
             INITIAL_EPOCH => {
+                let standing = Standing::established_if(table.sessions.contains_key(member));
                 table.end_session(member);
                 if table.sessions.len() - table.disconnected.len() >= self.sessions_max {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
 
-                let held_bytes = self.pool.try_hold(member.session_bytes(change.added.len()));
-                let held_bytes = held_bytes.ok_or(ErrorCode::ShareSessionLimitReached)?;
+                let bytes = member.session_bytes(change.added.len());
+                if !self.pool.admit(bytes, standing) {
+                    return Err(ErrorCode::ShareSessionLimitReached);
+                }
+                let held_bytes = self.pool.hold(bytes);
                 let connection = change.connection;
                 table.by_connection.insert((connection, member.clone()));
                 let session = Session {
@@ -220,18 +224,16 @@ impl Sessions {
         Ok(rotated)
     }
 
-    /// Advances the session for a ShareAcknowledge request.
-    pub fn acknowledge(
-        &self,
-        member: &Member,
-        epoch: i32,
-        connection: ConnectionId,
-    ) -> Result<(), ErrorCode> {
+    /// Advances the session for a ShareAcknowledge request. It may come from any connection, because franz-go up to
+    /// 1.22.0 sends it on another one than its fetches.
+    pub fn acknowledge(&self, member: &Member, epoch: i32) -> Result<(), ErrorCode> {
         let mut table = self.table();
-        match epoch {
-            INITIAL_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
-            FINAL_EPOCH => table.find(member, connection).map(|_| ()),
-            epoch => table.find(member, connection)?.advance_epoch(epoch),
+        let session = table.sessions.get_mut(member);
+        match (epoch, session) {
+            (INITIAL_EPOCH, _) => Err(ErrorCode::InvalidShareSessionEpoch),
+            (_, None) => Err(ErrorCode::ShareSessionNotFound),
+            (FINAL_EPOCH, Some(_)) => Ok(()),
+            (epoch, Some(session)) => session.advance_epoch(epoch),
         }
     }
 
@@ -314,7 +316,7 @@ mod tests {
         let ids = [0, 1, 2].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let first_partitions = [0, 3, 6, 9].map(|epoch| {
             let fetched = sessions.apply_fetch(&a, &session_update(epoch, &ids));
-            sessions.acknowledge(&a, epoch + 1, CONNECTION).unwrap();
+            sessions.acknowledge(&a, epoch + 1).unwrap();
             let renewal = SessionUpdate {
                 requests_records: false,
                 ..session_update(epoch + 2, &[])
@@ -352,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn another_connection_can_neither_continue_nor_end_a_session() {
+    fn a_fetch_on_another_connection_neither_continues_nor_ends_a_session() {
         let sessions = Sessions::new(1, BytePool::new(u64::MAX));
         let a = member("a");
         sessions.apply_fetch(&a, &session_update(0, &[])).unwrap();
@@ -364,9 +366,19 @@ mod tests {
                 ..session_update(epoch, &[])
             };
             assert_eq!(sessions.apply_fetch(&a, &update).err(), not_found);
-            assert_eq!(sessions.acknowledge(&a, epoch, connection).err(), not_found);
         }
-        assert_eq!(sessions.acknowledge(&a, 1, CONNECTION), Ok(()));
+        assert_eq!(sessions.acknowledge(&a, 1), Ok(()));
+    }
+
+    #[test]
+    fn a_new_session_is_refused_before_an_existing_one() {
+        let pool = BytePool::new(100_000);
+        let sessions = Sessions::new(10, pool.clone());
+        let fetch = |id| sessions.apply_fetch(&member(id), &session_update(0, &[]));
+        fetch("a").unwrap();
+        let _others = pool.hold(90_000);
+        assert_eq!(fetch("b"), Err(ErrorCode::ShareSessionLimitReached));
+        assert_eq!(fetch("a"), Ok(Vec::new()));
     }
 
     #[test]
@@ -428,10 +440,10 @@ mod tests {
             Ok(vec![partition_1, partition_0])
         );
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::InvalidShareSessionEpoch));
-        assert_eq!(sessions.acknowledge(&a, 2, CONNECTION), Ok(()));
+        assert_eq!(sessions.acknowledge(&a, 2), Ok(()));
         assert_eq!(fetch(&a, 3, &[]), Ok(vec![partition_0, partition_1]));
         assert_eq!(
-            sessions.acknowledge(&a, 0, CONNECTION),
+            sessions.acknowledge(&a, 0),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
 
