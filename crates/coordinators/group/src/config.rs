@@ -52,6 +52,8 @@ pub struct GroupMemory {
     pub assignment_bytes_max: usize,
     /// The members that were refused because their group's subscriptions with a regular expression exceed that.
     pub regex_refusals: GroupRefusals,
+    /// The members that were refused because the tasks of their streams group exceed it.
+    pub task_refusals: GroupRefusals,
     /// The size of the encoded records of one request.
     pub write_bytes_max: usize,
 }
@@ -64,6 +66,7 @@ impl Default for GroupMemory {
             task_offsets: BytePool::new(u64::MAX),
             assignment_bytes_max: usize::MAX,
             regex_refusals: GroupRefusals::default(),
+            task_refusals: GroupRefusals::default(),
             write_bytes_max: Options::default().atomic_batch_bytes_max,
         }
     }

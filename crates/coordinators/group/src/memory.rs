@@ -5,8 +5,8 @@
 //! that against a pool of the node. A replay never fails, so stored groups always load. Only a request that would add
 //! memory is refused.
 //!
-//! Newcomers are refused first ([`Standing`]). A member of the group is established, and so is a group that takes less
-//! memory than it once did, so that an application can restart while others fill the pool.
+//! Newcomers are refused first ([`Standing`]). A member of the group is established, and so is a group that grows back
+//! to the size that it once had, so that an application can restart while others fill the pool.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -81,7 +81,7 @@ impl GroupMemory {
         count: usize,
     ) -> bool {
         let growth = count.saturating_sub(counted) * ASSIGNED_BYTES;
-        let standing = Standing::established_if(counted > 0 || group.is_returning());
+        let standing = Standing::established_if(counted > 0 || group.is_returning(growth));
         self.members.admit(growth, standing)
     }
 
@@ -94,7 +94,7 @@ impl GroupMemory {
         new: &M,
     ) -> Result<(), ApiError> {
         let growth = bytes_after(0, members, old.map(Arc::as_ref), Some(new));
-        let standing = Standing::established_if(old.is_some() || group.is_returning());
+        let standing = Standing::established_if(old.is_some() || group.is_returning(growth));
         self.check_growth(growth, standing)
     }
 }
@@ -106,8 +106,11 @@ pub(crate) trait CountedGroup {
     /// The largest value of that after any record that this coordinator has replayed.
     fn peak_bytes(&self) -> usize;
 
-    fn is_returning(&self) -> bool {
-        self.memory_bytes() < self.peak_bytes()
+    /// Whether the group would grow to no more than its earlier size, with a margin for longer ids.
+    fn is_returning(&self, growth_bytes: usize) -> bool {
+        let peak_bytes = self.peak_bytes();
+        self.memory_bytes() < peak_bytes
+            && self.memory_bytes() + growth_bytes <= peak_bytes + peak_bytes / 8
     }
 }
 

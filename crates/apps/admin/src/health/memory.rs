@@ -19,6 +19,7 @@ const BLOCKING_POOLS: [&str; 4] = [
     "classic_members",
     "group_members",
     "regex_subscriptions",
+    "streams_tasks",
     "share_sessions",
 ];
 const REFUSAL_REMEDY: &str = "Give the broker more memory, because the pool is a part of its budget, or stop the \

@@ -70,11 +70,17 @@ impl ClassicGroup {
         }
     }
 
+    /// Lets a group that has continued from the consumer protocol return to its present size.
+    pub(crate) fn mark_served(&mut self) {
+        self.members_peak = self.members.len();
+    }
+
     pub(super) fn hold_memory(&self, bytes: usize, config: &GroupConfig) -> MemberMemory {
         Arc::new(config.memory.classic_members.hold(bytes).held_by(&self.id))
     }
 
-    /// Counts the leader's assignment in place of the previous one. A group is a newcomer until it has stored one.
+    /// Counts the leader's assignment in place of the previous one. Its members are admitted, and would otherwise
+    /// hold their memory without ever being served.
     pub(super) fn count_assignment(
         &mut self,
         request: &SyncGroupRequest,
@@ -86,11 +92,10 @@ impl ClassicGroup {
             .assignment_memory
             .as_ref()
             .map_or(0, |(bytes, _)| *bytes);
-        let standing = Standing::established_if(self.members_peak > 0);
         // A small assignment always fits, because the pool has admitted its members.
         let is_small = bytes <= self.members.len() * MEMBER_OVERHEAD_BYTES;
         let pool = &config.memory.classic_members;
-        if !is_small && !pool.admit(bytes.saturating_sub(previous_bytes), standing) {
+        if !is_small && !pool.admit(bytes.saturating_sub(previous_bytes), Standing::Established) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         self.assignment_memory = Some((bytes, self.hold_memory(bytes, config)));

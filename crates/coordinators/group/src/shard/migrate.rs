@@ -316,6 +316,7 @@ fn to_classic_group(
     for member in &members {
         classic.add_member(to_classic_member(member)?);
     }
+    classic.mark_served();
     classic.update_selected_protocol();
     classic.leader = None;
 

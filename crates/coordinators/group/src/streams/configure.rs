@@ -9,6 +9,7 @@ use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use milena_protocol::streams_group_heartbeat_response::Status;
 use milena_protocol::streams_group_topology_value::{Subtopology, TopicInfo};
 
+use crate::config::GroupMemory;
 use crate::kind::reject;
 use crate::streams::status::{StatusCode, summarize_topics};
 use crate::streams::topology::{Topology, copartitioned_topics, source_topics_of};
@@ -54,8 +55,9 @@ impl ConfiguredTopology {
     /// of subtopologies, partitions and replicas, so the size of the request does not limit it. Returns that number.
     pub(crate) fn check_task_count(
         &self,
+        group_id: &str,
         standby_count: usize,
-        bytes_max: usize,
+        memory: &GroupMemory,
     ) -> Result<usize, ApiError> {
         let counts = self.subtopologies.values().map(|subtopology| {
             let replicas = 1 + standby_count * usize::from(subtopology.is_stateful);
@@ -65,13 +67,17 @@ impl ConfiguredTopology {
             )
         });
         let count = counts.fold(0, usize::saturating_add);
-        let count_max = TASKS_MAX.min(bytes_max / TASK_BYTES);
+        let count_max = TASKS_MAX.min(memory.assignment_bytes_max / TASK_BYTES);
         if count <= count_max {
             return Ok(count);
         }
-        let reason = format!(
+        let mut reason = format!(
             "The topology counts as {count} active and standby tasks, but the coordinator can assign at most {count_max}."
         );
+        if count <= TASKS_MAX {
+            memory.task_refusals.count(group_id, count * TASK_BYTES);
+            reason += " Give the broker more memory.";
+        }
         reject(ErrorCode::StreamsInvalidTopology, reason)
     }
 }

@@ -181,10 +181,10 @@ impl StreamsGroups {
         standby_count: usize,
     ) -> Result<(), ApiError> {
         let memory = &self.config.memory;
-        let tasks = configured.check_task_count(standby_count, memory.assignment_bytes_max)?;
+        let tasks = configured.check_task_count(&group.id, standby_count, memory)?;
         if group.targets.values().all(|target| target.count() == 0) {
-            let standing = Standing::established_if(group.is_returning());
-            memory.check_growth(tasks * ASSIGNED_BYTES, standing)?;
+            let growth = tasks * ASSIGNED_BYTES;
+            memory.check_growth(growth, Standing::established_if(group.is_returning(growth)))?;
         }
         Ok(())
     }

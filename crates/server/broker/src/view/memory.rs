@@ -68,6 +68,7 @@ impl MemoryBudget {
             task_offsets: BytePool::new(self.thirty_second()),
             assignment_bytes_max: self.eighth() as usize,
             regex_refusals: Default::default(),
+            task_refusals: Default::default(),
             write_bytes_max: write_bytes_max.min(self.thirty_second() as usize),
         }
     }

@@ -1,15 +1,13 @@
 //! The memory budget, the limit and use of each pool of buffers, and the entries of coordinators, which no pool limits.
 
 use milena_base::{BytePool, Instant};
+use milena_group::LatestRefusal;
 use milena_metrics::{Family, Kind, Label, Sink};
 use milena_protocol::describe_log_dirs_response::RefusingPool;
 
 use crate::broker::Broker;
 use crate::counters::machine::{PoolUsage, SystemStats};
 use crate::counters::refusals::HolderKind;
-
-/// The name of the limit on a group's subscriptions with a regular expression, among those of the pools.
-const REGEX_SUBSCRIPTIONS: &str = "regex_subscriptions";
 
 static BUDGET: Family<'static> = Family::without_bean(
     Kind::Gauge,
@@ -71,6 +69,15 @@ pub fn broker_pools(broker: &Broker) -> Vec<PoolUsage> {
     pools
 }
 
+/// The limits that apply to each group separately, by their names among those of the pools.
+fn group_limits(broker: &Broker) -> [(&'static str, Option<LatestRefusal>); 2] {
+    let groups = &broker.view.pools.groups;
+    [
+        ("regex_subscriptions", groups.regex_refusals.latest()),
+        ("streams_tasks", groups.task_refusals.latest()),
+    ]
+}
+
 fn usage_of(name: &'static str, pool: &BytePool) -> PoolUsage {
     PoolUsage {
         name,
@@ -109,10 +116,11 @@ pub fn report_refusals(broker: &Broker, responses: &BytePool, now: Instant) {
     let owner = || broker.waiting.sessions.largest_owner();
     reports.extend(refusing_pools.observe(&usage, HolderKind::Principal, owner, now));
 
-    // This limit applies to each group, so the group that it has last refused stands for the pool.
-    if let Some(latest) = pools.groups.regex_refusals.latest() {
+    // The group that such a limit has last refused stands for the pool.
+    for (name, latest) in group_limits(broker) {
+        let Some(latest) = latest else { continue };
         let usage = PoolUsage {
-            name: REGEX_SUBSCRIPTIONS,
+            name,
             limit_bytes: pools.groups.assignment_bytes_max as u64,
             used_bytes: latest.bytes,
             waiting: None,
@@ -155,10 +163,9 @@ pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink)
     emit(&USED, |pool| Some(pool.used_bytes));
     emit(&WAITING, |pool| pool.waiting);
     if sink.family(&REFUSALS) {
-        let regex_refusals = broker.view.pools.groups.regex_refusals.latest();
-        let regex_count = (REGEX_SUBSCRIPTIONS, regex_refusals.map_or(0, |it| it.total));
+        let of_groups = group_limits(broker).map(|(name, it)| (name, it.map_or(0, |it| it.total)));
         let counts = pools.iter().filter_map(|it| Some((it.name, it.refusals?)));
-        for (name, count) in counts.chain([regex_count]) {
+        for (name, count) in counts.chain(of_groups) {
             sink.series(&[("pool", Label::Text(name))], count as f64);
         }
     }
