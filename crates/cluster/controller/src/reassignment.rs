@@ -276,18 +276,39 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
 
-        let removing = without(&partition.replicas, target);
+        let dropped = self.abandoned_replicas(id, index, partition, target);
+        let removing = without(&without(&partition.replicas, target), &dropped);
         let replicas = Vec::from_iter(target.iter().chain(&removing).copied());
         // What a replaced reassignment has added is no original replica, and may still be catching up.
         let original = without(&partition.replicas, &partition.adding_replicas);
         let adding = without(&replicas, &original);
         let key = TopicIdPartition::new(id, index);
         let record = self.change(key, partition, |change| {
+            change.isr = without(&partition.isr, &dropped);
             change.replicas = replicas;
             change.removing = removing;
             change.adding = adding;
         });
         Ok(record)
+    }
+
+    /// The replicas that a replaced reassignment has added, and that can go at once, as in a cancellation. Apache Kafka's
+    /// controller never completes a reassignment that both adds and removes a replica.
+    fn abandoned_replicas(
+        &self,
+        id: Uuid,
+        index: i32,
+        partition: &Partition,
+        target: &[BrokerId],
+    ) -> Vec<BrokerId> {
+        let mut abandoned = without(&partition.adding_replicas, target);
+        abandoned.retain(|replica| *replica != partition.leader);
+        let staying = without(&partition.replicas, &abandoned);
+        let topic = self.state.topic(id);
+        let min_isr = topic.map_or(1, |it| self.effective_min_isr(it, index));
+        let is_safe = keeps_minimum(partition, &partition.isr, &staying, min_isr);
+        abandoned.retain(|_| partition.has_leader() && is_safe);
+        abandoned
     }
 
     pub(crate) fn schedule_completions_after(&mut self, record: &MetadataRecord) {

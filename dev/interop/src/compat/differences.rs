@@ -130,7 +130,7 @@ operators see during a failure.
 | Situation | Apache Kafka 4.4.0 | Milena |
 |---|---|---|
 | Replicas are placed on several brokers in each rack | can give all leaders of a new topic to a few brokers | lets each broker lead once in a round |
-| Partitions are added, or a move is replaced, during a reassignment | can raise the replication factor | keeps it |
+| Partitions are added, or a move is replaced, during a reassignment | can raise the replication factor | keeps it, and drops the abandoned new replicas at once. If one leads or the minimum ISR needs it, Apache Kafka's controller completes that move only after you cancel and repeat it |
 | A CreateTopics request larger than a metadata batch | the active controller resigns | returns POLICY_VIOLATION |
 | A broker restarts after a topic was deleted, and the topic is recreated | can give it the configs of the deleted topic | gives it only its own |
 | DescribeTopicPartitions has a cursor near the highest partition index | overflows, returns a negative cursor and omits the later topics | continues with the next topic |
@@ -275,7 +275,7 @@ operators see during a failure.
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
 | Another principal uses a fetch session | allows it | returns FETCH_SESSION_ID_NOT_FOUND |
 | ListOffsets has a follower's replica id, or the debugging one | requires DESCRIBE on the topic | requires CLUSTER_ACTION instead |
-| A SCRAM login names an unknown user or token | fails at the first message, which reveals who exists | fails at the proof, like a wrong password |
+| A SCRAM login names an unknown user or token | fails at the first message | fails at the proof, like a wrong password. Its salt differs between listeners and restarts, which can still reveal who exists |
 | ConsumerGroupDescribe without permission for a topic that is subscribed but not assigned | reveals the topic's name | returns TOPIC_AUTHORIZATION_FAILED |
 | An unauthorized request names a topic twice, by both name and id, or by an illegal name | can return INVALID_REQUEST or INVALID_TOPIC_EXCEPTION | checks the permission first, and returns TOPIC_AUTHORIZATION_FAILED for each entry |
 | An unauthorized change of configs repeats a key or a resource, or sets a null value | returns INVALID_REQUEST | checks the permission first, and returns its error |

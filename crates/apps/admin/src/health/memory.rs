@@ -15,7 +15,7 @@ const WAIT_REMEDY: &str = "Check for slow disks, busy cores and clients that sen
                            more memory, or raise queued.max.request.bytes. Its log names the pool.";
 
 /// A client that one of these refuses reads nothing. The other pools delay a client, or omit something optional.
-const BLOCKING_POOLS: [&str; 4] = [
+const BLOCKING_POOLS: [&str; 5] = [
     "classic_members",
     "group_members",
     "regex_subscriptions",

@@ -1,7 +1,7 @@
 //! The server's side of SCRAM. The users are stored in the metadata, as are delegation tokens, which also use SCRAM.
 //!
-//! An unknown name gets a challenge too, and fails at the proof, like a wrong password. An earlier failure would reveal
-//! which users exist.
+//! An unknown name gets a challenge too, and fails at the proof, like a wrong password. One login thus does not reveal
+//! which users exist. The salt is derived from no stored credential, because that would allow an offline attack on it.
 
 use milena_base::{ScramMechanism, Timestamp};
 use milena_protocol::Str;
