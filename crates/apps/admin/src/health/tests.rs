@@ -663,6 +663,5 @@ fn a_demotion_is_reported_with_its_evidence() {
 }
 
 fn add(configs: &mut Configs, more: &Configs) {
-    let entries = configs.0.values().chain(more.0.values());
-    *configs = entries.cloned().collect();
+    std::sync::Arc::make_mut(&mut configs.0).extend(more.0.as_ref().clone());
 }

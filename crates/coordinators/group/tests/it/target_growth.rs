@@ -196,6 +196,21 @@ fn a_group_returns_while_newcomers_are_refused() {
 }
 
 #[test]
+fn a_group_that_was_never_served_does_not_return() {
+    let pool = BytePool::new(POOL_BYTES as u64);
+    let mut config = GroupConfig::default();
+    config.memory.members = pool.clone();
+    let world = &mut World::new(config, 1, 1);
+    world.topic_changed("t", 1, 1000);
+    world.elect(0);
+    let _other_groups = pool.hold(POOL_BYTES / 8 * 7 - 20_000);
+    for _ in 0..2 {
+        assert_eq!(next_assignment(world, consumer_heartbeat, &mut 0), 0);
+        consumer_heartbeat(world, "a", -1);
+    }
+}
+
+#[test]
 fn a_classic_group_may_fill_the_pool_and_return() {
     let pool = BytePool::new(80_000);
     let mut config = GroupConfig::default();

@@ -52,6 +52,18 @@ fn heartbeat(world: &mut World, member_epoch: i32) -> Result<i32, i16> {
 }
 
 #[test]
+fn a_refusal_is_counted() {
+    let mut config = GroupConfig::default();
+    config.memory.assignment_bytes_max = 512;
+    let refusals = config.memory.task_refusals.clone();
+    let world = &mut World::new(config, 1, 1);
+    set_partitions(world, 6);
+    world.elect(0);
+    assert!(heartbeat(world, 0).is_err());
+    assert_eq!(refusals.latest().map(|it| it.total), Some(1));
+}
+
+#[test]
 fn later_standbys_and_partitions_are_counted() {
     let rejected = Err(ErrorCode::StreamsInvalidTopology.code());
     let world = &mut world_with_limit(10);

@@ -251,12 +251,13 @@ fn a_group_is_not_reported_without_a_cut_once_its_offsets_are_copied() {
     assert!(!status.contains("no cut"), "{status}");
 }
 
-/// How often the node's offsets topic names the group.
+/// How often the node's offsets topic has the key of the group's offset in `t`. The ledger's errors can name the group too.
 fn count_commits(dir: &NodeDir, group: &str) -> usize {
     let count = |index| {
         let path = format!("__consumer_offsets-{index}/{:020}.log", 0);
         let bytes = std::fs::read(dir.data().join(path)).expect("a segment");
-        String::from_utf8_lossy(&bytes).matches(group).count()
+        let key = format!("{group}\0\u{1}t");
+        String::from_utf8_lossy(&bytes).matches(&key).count()
     };
     (0..3).map(count).sum()
 }

@@ -81,6 +81,18 @@ fn a_late_copy_of_a_compacted_topic_is_promoted_only_after_it_has_passed_a_verif
 }
 
 #[test]
+fn a_compacted_topic_is_not_late_just_after_its_first_copy() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, _) = pair.wires();
+    source.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    write(&mut source, "table", "k");
+    let mut mirror = pair.mirror("");
+    pair.wait_for_offset("table", LATEST, 1);
+    mirror.kill();
+    pair.run("--promote", 0);
+}
+
+#[test]
 fn a_topic_of_a_share_group_is_promoted_only_with_a_flag() {
     let pair = Pair::start(|dir, _| {
         dir.with("share.coordinator.state.topic.replication.factor", "1")

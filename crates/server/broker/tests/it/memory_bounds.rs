@@ -607,8 +607,10 @@ fn a_classic_group_keeps_no_copy_of_its_topic_names() {
 fn classic_assignments_count_until_their_members_expire() {
     let config = format!("{CONFIG}group.initial.rebalance.delay.ms=0\n");
     let node = &mut prepare(TestNode::start_with_budget(&config, MemoryBudget(64 << 20)));
-    let mut assign = |group_id: Str, bytes: usize| {
-        let joined = call(node, 3, &classic_join(group_id.clone(), 0));
+    let joins = numbers(12).map(|id| (call(node, 3, &classic_join(id.clone(), 0)), id));
+    let mut joins = Vec::from_iter(joins).into_iter();
+    let mut assign = |bytes: usize| {
+        let (joined, group_id) = joins.next().unwrap();
         let request = SyncGroupRequest {
             group_id,
             generation_id: joined.generation_id,
@@ -621,11 +623,10 @@ fn classic_assignments_count_until_their_members_expire() {
         };
         call(node, 3, &request).error_code
     };
-    let error = numbers(12)
-        .map(|group| assign(group, 900_000))
-        .find(|code| *code != 0);
-    assert_eq!(error, Some(ErrorCode::CoordinatorNotAvailable.code()));
-    assert_eq!(assign("g".into(), 100), 0);
+    // The ninth takes a part of the last eighth, because its member is admitted.
+    assert_eq!([900_000; 9].map(&mut assign), [0; 9]);
+    assert_eq!(assign(900_000), ErrorCode::CoordinatorNotAvailable.code());
+    assert_eq!(assign(100), 0);
     node.advance_ms(61_000);
     assert_eq!(pool_bytes(node, "classic_members"), 0);
 }
