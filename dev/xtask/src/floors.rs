@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "dir_index",
         ],
     ),
-    ("client", &["producer share", "consumer"]),
+    ("client", &["producer share", "groups", "consumer", "batches"]),
     ("console", &["pages", "parts"]),
     ("container", &["kubernetes strimzi"]),
     ("disk", &["platform sim"]),
