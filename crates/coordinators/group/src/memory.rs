@@ -27,6 +27,8 @@ const MEMBER_BYTES: usize = 1024;
 pub(crate) const NAME_BYTES: usize = 96;
 /// The memory of a partition or a task in the target assignment, the current assignment and their indexes.
 pub(crate) const ASSIGNED_BYTES: usize = 256;
+/// The same in a share group, once its target is computed.
+pub(crate) const SHARE_PARTITION_BYTES: usize = 16;
 
 /// Counts the refusals of a limit that applies to each group separately, and so has no pool. Its clones share the count.
 #[derive(Clone, Debug, Default)]
@@ -74,15 +76,16 @@ impl GroupMemory {
     /// Whether a group may compute a target with `count` partitions or tasks, of which `counted` have their memory
     /// already. A topic's owner can add partitions for all its groups at once, without a request that could be refused.
     /// The group otherwise keeps its target, and tries again at each heartbeat.
-    pub(crate) fn fits_target(
+    pub(crate) fn fits_target<G: CountedGroup>(
         &self,
-        group: &impl CountedGroup,
+        group: &G,
         counted: usize,
         count: usize,
     ) -> bool {
         let growth = count.saturating_sub(counted) * ASSIGNED_BYTES;
-        let standing = Standing::established_if(counted > 0 || group.is_returning(growth));
-        self.members.admit(growth, standing)
+        let is_established = counted > 0 || group.is_returning(count * G::BYTES_PER_ASSIGNED);
+        self.members
+            .admit(growth, Standing::established_if(is_established))
     }
 
     /// Checks a member that joins `group`, or takes the place of `old` in its `members`.
@@ -100,17 +103,19 @@ impl GroupMemory {
 }
 
 pub(crate) trait CountedGroup {
+    /// What [`CountedGroup::memory_bytes`] counts for each assigned partition or task.
+    const BYTES_PER_ASSIGNED: usize = ASSIGNED_BYTES;
+
     /// An estimate of the group's memory.
     fn memory_bytes(&self) -> usize;
 
     /// The largest value of that after any record that this coordinator has replayed.
     fn peak_bytes(&self) -> usize;
 
-    /// Whether the group would grow to no more than its earlier size, with a margin for longer ids.
+    /// Whether the group is smaller than it once was, and needs no more than it had then, with a margin for longer ids.
     fn is_returning(&self, growth_bytes: usize) -> bool {
         let peak_bytes = self.peak_bytes();
-        self.memory_bytes() < peak_bytes
-            && self.memory_bytes() + growth_bytes <= peak_bytes + peak_bytes / 8
+        self.memory_bytes() < peak_bytes && growth_bytes <= peak_bytes + peak_bytes / 8
     }
 }
 
@@ -154,6 +159,6 @@ pub(crate) fn name_bytes<'a>(names: impl IntoIterator<Item = &'a Str>) -> usize 
 pub(crate) fn share_target_bytes(target: &Partitions) -> usize {
     target
         .values()
-        .map(|partitions| ASSIGNED_BYTES + 16 * partitions.len())
+        .map(|partitions| ASSIGNED_BYTES + SHARE_PARTITION_BYTES * partitions.len())
         .sum()
 }

@@ -10,7 +10,9 @@ use milena_protocol::{ShareGroupMetadataValue, Str};
 
 use crate::assignor::{Partitions, java, simple};
 use crate::kind::{CountsByName, update_count};
-use crate::memory::{CountedGroup, GROUP_BYTES, NAME_BYTES, bytes_after, share_target_bytes};
+use crate::memory::{
+    CountedGroup, GROUP_BYTES, NAME_BYTES, SHARE_PARTITION_BYTES, bytes_after, share_target_bytes,
+};
 use crate::record::{GroupRecord, ShareGroupRecord, ShareTopics};
 use crate::share::member::ShareMember;
 use crate::topics::Topics;
@@ -271,6 +273,8 @@ impl ShareGroup {
 }
 
 impl CountedGroup for ShareGroup {
+    const BYTES_PER_ASSIGNED: usize = SHARE_PARTITION_BYTES;
+
     fn memory_bytes(&self) -> usize {
         // A departed member's partitions count until the next target, so the others can always take them over.
         let reserved_bytes = usize::from(!self.is_empty()) * self.last_target_bytes;
