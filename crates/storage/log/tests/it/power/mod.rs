@@ -143,11 +143,13 @@ fn recovery_is_idempotent(
         let again = disk.fork(points.next_u64());
         again.crash_at(at);
         let crashed = Node::start(&again, expected_state);
-        assert!(
-            crashed.is_err(),
-            "{context}: no crash at change {at} of the recovery"
-        );
         let call = again.crashed().unwrap_or_default();
+        // A start ignores a failure to change an abort mark, which can be its last change.
+        assert!(
+            crashed.is_err() || call.ends_with(".aborts"),
+            "{context}: no crash at change {at} of the recovery ({call})"
+        );
+        drop(crashed);
         // After a power cut, everything that is left is on the disk. After a kill, it can still be lost.
         stop(
             &again,
