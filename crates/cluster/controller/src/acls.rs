@@ -434,14 +434,13 @@ mod tests {
             resource_type: ResourceType::Group,
             ..filter(None, None)
         };
-        for (filter, limit) in [
-            (filter(None, None), MATCHES_MAX),
-            (no_match, COMPARISONS_MAX),
-        ] {
-            let mut search = AclSearch::new(acls.iter().collect(), 5000);
-            let accepted = (0..5000).take_while(|_| search.find(&filter).is_ok());
-            assert_eq!(accepted.count(), limit / acls.len());
-        }
+        let mut search = AclSearch::new(acls.iter().collect(), 5000);
+        let check = |filters| search.check_comparisons(std::iter::repeat_n(&no_match, filters));
+        let filters_max = COMPARISONS_MAX / acls.len();
+        assert!(check(filters_max).is_ok() && check(filters_max + 1).is_err());
+
+        let accepted = (0..5000).take_while(|_| search.find(&filter(None, None)).is_ok());
+        assert_eq!(accepted.count(), MATCHES_MAX / acls.len());
     }
 
     #[test]
