@@ -32,7 +32,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "dir_index",
         ],
     ),
-    ("client", &["producer share", "groups", "consumer", "batches"]),
+    (
+        "client",
+        &["producer share", "groups", "consumer", "batches"],
+    ),
     ("console", &["pages", "parts"]),
     ("container", &["kubernetes strimzi"]),
     ("disk", &["platform sim"]),

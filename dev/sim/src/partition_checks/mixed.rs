@@ -97,6 +97,8 @@ struct Compared {
     /// Unlike the others, these are updated after every event.
     incarnation: u32,
     log_end: Offset,
+    /// The end of a log that has opened shorter than it was, until its next append. Its checkpoints must fit by then.
+    short_end: Option<Offset>,
 }
 
 #[derive(Debug, Default)]
@@ -260,6 +262,7 @@ impl MixedChecks {
                 at: now,
                 incarnation: node.incarnation,
                 log_end: offsets.log_end,
+                short_end: compared.short_end,
             },
         );
         if has_moved || before.extent != extent {
@@ -422,10 +425,27 @@ fn check_shortened(
     let end = hosted.partition.offsets().log_end;
     let previous_end = std::mem::replace(&mut compared.log_end, end);
     let incarnation = std::mem::replace(&mut compared.incarnation, node.incarnation);
+    // An empty log may be a new replica.
+    let is_checked = !node.disk_failed && end > Offset::ZERO;
+    let offsets = hosted.partition.offsets();
+    let has_appended = |short_end: &mut Offset| end > offsets.log_start.max(*short_end);
+    if let Some(short_end) = compared
+        .short_end
+        .take_if(|it| !is_checked || has_appended(it))
+        && is_checked
+    {
+        // A flush or a cleaning may have followed the append.
+        let flushed = hosted.partition.reader().recovery_point().max(short_end);
+        let cleaned = offsets.high_watermark.max(short_end);
+        checkpoints_fit(hosted, node, [flushed, cleaned])?;
+    }
     if previous_end > end {
-        // An empty log may be a new replica.
-        if !node.disk_failed && end > Offset::ZERO {
-            checkpoints_fit(hosted, node)?;
+        if is_checked {
+            if incarnation != node.incarnation || compared.short_end.is_some() {
+                compared.short_end = Some(end);
+            } else {
+                checkpoints_fit(hosted, node, [end, end])?;
+            }
             truncation_is_synced(hosted, node)?;
         }
         if incarnation == node.incarnation {
@@ -435,16 +455,16 @@ fn check_shortened(
     Ok(())
 }
 
-/// [82]: after a truncation, no checkpoint declares the future records flushed or clean. A disk that cannot be written
-/// is exempt (`docs/operations/truncated-records.md`).
-fn checkpoints_fit(hosted: &Hosted, node: &Node) -> Check {
+/// [82]: after a truncation, no checkpoint declares the future records flushed or clean. `limits` are the highest valid
+/// recovery point and cleaner offset. A disk that cannot be written is exempt (`docs/operations/truncated-records.md`).
+fn checkpoints_fit(hosted: &Hosted, node: &Node, limits: [Offset; 2]) -> Check {
     let name = &hosted.partition.name;
-    let end = hosted.partition.offsets().log_end.0;
     let prefix = format!("{} {} ", name.topic, name.partition);
-    for file in [
+    let files = [
         "recovery-point-offset-checkpoint",
         "cleaner-offset-checkpoint",
-    ] {
+    ];
+    for (file, Offset(limit)) in files.into_iter().zip(limits) {
         let path = node.config.log_dirs()[hosted.dir()].join(file);
         let bytes = read_all(&node.disk, &path, u64::MAX)
             .ok()
@@ -454,11 +474,11 @@ fn checkpoints_fit(hosted: &Hosted, node: &Node) -> Check {
         let stored = text
             .lines()
             .find_map(|line| line.strip_prefix(&prefix)?.parse::<i64>().ok());
-        if stored > Some(end) {
+        if stored > Some(limit) {
             return violation(
                 "checkpoints-fit",
                 format!(
-                    "{name} on {} ends at {end}, and {file} has {stored:?}",
+                    "{name} on {} permits at most {limit}, and {file} has {stored:?}",
                     node.name()
                 ),
             );
