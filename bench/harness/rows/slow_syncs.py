@@ -62,7 +62,8 @@ def load_classes(session: Session, events: Sequence[str]) -> None:
 
 
 def run_events(session: Session, events: Sequence[str]) -> Figures:
-    sync_delay, figures = session.cluster.sync_delay, {}
+    sync_delay = session.cluster.sync_delay
+    figures: dict[str, float] = {}
     for event in events:
         before = len(sync_delay.trapped_calls())
         performed = perform(session, event, 1, SYNC_DELAY_MS)
