@@ -41,7 +41,8 @@ def cell(measured: Measured | None) -> str:
 def progress(measured: Measured) -> str:
     if "error" in measured:
         return f"ERROR {measured['error']}"
-    frequent = ", ".join(f"{count:,} {api}" for api, count in Counter(measured["requests"]).most_common(4))
+    requests: Counter[str] = Counter(measured["requests"])
+    frequent = ", ".join(f"{count:,} {api}" for api, count in requests.most_common(4))
     return f"{cell(measured)} ({frequent})"
 
 
