@@ -178,7 +178,7 @@ impl<H: Host + 'static> Round<'_, H> {
         let from = leader.reader.log_start();
         let first = self.write_piece(id, leader, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
-        let current = self.host.leader_partition(id);
+        let current = self.leader_partition(id);
         match current.filter(|it| it.high_watermark > first.to) {
             Some(leader) => self.extend(id, &leader, &first).await,
             None => Ok(first),
@@ -247,7 +247,6 @@ impl<H: Host + 'static> Round<'_, H> {
         let mut written = copy(&leader.reader, from, to, &mut blob).await;
         // Only a follower truncates its log.
         if self
-            .host
             .leader_partition(id)
             .is_none_or(|current| current.leader_epoch != leader.leader_epoch)
         {

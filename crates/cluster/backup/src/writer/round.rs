@@ -45,7 +45,6 @@ const INTERNAL_TOPICS: [&str; 4] = [
 
 pub(super) struct Round<'a, H> {
     pub writer: &'a Arc<Writer<H>>,
-    pub host: &'a H,
     pub storage: &'a RemoteStorage,
     pub generation: &'a Generation,
     pub layout: &'a Layout,
@@ -59,6 +58,17 @@ pub(super) struct Round<'a, H> {
 impl<H: Host + 'static> Round<'_, H> {
     pub fn now(&self) -> Timestamp {
         self.storage.runtime().now().wall
+    }
+
+    /// The partition, if this broker leads it and this round's generation has not ended.
+    ///
+    /// A log that has lost records continues only in the next generation. Its new start offset would hide the records
+    /// that this one keeps. The generation is read last, because it ends before the log continues.
+    pub fn leader_partition(&self, id: TopicIdPartition) -> Option<LeaderPartition> {
+        let host = &self.writer.host;
+        let leader = host.leader_partition(id)?;
+        let current = Generation::from_image(&*host.image()?)?;
+        (current.id == self.generation.id).then_some(leader)
     }
 
     fn may_delete(&self) -> bool {
@@ -96,7 +106,7 @@ impl<H: Host + 'static> Round<'_, H> {
 
         // A log whose leadership has changed since `find_fallen_end` waits for the next round.
         for (id, topic) in partitions {
-            let leader = self.host.leader_partition(id);
+            let leader = self.leader_partition(id);
             let compared = progress.compared.get(&id);
             let Some(leader) = leader.filter(|leader| compared == Some(&leader.leader_epoch.0))
             else {
@@ -253,7 +263,7 @@ impl<H: Host + 'static> Round<'_, H> {
         let mut stored = None;
         let mut inherited = None;
         for (id, topic) in partitions {
-            let Some(leader) = self.host.leader_partition(*id) else {
+            let Some(leader) = self.leader_partition(*id) else {
                 continue;
             };
             if progress.compared.get(id) == Some(&leader.leader_epoch.0) {

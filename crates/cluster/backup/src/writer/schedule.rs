@@ -370,7 +370,6 @@ impl<H: Host + 'static> Schedule<H> {
 
         let round = Round {
             writer: &writer,
-            host: &writer.host,
             storage,
             generation,
             layout,

@@ -50,7 +50,7 @@ impl<H: Host + 'static> Round<'_, H> {
             .keys()
             .filter(|id| topics.contains(&id.topic_id))
             .filter_map(|id| {
-                let leader = self.host.leader_partition(*id)?;
+                let leader = self.leader_partition(*id)?;
                 let kind = self.kinds.of(id.topic_id, &leader)?;
                 if kind != LogKind::Ordinary {
                     return Some((

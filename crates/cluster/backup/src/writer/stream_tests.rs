@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Epoch, Now, Offset, Timestamp};
+use milena_metadata::{Generation, Origin};
 use milena_tiered::Runtime;
 
+use super::claims::Claims;
 use super::stream_copy::{Gap, StreamCopy};
 use super::stream_pass::{self, Goal};
 use super::sweep::needs_no_copy;
-use super::testing::{Broker, Request, Site, is_stream_dir};
-use super::{Kinds, Writer, cuts, final_piece, verification};
+use super::testing::{self, Broker, Request, Site, is_stream_dir};
+use super::{Identity, Kinds, Progress, Round, Writer, cuts, final_piece, verification};
 use crate::blobs;
+use crate::positions::StoredPositions;
 use crate::streams::{NO_LINK, StreamPiece};
 use crate::testing::{HOUR, NOW, PARTITION};
 
@@ -54,6 +57,46 @@ fn start_pass(site: &Site, writer: &Arc<Writer<Broker>>) {
         offsets: Offset::ZERO..site.log.log_end(),
     };
     assert!(stream_pass::start(writer, &site.layout, false, vec![goal]));
+}
+
+/// The offsets that a round writes if the metadata has this generation by the time that it reads its log.
+fn offsets_of_round(current_generation: u64) -> usize {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    site.append(100);
+    let image = site.broker.image.clone();
+    let current = Generation::new(current_generation, Origin::Founded, None, Timestamp(NOW));
+    site.broker.image = Arc::new(testing::image(1, &current));
+
+    let writer = site.writer();
+    let Identity {
+        disk,
+        checkpoint,
+        node,
+        ..
+    } = site.identity();
+    let mut claims = Claims::load(disk, checkpoint, node);
+    let claim = claims.renew(&site.storage, &site.layout, &image);
+    let round = Round {
+        writer: &writer,
+        storage: &site.storage,
+        generation: &Generation::from_image(&image).unwrap(),
+        layout: &site.layout,
+        image: &image,
+        kinds: Kinds::new(&image),
+        node,
+        sole_writer: site.runtime.run(claim).unwrap().unwrap(),
+        settings: site.broker.settings,
+    };
+    let mut progress = Progress::default();
+    let written = round.back_up_partitions(&mut progress, Vec::new());
+    site.runtime.run(written).unwrap();
+    let stored = StoredPositions::read_recent(&site.storage, &site.layout, 1);
+    site.runtime.run(stored).unwrap().latest.len()
+}
+
+#[test]
+fn a_round_stores_no_offsets_that_it_reads_after_its_generation_has_ended() {
+    assert_eq!([1, 2].map(offsets_of_round), [1, 0]);
 }
 
 #[test]

@@ -326,7 +326,7 @@ impl Drop for Site {
     }
 }
 
-fn image(partitions: i32, generation: &Generation) -> Image {
+pub fn image(partitions: i32, generation: &Generation) -> Image {
     let topic_id = Uuid::ONE;
     let cluster = ConfigResource::default_broker();
     let mut records = vec![
