@@ -28,10 +28,15 @@ pub struct Security {
 
 impl Security {
     pub(crate) fn replay_acl(&mut self, record: &AccessControlEntryRecord) {
+        // The three strings are read together, so one buffer saves two cache misses for each ACL of a listing.
+        let texts = [&record.resource_name, &record.principal, &record.host];
+        let mut buffer = Bytes::from(texts.map(Str::as_bytes).concat());
+        let [resource_name, principal, host] =
+            texts.map(|text| Str::from_wire(buffer.split_to(text.len())));
         let copy = AccessControlEntryRecord {
-            resource_name: record.resource_name.detached(),
-            principal: record.principal.detached(),
-            host: record.host.detached(),
+            resource_name,
+            principal,
+            host,
             ..record.clone()
         };
         self.acls.insert(record.id, Arc::new(copy));

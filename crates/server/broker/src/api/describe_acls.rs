@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_metadata::{AclFilter, Image};
 use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
-use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};
+use milena_protocol::{AccessControlEntryRecord, DescribeAclsRequest, DescribeAclsResponse};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 
@@ -42,29 +42,52 @@ pub(super) fn handle(
 }
 
 /// The matching ACLs grouped by resource pattern, sorted by resource type and name.
-#[expect(clippy::disallowed_types, reason = "the entries are sorted afterwards")]
 fn matching_acls(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
-    // The image orders ACLs by their random ids, so each would take another path through a tree of patterns.
-    let mut patterns = std::collections::HashMap::<_, Vec<AclDescription>>::new();
     let all = image.security.acls.values();
-    for acl in all.filter(|acl| filter.matches(acl)) {
-        let pattern = (acl.resource_type, &acl.resource_name, acl.pattern_type);
-        patterns.entry(pattern).or_default().push(AclDescription {
-            principal: acl.principal.clone(),
-            host: acl.host.clone(),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        });
-    }
+    let matching = all.filter(|acl| filter.matches(acl));
+    let mut acls = Vec::from_iter(matching.map(|acl| (PatternKey::of(acl), &**acl)));
+    acls.sort_by(|(left, _), (right, _)| left.cmp(right));
 
-    let mut patterns = Vec::from_iter(patterns);
-    patterns.sort_unstable_by_key(|(pattern, _)| *pattern);
-    let resource =
-        |((resource_type, name, pattern_type), acls): ((i8, &Str, i8), _)| DescribeAclsResource {
-            resource_type,
-            resource_name: name.clone(),
-            pattern_type,
-            acls,
-        };
-    patterns.into_iter().map(resource).collect()
+    let describe = |(_, acl): &(PatternKey<'_>, &AccessControlEntryRecord)| AclDescription {
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    };
+    let patterns = acls.chunk_by(|(left, _), (right, _)| left == right);
+    let resources = patterns.map(|acls| {
+        let (_, first) = acls[0];
+        DescribeAclsResource {
+            resource_type: first.resource_type,
+            resource_name: first.resource_name.clone(),
+            pattern_type: first.pattern_type,
+            acls: acls.iter().map(describe).collect(),
+        }
+    });
+    resources.collect()
+}
+
+/// A resource pattern. The names are spread over the heap, so a copy of each one's first bytes decides most
+/// comparisons without a cache miss.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PatternKey<'a> {
+    resource_type: i8,
+    name_start: u128,
+    name: &'a str,
+    pattern_type: i8,
+}
+
+impl PatternKey<'_> {
+    fn of(acl: &AccessControlEntryRecord) -> PatternKey<'_> {
+        let name = acl.resource_name.as_str();
+        let mut start = [0; 16];
+        let length = name.len().min(start.len());
+        start[..length].copy_from_slice(&name.as_bytes()[..length]);
+        PatternKey {
+            resource_type: acl.resource_type,
+            name_start: u128::from_be_bytes(start),
+            name,
+            pattern_type: acl.pattern_type,
+        }
+    }
 }
