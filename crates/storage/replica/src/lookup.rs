@@ -29,6 +29,13 @@ pub enum Lookup {
     Timestamp(Timestamp),
 }
 
+impl Lookup {
+    /// Whether records have to be searched. Any other lookup is served from memory.
+    pub fn is_by_time(self) -> bool {
+        matches!(self, Lookup::Timestamp(_) | Lookup::MaxTimestamp)
+    }
+}
+
 /// The type of client, which determines the upper bound of the lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookupRequester {

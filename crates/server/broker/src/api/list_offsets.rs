@@ -283,14 +283,19 @@ fn look_up_offset(
     let source = if requester == LookupRequester::Debugger {
         OffsetSource::Inspected(&hosted)
     } else {
-        // As in Kafka, a wrong epoch is reported first.
-        hosted.partition.replica_for(epoch)?;
-        OffsetSource::Leader(partitions.check_leader(&hosted)?, requester)
+        // As in Kafka, a wrong epoch is reported first. For a leader, the lookup checks it.
+        let epoch_first = |code| hosted.partition.replica_for(epoch).err().unwrap_or(code);
+        let leader = partitions.check_leader(&hosted).map_err(epoch_first)?;
+        OffsetSource::Leader(leader, requester)
     };
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
     let look_up = || source.look_up(lookup, epoch);
-    let found = partitions.read_limit(&hosted).run_unless_hung(look_up);
-    let found = found.ok_or(ErrorCode::KafkaStorageError)?;
+    let found = if lookup.is_by_time() {
+        let found = partitions.read_limit(&hosted).run_unless_hung(look_up);
+        found.ok_or(ErrorCode::KafkaStorageError)?
+    } else {
+        look_up()
+    };
     if let Some(search) = RemoteLookup::new_if_needed(&hosted, lookup, requester, epoch) {
         return Ok(PartitionLookup::Remote(search));
     }

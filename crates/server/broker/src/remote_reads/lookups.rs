@@ -30,11 +30,12 @@ impl RemoteLookup {
         requester: LookupRequester,
         leader_epoch: i32,
     ) -> Option<RemoteLookup> {
+        if !lookup.is_by_time() {
+            return None;
+        }
         let partition = &hosted.partition;
-        let log = hosted.partition.reader();
-        let is_by_time = matches!(lookup, Lookup::Timestamp(_) | Lookup::MaxTimestamp);
-        let is_needed = is_by_time
-            && log.local_start() > log.log_start()
+        let log = partition.reader();
+        let is_needed = log.local_start() > log.log_start()
             && partition
                 .look_up(Lookup::Earliest, requester, leader_epoch)
                 .is_ok();
