@@ -8,7 +8,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 use crate::context::ShardOutput;
 use crate::event::{DeferredResponse, Effect, Event};
 use crate::handoff::{Handoff, HandoffMessage};
-use crate::operation::{OperationOutcome, Response, ShardOperation, final_result};
+use crate::operation::{OperationOutcome, Request, Response, ShardOperation, final_result};
 use crate::partitioning::{Owner, owner_of, partition_for};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
@@ -105,6 +105,13 @@ impl<S: Shard, To> Dispatcher<S, To> {
     /// The partition that has the records of a group or transactional id.
     pub fn shard_of(&self, id: &str) -> i32 {
         partition_for(id, self.partitions)
+    }
+
+    /// See [`Request::is_routine`].
+    pub fn is_routine(&self, request: &impl Request<S>) -> bool {
+        let index = request.routing_partition(self.partitions);
+        let shard = index.and_then(|index| self.runtime.shard_in_memory(index));
+        shard.is_some_and(|shard| request.is_routine(shard))
     }
 
     /// The leader epoch of a partition that this node leads.

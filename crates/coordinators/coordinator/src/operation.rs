@@ -59,6 +59,12 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
         Some(crate::partition_for(self.routing_id()?, partitions))
     }
 
+    /// Whether this request takes about as long as an append in the current state of its shard, although others of its
+    /// API can take much longer.
+    fn is_routine(&self, _shard: &S) -> bool {
+        false
+    }
+
     /// Validates the request and routes it to its shards. Exactly one response is sent to `reply_to`.
     fn dispatch<To>(
         self,

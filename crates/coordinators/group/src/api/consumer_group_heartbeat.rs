@@ -8,6 +8,7 @@ use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRespo
 use super::GroupCoordinator;
 use super::member_request::{self, MemberRequest, is_blank, is_present_but_blank};
 use crate::config::GroupConfig;
+use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::context::ShardContext;
@@ -20,6 +21,20 @@ const MEMBER_ID_MIN_VERSION: i16 = 1;
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn routing_id(&self) -> Option<&str> {
         Some(&self.group_id)
+    }
+
+    /// Almost all heartbeats only renew a session or move towards the current target. Any other can run the assignor.
+    fn is_routine(&self, shard: &GroupShard) -> bool {
+        let keeps_subscription = self.subscribed_topic_names.is_none()
+            && self.subscribed_topic_regex.is_none()
+            && self.server_assignor.is_none();
+        let has_current_target = |group: &ConsumerGroup| {
+            group.assignment_epoch >= group.epoch && shard.consumer_manager.knows_topics_of(group)
+        };
+        let group = || shard.consumer_group(&self.group_id);
+        self.member_epoch > JOIN_EPOCH
+            && keeps_subscription
+            && group().is_some_and(|group| has_current_target(&group))
     }
 
     fn dispatch<To>(

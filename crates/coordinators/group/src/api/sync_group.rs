@@ -18,6 +18,11 @@ impl Request<GroupShard> for SyncGroupRequest {
         Some(&self.group_id)
     }
 
+    /// Only the leader's request concerns all members.
+    fn is_routine(&self, _: &GroupShard) -> bool {
+        self.assignments.is_empty()
+    }
+
     fn dispatch<To>(
         self,
         dispatcher: &mut GroupCoordinator<To>,

@@ -60,6 +60,12 @@ impl ConsumerGroups {
         self.cache.metadata.is_stale(&group.id, group.epoch, now)
     }
 
+    /// Whether no subscribed topic has changed since the group last checked them.
+    pub(crate) fn knows_topics_of(&self, group: &ConsumerGroup) -> bool {
+        let metadata = &self.cache.metadata;
+        metadata.next_refresh(&group.id, group.epoch).is_some()
+    }
+
     pub(crate) fn mark_metadata_refreshed(&mut self, group_id: &Str, epoch: i32, now: Now) {
         self.cache.metadata.mark_refreshed(group_id, epoch, now);
     }

@@ -24,9 +24,14 @@ pub(crate) struct MetadataCache {
 impl MetadataCache {
     /// Whether a group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group_id: &Str, epoch: i32, now: Now) -> bool {
-        let last_refresh = self.last_refreshes.get(group_id);
-        last_refresh
-            .is_none_or(|(refresh_epoch, deadline)| epoch < *refresh_epoch || now.mono >= *deadline)
+        let deadline = self.next_refresh(group_id, epoch);
+        deadline.is_none_or(|deadline| now.mono >= deadline)
+    }
+
+    /// When the group's periodic refresh is due, or `None` if its last one is no longer valid.
+    pub(crate) fn next_refresh(&self, group_id: &Str, epoch: i32) -> Option<Instant> {
+        let (refresh_epoch, deadline) = self.last_refreshes.get(group_id)?;
+        (epoch >= *refresh_epoch).then_some(*deadline)
     }
 
     pub(crate) fn mark_refreshed(&mut self, group_id: &Str, epoch: i32, now: Now) {

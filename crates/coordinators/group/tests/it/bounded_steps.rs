@@ -232,3 +232,38 @@ fn a_regular_expression_is_resolved_in_steps() {
     };
     assert_eq!(heartbeat(&mut world, request).1, Some(10));
 }
+
+#[test]
+fn a_heartbeat_is_routine_only_if_it_cannot_run_the_assignor() {
+    let mut world = new_world();
+    let renewal = |member_epoch| ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "first".into(),
+        member_epoch,
+        ..Default::default()
+    };
+    let is_routine = |world: &World, epoch| world.coordinator.is_routine(&renewal(epoch));
+    let settle = |world: &mut World, epoch| {
+        world.advance_clock(2_000);
+        heartbeat(world, renewal(epoch)).0
+    };
+
+    let (epoch, _) = heartbeat(&mut world, join_request("first"));
+    assert!(is_routine(&world, epoch));
+    let subscribing = ConsumerGroupHeartbeatRequest {
+        member_epoch: epoch,
+        ..join_request("first")
+    };
+    assert!(!world.coordinator.is_routine(&subscribing));
+
+    world.topic_changed("t", 1, PARTITIONS + 1);
+    assert!(!is_routine(&world, epoch));
+    let epoch = settle(&mut world, epoch);
+    assert!(is_routine(&world, epoch));
+
+    // The assignment interval has not passed, so the new member's target is not computed yet.
+    heartbeat(&mut world, join_request("second"));
+    assert!(!is_routine(&world, epoch));
+    let epoch = settle(&mut world, epoch);
+    assert!(is_routine(&world, epoch));
+}

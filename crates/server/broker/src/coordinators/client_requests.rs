@@ -24,8 +24,8 @@ impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientR
         self.caller.to.api
     }
 
-    fn is_quick(&self) -> bool {
-        self.is_quick
+    fn is_quick(&self, dispatcher: &DispatcherOf<K>) -> bool {
+        self.is_quick || dispatcher.is_routine(&self.request)
     }
 
     fn routing_partition(&self, partitions: i32) -> Option<i32> {

@@ -348,9 +348,9 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
     }
 
     /// Loading is slow, and a rebalance can be.
-    fn is_quick(event: &Self::Event) -> bool {
+    fn is_quick(&self, event: &Self::Event) -> bool {
         match event {
-            CoordinatorEvent::Request(request) => request.is_quick(),
+            CoordinatorEvent::Request(request) => request.is_quick(&self.dispatcher),
             CoordinatorEvent::Log(event) => matches!(
                 event,
                 LogEvent::Appended { .. } | LogEvent::HighWatermark { .. }

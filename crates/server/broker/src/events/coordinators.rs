@@ -57,7 +57,7 @@ pub trait CoordinatorRequest<K: CoordinatorKind>: fmt::Debug + Send {
 
     fn api(&self) -> ApiKey;
 
-    fn is_quick(&self) -> bool;
+    fn is_quick(&self, dispatcher: &DispatcherOf<K>) -> bool;
 
     /// See [`milena_coordinator::Request::routing_partition`].
     fn routing_partition(&self, partitions: i32) -> Option<i32>;

@@ -32,7 +32,7 @@ pub trait Mailbox {
 
     /// Whether an event takes about as long as an append. If so, the posting thread may step the mailbox itself, which
     /// avoids a thread handoff.
-    fn is_quick(_event: &Self::Event) -> bool {
+    fn is_quick(&self, _event: &Self::Event) -> bool {
         false
     }
 

@@ -69,7 +69,8 @@ impl<M: Mailbox> SharedMailbox<M> {
             let Ok(mut locked) = self.locked.try_lock() else {
                 return;
             };
-            let Some(event) = self.events().pop_front_if(|it| M::is_quick(&it.event)) else {
+            let is_quick = |it: &mut Queued<M::Event>| locked.mailbox.is_quick(&it.event);
+            let Some(event) = self.events().pop_front_if(is_quick) else {
                 break;
             };
             self.step_inline(&mut locked, event, out);
@@ -178,7 +179,7 @@ mod tests {
                 .map_or(Instant::NEVER, |&at| Instant::from_millis(at * 3_600_000))
         }
 
-        fn is_quick(event: &u64) -> bool {
+        fn is_quick(&self, event: &u64) -> bool {
             event % 2 == 1
         }
     }
