@@ -10,6 +10,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.errors.TopicExistsException;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.ClassOrderer;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Order;
@@ -19,6 +20,7 @@ import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 import org.springframework.test.annotation.DirtiesContext;
 import org.springframework.test.context.TestPropertySource;
@@ -72,6 +74,31 @@ class SpringContextTest {
         void doesNotSeeTheCachedCluster() {
             assertThat(first.directory()).exists();
             assertThat(System.getProperties()).doesNotContainKeys("own.servers", "spring.embedded.kafka.brokers");
+            assertThat(EmbeddedKafkaCondition.getBroker()).isNull();
+        }
+    }
+
+    @Nested
+    @Order(0)
+    @EmbeddedMilena(overrides = {"num.partitions:3", ""})
+    class WithTheCondition {
+        private static EmbeddedKafkaBroker ofClass;
+
+        @BeforeAll
+        static void storeBroker() {
+            ofClass = EmbeddedKafkaCondition.getBroker();
+        }
+
+        @Test
+        void hasTheBrokerOfItsClass(EmbeddedKafkaBroker broker) {
+            assertThat(broker).isSameAs(ofClass).isSameAs(EmbeddedKafkaCondition.getBroker());
+            assertThat(broker.getPartitionsPerTopic()).isEqualTo(3);
+        }
+
+        @Test
+        @EmbeddedMilena
+        void hasTheBrokerOfItsMethod(EmbeddedKafkaBroker broker) {
+            assertThat(broker).isNotSameAs(ofClass).isSameAs(EmbeddedKafkaCondition.getBroker());
         }
     }
 

@@ -28,6 +28,7 @@ pub fn run_long() -> Result<(), String> {
     let tests = java::root().join("dev/interop/embedded/.");
     python::run(Command::new("cp").arg("-R").arg(tests).arg(dir))?;
 
+    write_manual_test(dir)?;
     let bin = embedded::install(&embedded::wheel(&platform, &binary, dir)?, dir)?;
     let mut pip = Command::new(bin.join("pip"));
     pip.args(["install", "--quiet", "--requirement", "requirements.txt"]);
@@ -49,6 +50,18 @@ pub fn run_long() -> Result<(), String> {
         "tsc --noEmit --strict --module nodenext typed.mts typed.cts",
     )?;
     run_tests(dir, &bin, "node --test-reporter=dot cluster.test.mjs")
+}
+
+/// The manual's recipe for TLS and SCRAM is a test, which pytest then finds.
+fn write_manual_test(dir: &Path) -> Result<(), String> {
+    let manual = fs::read_to_string(java::root().join("docs/testing.md"))
+        .map_err(|error| error.to_string())?;
+    let mut blocks = manual
+        .split("```")
+        .filter_map(|block| block.strip_prefix("python\n"));
+    let recipe = blocks.find(|block| block.contains("def test_login"));
+    let recipe = recipe.ok_or("docs/testing.md has no test_login")?;
+    fs::write(dir.join("test_manual.py"), recipe).map_err(|error| error.to_string())
 }
 
 /// Installs the package from the last commit, beside the oldest pytest that it supports.

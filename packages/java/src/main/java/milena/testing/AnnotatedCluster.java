@@ -56,8 +56,12 @@ final class AnnotatedCluster {
     private static Map<String, String> overrides(EmbeddedMilena settings, UnaryOperator<String> resolver) {
         Map<String, String> overrides = new HashMap<>(Map.of("num.partitions", String.valueOf(settings.partitions())));
         for (String override : settings.overrides()) {
-            String[] parts = override.split("=", 2);
-            overrides.put(parts[0].strip(), parts.length == 2 ? parts[1] : null);
+            if (override.isBlank()) {
+                continue;
+            }
+            // The separators are those of a properties file, as in @EmbeddedKafka.
+            String[] parts = override.stripLeading().split("\\s*[=:]\\s*|\\s+", 2);
+            overrides.put(parts[0], parts.length == 2 ? parts[1] : null);
         }
         // The variables of Kafka's config providers look like Spring's placeholders.
         if (!overrides.containsKey("config.providers")) {

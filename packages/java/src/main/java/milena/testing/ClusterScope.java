@@ -11,7 +11,7 @@ import java.util.function.UnaryOperator;
  * The run of an annotated class or method. A test can use its cluster before Spring loads a context, which then adopts
  * it. JUnit closes a scope when its class or method ends.
  */
-final class ClusterScope implements AutoCloseable {
+final class ClusterScope implements Stored {
     /** Spring passes only the test's class to a customizer. */
     private static final Map<Class<?>, ClusterScope> OF_CLASSES = new ConcurrentHashMap<>();
 

@@ -34,7 +34,7 @@ public @interface EmbeddedMilena {
     /** The client port of node 1 on localhost. Further nodes take the following ones. 0 selects free ports. */
     int port() default 0;
 
-    /** Broker properties, each as {@code key=value}. */
+    /** Broker properties, each as {@code key=value} or {@code key:value}. */
     String[] overrides() default {};
 
     /** Limits the start and each method of the cluster. */

@@ -1,6 +1,7 @@
 package milena.testing;
 
 import java.util.Arrays;
+import java.util.List;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
@@ -31,13 +32,21 @@ final class MilenaExtension implements TestInstancePreConstructCallback, BeforeA
     @Override
     public void beforeAll(ExtensionContext context) {
         if (annotated(context) != null && !scope(context).needsContext) {
-            cluster(context);
+            enter(context);
         }
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        cluster(context);
+        enter(context);
+    }
+
+    /** Starts the cluster if necessary, and makes it the current one until this class or method ends. */
+    private static void enter(ExtensionContext context) {
+        Object broker = cluster(context).springBroker;
+        // With parallel tests, another thread can enter a class's context, and that thread does not close it.
+        var key = List.of(context.getUniqueId(), Thread.currentThread());
+        context.getStore(NAMESPACE).computeIfAbsent(key, _ -> SpringKafkaCondition.publish(broker));
     }
 
     @Override
