@@ -319,6 +319,24 @@ def scale(world: World, _: Random) -> str:
     return f"added {added.id}"
 
 
+@step(0.7)
+def balance(world: World, _: Random) -> str:
+    require(len(world.site.cluster.nodes) > 1)
+    world.site.heal()
+    world.shell.insist("balance", *world.site.cluster.connect, "--execute")
+    return ""
+
+
+@step(0.7)
+def roll(world: World, _: Random) -> str:
+    """Restarts one node at a time."""
+    world.site.heal()
+    for node in world.site.cluster.nodes.values():
+        node.stop(signal.SIGTERM)
+        world.site.heal()
+    return ""
+
+
 @step(1.5)
 def stop(world: World, random: Random) -> str:
     """Leaves one node down."""

@@ -99,6 +99,8 @@ class Shell:
     """Runs Milena's commands, and keeps a transcript."""
 
     folder: Path
+    has_metrics: bool = False
+    """Whether the nodes of its clusters serve metrics."""
 
     def note(self, text: str) -> None:
         with (self.folder / "transcript").open("a") as transcript:
@@ -186,6 +188,8 @@ class Cluster(launcher.Cluster):
     def add_node(self, node_id: int, is_controller: bool) -> Node:
         metadata_dir = self.folder / f"metadata{node_id}" if self.has_metadata_disks else None
         settings = {"schema.registry.listener": f"127.0.0.1:{free_port()}"}
+        if self.shell.has_metrics:
+            settings["metrics.listener"] = f"127.0.0.1:{free_port()}"
         return self.add(node_id, is_controller=is_controller, metadata_dir=metadata_dir, settings=settings)
 
     def reconfigure(self, lines: Sequence[str]) -> None:

@@ -27,6 +27,7 @@ import daily
 import disasters
 import live_undo  # noqa: F401 (it registers its step)
 import mistakes  # noqa: F401 (it registers its steps)
+from alerts import ROUTINE_STEPS, Prometheus
 from clients import Unavailable
 from confluent_kafka import KafkaException
 from launcher import DIES_WITH_CALLER, LaunchError
@@ -66,13 +67,14 @@ def choose(seed: int, without: set[str], favored: set[str]) -> Iterator[Line]:
         yield random.choices(names, [weights[name] for name in names])[0], random.randrange(10**6)
 
 
-def walk(seed: int, lines: Iterable[Line], count: int, is_shrinking: bool = False) -> str | None:
+def walk(seed: int, lines: Iterable[Line], count: int, is_routine: bool, is_shrinking: bool = False) -> str | None:
     """Returns the failure, if there is one."""
-    shell = Shell(Path(tempfile.mkdtemp(prefix=f"walk{seed}.")))
+    shell = Shell(Path(tempfile.mkdtemp(prefix=f"walk{seed}.")), has_metrics=is_routine)
     done: list[Line] = []
     keeps_folder = not is_shrinking
     try:
         world = begin(seed, shell)
+        prometheus = Prometheus(world.site.cluster) if is_routine else None
         for name, step_seed in lines:
             began = time.monotonic()
             shell.note(f"STEP {len(done) + 1} {name} {step_seed}")
@@ -84,11 +86,15 @@ def walk(seed: int, lines: Iterable[Line], count: int, is_shrinking: bool = Fals
                 continue
             world.site.check()
             require_no_false_alarm()
+            if prometheus:
+                prometheus.require_none_fired()
             print(f"{len(done):4} {name} {result} ({time.monotonic() - began:.0f} s)", flush=True)
             if len(done) == count:
                 break
         if len(done) < count and not is_shrinking:
             raise Failure(f"only {len(done)} of {count} steps could be taken")
+        if prometheus:
+            prometheus.require_none_pending()
         done.append(("drain", 0))
         disasters.drain(world)
         require_no_false_alarm()
@@ -115,12 +121,12 @@ def parse(script: Path) -> tuple[int, list[Line]]:
     return seed, lines
 
 
-def shrink(script: Path, trials: int) -> None:
+def shrink(script: Path, trials: int, is_routine: bool) -> None:
     """Tries to do without ever smaller runs of steps, and writes the shortest failing script beside the original."""
     seed, lines = parse(script)
 
     def kind(candidate: list[Line]) -> str:
-        return re.sub(r"\d+", "", walk(seed, candidate, len(candidate), is_shrinking=True) or "")[:30]
+        return re.sub(r"\d+", "", walk(seed, candidate, len(candidate), is_routine, is_shrinking=True) or "")[:30]
     wanted, size = kind(lines), max(len(lines) - 1, 1)
     while wanted and size and trials:
         at = 0
@@ -154,21 +160,23 @@ def main() -> int:
     parser.add_argument("--trials", type=int, default=30, help="the number of walks that --shrink may take")
     parser.add_argument("--without", default="", metavar="STEP,...", help=f"of {', '.join(STEPS)}")
     parser.add_argument("--favor", default="", metavar="STEP,...")
+    parser.add_argument("--routine", action="store_true", help="chooses only routine steps, and fails if they fire a shipped alert")
     parser.add_argument("--jobs", type=int, default=3, help="the number of seeds that run at a time")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     if options.shrink:
-        shrink(options.shrink, options.trials)
+        shrink(options.shrink, options.trials, options.routine)
         return 0
     if options.replay:
         seed, lines = parse(options.replay)
-        return 1 if walk(seed, lines, len(lines)) else 0
+        return 1 if walk(seed, lines, len(lines), options.routine) else 0
     first, is_range, last = options.seeds.partition("..")
     if is_range:
-        flags = [str(options.steps), f"--without={options.without}", f"--favor={options.favor}"]
+        flags = [str(options.steps), f"--without={options.without}", f"--favor={options.favor}", *["--routine"] * options.routine]
         return walk_each(range(int(first), int(last) + 1), flags, options.jobs)
-    chosen = choose(int(first), set(options.without.split(",")), set(options.favor.split(",")))
-    return 1 if walk(int(first), chosen, options.steps) else 0
+    without = set(options.without.split(",")) | (STEPS.keys() - ROUTINE_STEPS if options.routine else set())
+    chosen = choose(int(first), without, set(options.favor.split(",")))
+    return 1 if walk(int(first), chosen, options.steps, options.routine) else 0
 
 
 if __name__ == "__main__":

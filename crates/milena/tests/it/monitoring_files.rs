@@ -1,6 +1,7 @@
 //! The Prometheus rules and the Grafana dashboard of the manual use only metrics that a node exports.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::metrics::{LOCAL, address, get, produce};
 use crate::node::{NodeDir, TIMEOUT};
@@ -27,6 +28,27 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
         prefixes.iter().any(|prefix| word.starts_with(prefix))
     };
     words.filter(is_metric).collect()
+}
+
+#[test]
+fn each_alert_names_a_page_of_the_manual() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    for alert in RULES.split("- alert: ").skip(1) {
+        let runbook = alert
+            .lines()
+            .find_map(|line| line.trim().strip_prefix("runbook: "));
+        let runbook = runbook.expect(alert);
+        let (path, anchor) = runbook.split_once('#').unwrap_or((runbook, ""));
+        let page = std::fs::read_to_string(root.join(path)).expect(runbook);
+        let headings = page
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix('#')?.split_once(' ')?.1));
+        let mut anchors = headings.map(|heading| heading.to_lowercase().replace(' ', "-"));
+        assert!(
+            anchor.is_empty() || anchors.any(|it| it == anchor),
+            "{runbook}"
+        );
+    }
 }
 
 #[test]

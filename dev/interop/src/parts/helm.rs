@@ -1,6 +1,5 @@
 //! The Helm chart's values, and one node with a stand-in kubelet. The test is in `dev/interop/helm`.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use super::server::milena;
@@ -23,20 +22,6 @@ pub fn run() -> Result<(), String> {
     command.args(["--net", "--pid", "--mount-proc", "--kill-child"]);
     command.args(["python3", "-B"]);
     command.arg(java::root().join("dev/interop/helm/single.py"));
-    python::run(command.arg(milena()?).arg(programs()?))
-}
-
-/// Returns the directory of Helm and the Kubernetes servers, which are installed from conda-forge once.
-fn programs() -> Result<PathBuf, String> {
-    let _lock = java::lock("kubernetes")?;
-    let prefix = java::target_dir().join("kubernetes");
-    let bin = prefix.join("bin");
-    if !PROGRAMS.iter().all(|program| bin.join(program).exists()) {
-        prerequisites::programs(&["micromamba"])?;
-        let mut install = Command::new("micromamba");
-        install.args(["create", "--yes", "--quiet", "--override-channels"]);
-        install.args(["--channel", "conda-forge", "--prefix"]);
-        python::run(install.arg(&prefix).args(PACKAGES))?;
-    }
-    Ok(bin)
+    let programs = prerequisites::from_conda("kubernetes", &PACKAGES, &PROGRAMS)?;
+    python::run(command.arg(milena()?).arg(programs))
 }

@@ -162,7 +162,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "walk",
-        "a cluster with backups: a kill during writes, milena undo, and a restore, against a model of the manual",
+        "a cluster with backups: a kill during writes, milena undo, and a restore, against a model of the manual; routine steps fire no alert",
         walk::run,
     ),
     (

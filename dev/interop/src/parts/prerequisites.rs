@@ -1,7 +1,10 @@
 //! What a part needs from the machine. Without it, the part is listed as NOT RUN, and the command fails.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::process::Command;
+
+use super::{java, python};
 
 /// The exit status of a part that did not run, as in Automake's test protocol.
 pub const STATUS: u8 = 77;
@@ -32,4 +35,19 @@ pub fn programs(names: &[&str]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Returns the directory of these programs, whose packages are installed from conda-forge once.
+pub fn from_conda(name: &str, packages: &[&str], provided: &[&str]) -> Result<PathBuf, String> {
+    let _lock = java::lock(name)?;
+    let prefix = java::target_dir().join(name);
+    let bin = prefix.join("bin");
+    if !provided.iter().all(|program| bin.join(program).exists()) {
+        programs(&["micromamba"])?;
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--yes", "--quiet", "--override-channels"]);
+        install.args(["--channel", "conda-forge", "--prefix"]);
+        python::run(install.arg(&prefix).args(packages))?;
+    }
+    Ok(bin)
 }

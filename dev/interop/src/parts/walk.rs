@@ -3,11 +3,18 @@
 use std::process::Command;
 
 use super::server::milena;
-use super::{examples, java};
+use super::{examples, java, prerequisites};
 
 pub fn run() -> Result<(), String> {
-    let script = java::root().join("dev/interop/walk/short.script");
-    run_script(&["--replay", &script.to_string_lossy()])
+    let script = |name: &str| {
+        java::root()
+            .join("dev/interop/walk")
+            .join(name)
+            .display()
+            .to_string()
+    };
+    run_script(&["--replay", &script("short.script")])?;
+    run_script(&["--routine", "--replay", &script("routine.script")])
 }
 
 pub fn run_long() -> Result<(), String> {
@@ -16,6 +23,10 @@ pub fn run_long() -> Result<(), String> {
 
 fn run_script(args: &[&str]) -> Result<(), String> {
     let mut script = Command::new(examples::python()?);
+    if args.contains(&"--routine") && std::env::var_os("PROMETHEUS_BIN").is_none() {
+        let bin = prerequisites::from_conda("prometheus", &["prometheus"], &["prometheus"])?;
+        script.env("PROMETHEUS_BIN", bin.join("prometheus"));
+    }
     script.arg("-B");
     script.arg(java::root().join("dev/interop/walk/walk.py"));
     let status = script.args(args).env("MILENA_BIN", milena()?).status();
