@@ -1,7 +1,8 @@
-//! Securing a running cluster with the files of `milena secure --existing`.
+//! Securing a running cluster with the files of `milena secure --existing`, and adding a broker to a secure one.
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use milena_base::Uuid;
 use milena_config::Properties;
@@ -132,4 +133,81 @@ fn add_again(data: &Path, dir: &str, port: u16) {
         "{tool} remove-controller --controller-id 3 --controller-directory-id={directory}"
     ));
     assert!(succeed(&format!("{tool} add-controller")).contains("Added controller 3"));
+}
+
+/// Runs the manual's commands with loopback addresses and free ports.
+#[test]
+fn the_manual_adds_a_broker_to_a_secure_cluster() {
+    let [port, metrics] = free_ports();
+    let mut node_dirs = [NodeDir::unformatted(), NodeDir::unformatted()];
+    let dir = node_dirs[0].path().join("secure").display().to_string();
+    let printed = succeed(&format!(
+        "secure --nodes 127.0.0.1:{port} --directory {dir}"
+    ));
+    assert!(printed.contains("Metrics are off"), "{printed}");
+    let read = |node: &str| fs::read_to_string(format!("{dir}/{node}/server.properties")).unwrap();
+    let with_metrics = read("node-1")
+        .replace("#metrics.listener", "metrics.listener")
+        .replace(":9404", &format!(":{metrics}"))
+        .replace("#metrics.password=", "metrics.password=secret");
+    node_dirs[0].properties = Properties::parse(with_metrics.as_bytes()).unwrap();
+    let id = Uuid([7; 16]).to_string();
+    succeed(&format!(
+        "kafka-storage format -t {id} --standalone -c {dir}/node-1/server.properties"
+    ));
+    let _first = node_dirs[0].start();
+
+    let (_, recipe) = include_str!("../../../../docs/security.md")
+        .split_once("## Add a broker")
+        .unwrap();
+    let script = String::from_iter(
+        recipe
+            .split("```sh")
+            .skip(1)
+            .take(2)
+            .flat_map(|it| it.split("```").next()),
+    )
+    .replace("/etc/kafka/secure", &dir)
+    .replace("://:", "://kafka4:")
+    .replace(":9092", &format!(":{port}"))
+    .replace(":9094", &format!(":{}", port + 2))
+    .replace("kafka1", "127.0.0.1")
+    .replace("kafka4", "127.0.0.4")
+    .replace("CLUSTER_ID", &id);
+    // The test starts the node itself, so that it also stops it.
+    let (script, _) = script.split_once("kafka-server-start.sh").unwrap();
+    let bin = node_dirs[0].path().join("bin").display().to_string();
+    succeed(&format!("install-tools {bin}"));
+    let milena_dir = Path::new(env!("CARGO_BIN_EXE_milena"))
+        .parent()
+        .unwrap()
+        .display();
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("PATH={bin}:{milena_dir}:$PATH\n{script}")]);
+    let output = shell.output().unwrap();
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains(&id),
+        "{output:?}"
+    );
+    node_dirs[1].properties = Properties::parse(read("node-4").as_bytes()).unwrap();
+    let _added = node_dirs[1].start();
+
+    let admin = format!("{dir}/admin.properties");
+    let connection = format!("--bootstrap-server 127.0.0.4:{port} --command-config {admin}");
+    succeed(&format!(
+        "kafka-topics {connection} --create --topic t --replica-assignment 4:1"
+    ));
+    let load = "--topic t --num-records 10 --record-size 10 --throughput -1";
+    succeed(&format!("kafka-producer-perf-test {connection} {load}"));
+
+    fs::write(
+        &admin,
+        fs::read_to_string(&admin).unwrap() + "metrics.password=secret\n",
+    )
+    .unwrap();
+    let (_, report) = milena(&["doctor", "--command-config", &admin]);
+    assert!(
+        report.contains("checked 2 brokers") && !report.contains("of broker 1"),
+        "{report}"
+    );
 }

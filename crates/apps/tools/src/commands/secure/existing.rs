@@ -311,7 +311,8 @@ pub fn instructions(directory: &Path, members: &[Member], admin: &Admin) -> Stri
          3. step-3.properties closes the plaintext listeners and enables the authorizer. Resources without ACLs stay\n   \
          open to all users. Then create the ACLs:\n     \
          {} {connection} --add --allow-principal User:NAME --producer --topic TOPIC\n\
-         4. step-4.properties denies everything that no ACL allows. Keep it as the node's server.properties.\n",
+         4. step-4.properties denies everything that no ACL allows. Keep it as the node's server.properties.\n\n\
+         No step changes metrics.listener. If a node has one, protect it with https:// and metrics.password.\n",
         directory.display(),
         admin.name,
         admin.password,

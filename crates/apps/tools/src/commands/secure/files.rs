@@ -11,6 +11,7 @@ use super::certificates::NODE;
 /// Only the owner can read it.
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
+const METRICS_PORT: u16 = 9404;
 
 /// A node. Its controller listener uses the port after the client port, and its inter-broker listener the one after
 /// that.
@@ -84,10 +85,6 @@ pub fn server(node: &Node, nodes: &[Node], admin: &Admin, folder: &Path) -> Stri
     let quorum: Vec<String> = nodes.iter().map(|n| n.controllers().to_string()).collect();
     let quorum = quorum.join(",");
     let path = |name: &str| escape(&folder.join(name).display().to_string());
-    let (replicas, in_sync) = match nodes.len() {
-        1 | 2 => (nodes.len(), 1),
-        _ => (3, 2),
-    };
     let Admin { name, password } = admin;
     let mut text = format!(
         "\
@@ -118,6 +115,10 @@ listener.name.clients.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.sec
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:{name};User:CN={NODE}
 
+# Metrics are off, because they name topics, groups and users. To serve them with TLS and a password:
+#metrics.listener=https://{}
+#metrics.password=
+
 log.dirs={}
 ",
         bound(clients.port),
@@ -125,9 +126,21 @@ log.dirs={}
         bound(brokers.port),
         path("node.pem"),
         path("ca.pem"),
+        bound(METRICS_PORT),
         path("data"),
         id = node.id,
     );
+    text += &replication(nodes.len());
+    text
+}
+
+/// The replication factors for a cluster of this size.
+fn replication(nodes: usize) -> String {
+    let (replicas, in_sync) = match nodes {
+        1 | 2 => (nodes, 1),
+        _ => (3, 2),
+    };
+    let mut text = String::new();
     for (key, value) in [
         ("default.replication.factor", replicas),
         ("min.insync.replicas", in_sync),

@@ -413,7 +413,9 @@ fn instructions(
     let _ = write!(
         text,
         "\nAnd from any machine that has the client file:\n  \
-         {} --bootstrap-server {} --command-config {client} --create --topic test\n",
+         {} --bootstrap-server {} --command-config {client} --create --topic test\n\n\
+         Metrics are off. For alerts and all of the doctor's checks, set metrics.listener and metrics.password\n\
+         in each server.properties. Its comments show how.\n",
         command("kafka-topics"),
         nodes[0].clients,
     );
