@@ -6,8 +6,8 @@ use milena_protocol::{Str, TopicPartition};
 
 pub use crate::batches::Coordinators;
 use crate::batches::{Batched, try_each};
-use crate::groups::GroupListing;
-use crate::groups::requests::{DescribeClassic, DescribeConsumer, FetchOffsets};
+use crate::groups::requests::{DescribeClassic, DescribeConsumer, FetchLagHistories, FetchOffsets};
+use crate::groups::{Group, GroupListing, LagHistory};
 use crate::{Client, Error};
 
 /// The committed offsets by group id.
@@ -25,13 +25,22 @@ pub async fn committed_offsets(
     Ok(without_epochs.collect())
 }
 
-/// The topics that are assigned to the members of consumer groups, by group id. Empty groups and groups of other kinds
-/// are omitted.
-pub async fn assigned_topics(
+/// The lag histories by group id and topic. They have no samples if an Apache Kafka broker coordinates the group.
+pub async fn lag_histories(
     client: &mut Client,
     groups: &[GroupListing],
     coordinators: &mut Coordinators,
-) -> Result<BTreeMap<String, BTreeSet<Str>>, Error> {
+) -> Result<BTreeMap<String, BTreeMap<Str, LagHistory>>, Error> {
+    let ids = groups.iter().map(|group| Str::copy(&group.id)).collect();
+    readable(client, coordinators, &FetchLagHistories, ids).await
+}
+
+/// Consumer groups with their members, by group id. Empty groups and groups of other kinds are omitted.
+pub async fn describe(
+    client: &mut Client,
+    groups: &[GroupListing],
+    coordinators: &mut Coordinators,
+) -> Result<BTreeMap<String, Group>, Error> {
     let mut consumer_protocol = Vec::new();
     let mut classic = Vec::new();
     for group in groups {
@@ -45,7 +54,16 @@ pub async fn assigned_topics(
         readable(client, coordinators, &DescribeConsumer, consumer_protocol).await?;
     let classic = readable(client, coordinators, &DescribeClassic, classic).await?;
     described.extend(classic);
+    Ok(described)
+}
 
+/// The topics that are assigned to the members of the groups that [`describe`] returns.
+pub async fn assigned_topics(
+    client: &mut Client,
+    groups: &[GroupListing],
+    coordinators: &mut Coordinators,
+) -> Result<BTreeMap<String, BTreeSet<Str>>, Error> {
+    let described = describe(client, groups, coordinators).await?;
     let topics = described.into_iter().map(|(id, group)| {
         let assigned = group.members.into_iter().flat_map(|member| member.assigned);
         (id, assigned.map(|(topic, _)| topic).collect())

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::BrokerId;
-use milena_client::consumer::Fetched;
-use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records, TopicPartition};
+
+use crate::consumer::Fetched;
+use crate::{Client, Error, Target};
 
 /// The last version of Fetch that names topics.
 pub const FETCH_BY_NAME_VERSION_MAX: i16 = 12;

@@ -9,21 +9,17 @@ use std::time::Duration;
 
 use maud::{Html, Output, ToHtml, html};
 use milena_admin::unread_deletions::deleted_unread;
-use milena_client::consumer::Fetched;
 use milena_client::groups::ByGroup;
+use milena_client::next_records::{self, NextRecords, SEARCHES_MAX};
 use milena_client::share::{self, Backlog, BacklogRecords, Backlogs};
 use milena_client::{Client, Error, now_millis};
-use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{Str, TopicPartition};
 use tokio::time::timeout;
 
 use crate::parts::{format_count, format_duration, pluralize};
-use crate::peek;
 use crate::queries::{self, OffsetSpec};
 
-/// The limits for reading next records. The remaining offsets get no time lag.
-const SEARCHES_MAX: usize = 2000;
-const SEARCH_BYTES_MAX: usize = 16 << 20;
+/// The timeout for reading next records. The remaining offsets get no time lag.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Pages that need no time lag check only a lag of up to this many offsets, because their reads count as throughput.
@@ -164,15 +160,7 @@ pub struct LagLookup {
     partition_counts: BTreeMap<Str, usize>,
     /// For each topic in which some group lacks an offset, the lag of a group that has none.
     unread_topics: BTreeMap<Str, Lag>,
-    /// The timestamp of the next record, or `None` if there is no record up to the end.
-    next_timestamps: BTreeMap<PartitionOffset, Option<i64>>,
-}
-
-/// The search for the record after one position.
-struct NextRecordSearch {
-    offset: i64,
-    /// False once it has reached an open transaction, which a read-committed fetch does not pass.
-    is_read_committed: bool,
+    next_records: NextRecords,
 }
 
 impl LagLookup {
@@ -201,7 +189,14 @@ impl LagLookup {
         lagging.sort_by_key(offset_lag);
         lagging.truncate(SEARCHES_MAX);
         // The results so far remain after a timeout.
-        let _ = timeout(SEARCH_TIMEOUT, lags.find_next_records(client, lagging)).await;
+        let search = next_records::find(
+            client,
+            lagging,
+            &lags.start_offsets,
+            &lags.end_offsets,
+            &mut lags.next_records,
+        );
+        let _ = timeout(SEARCH_TIMEOUT, search).await;
         lags
     }
 
@@ -255,68 +250,21 @@ impl LagLookup {
         (0..count).map(move |index| (topic.clone(), index))
     }
 
-    async fn find_next_records(&mut self, client: &mut Client, positions: Vec<PartitionOffset>) {
-        let start = |(partition, committed): PartitionOffset| {
-            let log_start = self.start_offsets.get(&partition).copied().unwrap_or(0);
-            let search = NextRecordSearch {
-                offset: committed.max(log_start),
-                is_read_committed: true,
-            };
-            ((partition, committed), search)
-        };
-        let mut searches: BTreeMap<PartitionOffset, NextRecordSearch> =
-            positions.into_iter().map(start).collect();
-        let mut bytes = 0;
-        let mut has_progressed = true;
-        while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
-            for is_read_committed in [true, false] {
-                // A request names a partition only once.
-                let matching = searches
-                    .iter()
-                    .filter(|(_, search)| search.is_read_committed == is_read_committed);
-                let round_positions: CommittedOffsets =
-                    matching.map(|(position, _)| position.clone()).collect();
-                let offset = |(p, committed): (&TopicPartition, &i64)| {
-                    (p.clone(), searches[&(p.clone(), *committed)].offset)
-                };
-                let starts = round_positions.iter().map(offset).collect();
-                let mut fetched = peek::fetch(client, &starts, is_read_committed).await;
-                for position in round_positions {
-                    let data = fetched.remove(&position.0).filter(|it| it.error_code == 0);
-                    let (Some(mut search), Some(data)) = (searches.remove(&position), data) else {
-                        has_progressed = true;
-                        continue;
-                    };
-                    bytes += peek::batches(&data).len();
-                    let before = (search.offset, search.is_read_committed);
-                    let next =
-                        search.scan_fetched(&position.0, &data, self.end_offsets[&position.0]);
-                    has_progressed |=
-                        next.is_some() || before != (search.offset, search.is_read_committed);
-                    match next {
-                        Some(next) => drop(self.next_timestamps.insert(position, next)),
-                        None => drop(searches.insert(position, search)),
-                    }
-                }
-            }
-        }
-    }
-
     pub fn for_partition(&self, partition: &TopicPartition, offset: i64) -> Lag {
         let mut lag = Lag::default();
         match self.end_offsets.get(partition) {
             None => lag.unknown_partitions = 1,
             Some(end) if *end < offset => lag.partitions_beyond_end = 1,
             Some(end) => {
-                let next = self
-                    .next_timestamps
-                    .get(&(partition.clone(), offset))
-                    .copied();
+                let next = self.next_records.get(&(partition.clone(), offset)).copied();
                 lag.known_partitions = 1;
                 lag.deleted_records = self.deleted_records(partition, offset).unwrap_or(0);
                 let has_read_all = next == Some(None) && lag.deleted_records == 0;
                 lag.records = if has_read_all { 0 } else { end - offset };
-                let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
+                let timestamp = next
+                    .flatten()
+                    .map(|it| it.timestamp)
+                    .filter(|timestamp| *timestamp >= 0);
                 lag.age_ms = timestamp.map(|timestamp| (now_millis() - timestamp).max(0));
             }
         }
@@ -392,7 +340,7 @@ pub async fn backlogs(client: &mut Client, ids: &[&str], topic: Option<&str>) ->
     for (backlogs, offsets) in groups.values_mut().flatten().zip(offsets) {
         for position in offsets.committed {
             if let (Some(None), Some(Some(backlog))) = (
-                lags.next_timestamps.get(&position),
+                lags.next_records.get(&position),
                 backlogs.get_mut(&position.0),
             ) {
                 backlog.ready = BacklogRecords::default();
@@ -408,25 +356,4 @@ fn first_ready_offsets(backlogs: &Backlogs) -> GroupOffsets {
     };
     let offsets = backlogs.iter().filter_map(first_ready_offset).collect();
     GroupOffsets::new(offsets, BTreeSet::new())
-}
-
-impl NextRecordSearch {
-    /// Returns the result once there is one: the timestamp of the next record, or `None` if the search reached `end`.
-    fn scan_fetched(
-        &mut self,
-        partition: &TopicPartition,
-        data: &PartitionData,
-        end: i64,
-    ) -> Option<Option<i64>> {
-        let batches = peek::batches(data);
-        let aborted = data.aborted_transactions.as_deref();
-        let mut fetched = Fetched::new(partition.clone(), batches, self.offset, aborted, false);
-        fetched.record_bytes_max = 0; // only the timestamp is needed
-        if let Some(record) = fetched.next_record().ok()? {
-            return Some((record.offset < end).then_some(record.timestamp));
-        }
-        self.offset = fetched.next_offset;
-        self.is_read_committed &= self.offset < data.last_stable_offset;
-        (self.offset >= end).then_some(None)
-    }
 }

@@ -20,7 +20,6 @@ mod page;
 mod page_error;
 mod pages;
 mod parts;
-mod peek;
 mod proxy;
 mod queries;
 mod random;
@@ -30,6 +29,7 @@ mod session;
 mod shared_snapshots;
 mod site;
 
+use milena_client::peek;
 use std::io;
 use std::sync::Arc;
 

@@ -10,11 +10,11 @@ use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
-use milena_protocol::{LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest, Str};
+use milena_protocol::{LeaveGroupRequest, OffsetDeleteRequest, Str};
 
 use self::requests::{
-    Commit, Delete, DescribeClassic, DescribeConsumer, FetchOffsets, FindListing, List,
+    Commit, Delete, DescribeClassic, DescribeConsumer, FetchLagHistories, FetchOffsets,
+    FindListing, List,
 };
 use crate::batches::{
     Coordinators, Recipient, Results, call_each, call_each_at, call_one, only, try_each,
@@ -371,25 +371,26 @@ pub struct Lag {
     pub seconds: i32,
 }
 
-/// The group's lag over the last hour, keyed by age in minutes. It is empty if an Apache Kafka broker coordinates the
-/// group. The request is not retried.
-pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, Lag>, Error> {
-    let group_id = Str::copy(id);
-    let node = client.coordinator_once(&group_id).await?;
-    let request = OffsetFetchRequest {
-        groups: vec![OffsetFetchRequestGroup {
-            group_id,
-            topics: None,
-            ..Default::default()
-        }],
-        include_lag_history: true,
-        ..Default::default()
-    };
-    let response = client.call_once(Target::Node(node.id), &request).await?;
-    let topics = response.groups.iter().flat_map(|group| &group.topics);
-    let mut history: BTreeMap<i16, Lag> = BTreeMap::new();
-    for sample in topics.flat_map(|topic| &topic.lag_history) {
-        let lag = history.entry(sample.minutes_ago).or_default();
+/// A group's lag over the last hour, keyed by age in minutes.
+pub type LagHistory = BTreeMap<i16, Lag>;
+
+/// The sum over the group's topics. It is empty if an Apache Kafka broker coordinates the group. The request is not
+/// retried.
+pub async fn lag_history(client: &mut Client, id: &str) -> Result<LagHistory, Error> {
+    let mut results = ByGroup::new();
+    let add = |id, result| drop(results.insert(id, result));
+    try_each(
+        client,
+        &mut Coordinators::default(),
+        &FetchLagHistories,
+        keys(&[id]),
+        add,
+    )
+    .await;
+
+    let mut history = LagHistory::new();
+    for (minutes_ago, sample) in only(results)?.into_values().flatten() {
+        let lag = history.entry(minutes_ago).or_default();
         lag.records = lag.records.saturating_add(sample.records);
         lag.seconds = lag.seconds.max(sample.seconds);
     }

@@ -11,7 +11,9 @@ use milena_protocol::{
     OffsetFetchResponse, Str, describe_groups_response,
 };
 
-use super::{CommittedOffsets, Group, GroupListing, Member, coordinator_of, missing};
+use super::{
+    CommittedOffsets, Group, GroupListing, Lag, LagHistory, Member, coordinator_of, missing,
+};
 use crate::batches::{Batched, ITEMS_MAX, Parsed, Recipient, Results, Route};
 use crate::consumer::{TopicPartition, assigned};
 use crate::offsets::{self, NAMED_VERSION_MAX};
@@ -270,6 +272,60 @@ impl Batched for FetchOffsets {
                     .collect()
             });
             results.insert(id, found);
+        }
+        Ok(results)
+    }
+}
+
+/// The lag history of each of a group's topics. Only Milena's coordinators return samples.
+pub(crate) struct FetchLagHistories;
+
+impl Batched for FetchLagHistories {
+    type Key = Str;
+    type Output = BTreeMap<Str, LagHistory>;
+    type Request = OffsetFetchRequest;
+    const CALL: &'static str = FetchOffsets::CALL;
+    const VERSION_MAX: i16 = FetchOffsets::VERSION_MAX;
+
+    fn route(&self, id: &Str) -> Route {
+        FetchOffsets.route(id)
+    }
+
+    fn items_max(&self, connection: &Connection) -> usize {
+        FetchOffsets.items_max(connection)
+    }
+
+    fn request(&self, ids: &[Str], connection: &Connection) -> OffsetFetchRequest {
+        OffsetFetchRequest {
+            include_lag_history: offsets::fetches_in_batches(connection),
+            ..FetchOffsets.request(ids, connection)
+        }
+    }
+
+    fn parse(
+        &self,
+        ids: &[Str],
+        response: OffsetFetchResponse,
+        _: &Recipient,
+    ) -> Parsed<Str, Self::Output> {
+        Error::check(response.error_code, None)?;
+        if response.groups.is_empty() {
+            return Ok(Results::from([(ids[0].clone(), Ok(BTreeMap::new()))]));
+        }
+        let mut results = Results::new();
+        for group in response.groups {
+            let histories = group.topics.iter().map(|topic| {
+                let samples = topic.lag_history.iter().map(|it| {
+                    let lag = Lag {
+                        records: it.records,
+                        seconds: it.seconds,
+                    };
+                    (it.minutes_ago, lag)
+                });
+                (topic.name.detached(), samples.collect())
+            });
+            let result = Error::check(group.error_code, None).map(|()| histories.collect());
+            results.insert(group.group_id, result);
         }
         Ok(results)
     }
