@@ -1,16 +1,15 @@
 //! Finds groups whose committed offset is before the start of a log: records were deleted before the group read them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use milena_base::list_offsets::EARLIEST;
-use milena_client::consumer::list_offsets;
 use milena_client::group_batches::{Coordinators, committed_offsets};
 use milena_client::groups::GroupListing;
 use milena_client::{Client, Error};
-use milena_protocol::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
+use crate::group_offsets::{Offsets, TIMED_OUT, log_offsets, readable_groups};
 use crate::health::Report;
 use crate::wording::{abbreviated, pluralize};
 
@@ -19,14 +18,10 @@ const REMEDY: &str = "If the consumers are too slow, raise the topic's retention
     auto.offset.reset=latest, they also skip the remaining records. To prevent that, stop them and run \
     kafka-consumer-groups.sh with --reset-offsets --all-topics --shift-by 0 --execute. If the group is no \
     longer used, delete it.";
-const GROUPS_PER_REQUEST: usize = 1000;
-const SAMPLE_GROUPS_MAX: usize = 10;
-const SAMPLE_FAILED: &str =
-    "DESCRIBE is missing on all groups of a sample, or their coordinators are unavailable";
+/// Each round takes several round trips, and its results remain after a timeout.
+const GROUPS_PER_ROUND: usize = 2500;
 /// Further groups share one finding.
 const FINDINGS_MAX: usize = 3;
-
-type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The number of deleted offsets that a group has not committed. A group that has read a whole transaction commits the
 /// offset of its marker. A deleted marker cannot be distinguished from a record, so a single offset counts as none.
@@ -59,11 +54,9 @@ impl UnreadDeletions {
         groups: Vec<GroupListing>,
         deadline: Instant,
     ) -> UnreadDeletions {
-        match timeout_at(deadline, groups_to_check(client, groups)).await {
-            Ok(Ok(Some(all))) => UnreadDeletions::find_among(client, &all, deadline).await,
-            Ok(Ok(None)) => UnreadDeletions::unknown(SAMPLE_FAILED),
-            Ok(Err(error)) => UnreadDeletions::unknown(&error.to_string()),
-            Err(_) => UnreadDeletions::unknown("the brokers did not return the offsets in time"),
+        match readable_groups(client, groups, deadline).await {
+            Ok(all) => UnreadDeletions::find_among(client, &all, deadline).await,
+            Err(reason) => UnreadDeletions::unknown(&reason),
         }
     }
 
@@ -74,13 +67,13 @@ impl UnreadDeletions {
         deadline: Instant,
     ) -> UnreadDeletions {
         let mut found = UnreadDeletions::default();
-        for (index, chunk) in groups.chunks(GROUPS_PER_REQUEST).enumerate() {
+        for (index, chunk) in groups.chunks(GROUPS_PER_ROUND).enumerate() {
             let reason = match timeout_at(deadline, found.add(client, chunk)).await {
                 Ok(Ok(())) => continue,
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => "the brokers did not return the offsets in time".to_owned(),
+                Err(_) => TIMED_OUT.to_owned(),
             };
-            let remaining = pluralize(groups.len() - index * GROUPS_PER_REQUEST, "group", "groups");
+            let remaining = pluralize(groups.len() - index * GROUPS_PER_ROUND, "group", "groups");
             found.failure = Some(format!("{remaining}: {reason}"));
             break;
         }
@@ -99,7 +92,7 @@ impl UnreadDeletions {
         let mut coordinators = Coordinators::default();
         let committed = committed_offsets(client, groups, &mut coordinators).await?;
         let partitions = committed.values().flat_map(Offsets::keys).collect();
-        let starts = start_offsets(client, partitions).await?;
+        let [starts] = log_offsets(client, partitions, [EARLIEST]).await?;
         let mut suspects = Vec::new();
         for group in groups {
             let offsets = committed.get(&group.id);
@@ -155,43 +148,6 @@ impl UnreadDeletions {
             report.advice_not_checked(CHECK, reason);
         }
     }
-}
-
-/// `None` if no group of a sample can be read. Brokers log each denial, so trying all groups would flood their logs.
-async fn groups_to_check(
-    client: &mut Client,
-    mut all: Vec<GroupListing>,
-) -> Result<Option<Vec<GroupListing>>, Error> {
-    all.retain(|group| group.group_type != "Share");
-    if all.len() <= SAMPLE_GROUPS_MAX {
-        return Ok(Some(all));
-    }
-    let step = all.len().div_ceil(SAMPLE_GROUPS_MAX);
-    let sample = Vec::from_iter(all.iter().step_by(step).cloned());
-    let readable = committed_offsets(client, &sample, &mut Coordinators::default()).await?;
-    Ok((!readable.is_empty()).then_some(all))
-}
-
-/// Partitions without a leader are omitted.
-async fn start_offsets(
-    client: &mut Client,
-    mut partitions: BTreeSet<&TopicPartition>,
-) -> Result<Offsets, Error> {
-    if partitions.is_empty() {
-        return Ok(Offsets::new());
-    }
-    let mut topics = Vec::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
-    topics.dedup();
-    client.metadata_once(Some(&topics), false).await?;
-    partitions.retain(|(topic, index)| client.leader(topic, *index).is_ok());
-    let requested = partitions
-        .into_iter()
-        .map(|partition| (partition.clone(), EARLIEST));
-    let found = list_offsets(client, &requested.collect(), false).await?;
-    let starts = found
-        .into_iter()
-        .map(|(partition, (offset, _))| (partition, offset));
-    Ok(starts.collect())
 }
 
 fn compare(id: &str, committed: &Offsets, starts: &Offsets) -> Option<AffectedGroup> {

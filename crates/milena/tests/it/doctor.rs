@@ -195,7 +195,7 @@ fn a_group_that_the_user_may_not_describe_does_not_change_the_verdict() {
         println!("{output}");
         let report: serde_json::Value = serde_json::from_str(&output).unwrap();
         let is_named = output.contains("group g: DESCRIBE on the group is missing");
-        (is_named && report["unseen"][1].is_null()).then_some((status, report))
+        (is_named && report["unseen"][2].is_null()).then_some((status, report))
     });
     // The test machine's disk can be a problem.
     let has_passed = report["findings"]

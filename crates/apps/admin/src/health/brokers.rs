@@ -56,20 +56,26 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
 }
 
 fn fenced(snapshot: &Snapshot, id: BrokerId, command: CommandLine<'_>, report: &mut Report) {
+    let mut voters = snapshot.quorum.iter().flat_map(|quorum| &quorum.voters);
+    let is_static_voter =
+        snapshot.feature("kraft.version") == 0 && voters.any(|voter| voter.replica_id == id.0);
     let hosted = snapshot
         .partitions()
         .filter(|(_, _, partition)| partition.replicas.contains(&id));
-    let replicas = hosted.count();
-    let removal = if replicas == 0 {
-        format!(
+    // A decommission also removes the voter, which a static quorum does not allow.
+    let removal = match hosted.count() {
+        _ if !is_static_voter => format!(
+            "run `{}`",
+            command("decommission", &format!("--broker {id} --execute"))
+        ),
+        0 => format!(
             "run `{}`",
             command("kafka-cluster", &format!("unregister --id {id}"))
-        )
-    } else {
-        format!(
+        ),
+        replicas => format!(
             "reassign its {} and unregister it",
             pluralize(replicas, "replica", "replicas")
-        )
+        ),
     };
     report.problem(
         CHECK,
@@ -133,4 +139,29 @@ fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut
     let message =
         format!("Broker {id} advertises {address}, which is unreachable from here ({reason}).");
     report.problem(CHECK, message, remedy);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn a_lost_broker_is_decommissioned_unless_it_is_a_static_voter() {
+        let mut snapshot = fixtures::cluster(4);
+        snapshot.quorum = Ok(fixtures::quorum(&[1, 2, 3]));
+        for (id, remedy) in [
+            (4, "`decommission --broker 4 --execute`"),
+            (3, "`kafka-cluster unregister --id 3`"),
+        ] {
+            let mut report = Report::default();
+            fenced(
+                &snapshot,
+                BrokerId(id),
+                &|tool, arguments| format!("{tool} {arguments}"),
+                &mut report,
+            );
+            assert!(report.findings[0].remedy.contains(remedy), "{report:?}");
+        }
+    }
 }

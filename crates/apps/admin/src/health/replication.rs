@@ -7,6 +7,7 @@ use milena_base::{BrokerId, TopicPartition};
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, pluralize, quorum};
 use crate::snapshot::Partition;
+use crate::wording::has_internal_name;
 use crate::{Fetched, Snapshot};
 
 const CHECK: &str = "replication";
@@ -228,7 +229,10 @@ fn report_leaderless(
     command: CommandLine<'_>,
     report: &mut Report,
 ) {
-    let Some(TopicPartition { topic, partition }) = leaderless.first() else {
+    let example = leaderless
+        .iter()
+        .min_by_key(|it| has_internal_name(&it.topic));
+    let Some(TopicPartition { topic, partition }) = example else {
         return;
     };
     let names = Vec::from_iter(leaderless.iter().map(ToString::to_string));
@@ -254,7 +258,8 @@ fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut R
         .partitions()
         .filter(|(_, _, partition)| partition.replicas.len() == 1);
     let topics: BTreeSet<&str> = single.map(|(topic, _, _)| topic).collect();
-    if let Some(first) = topics.first().filter(|_| snapshot.brokers.len() > 1) {
+    let example = topics.iter().min_by_key(|topic| has_internal_name(topic));
+    if let Some(first) = example.filter(|_| snapshot.brokers.len() > 1) {
         let factor = snapshot.brokers.len().min(3);
         let raise = command(
             "balance",
@@ -323,6 +328,26 @@ mod tests {
         let mut report = Report::default();
         leader_imbalance(snapshot, &|_, _| String::new(), &mut report);
         report.findings.len()
+    }
+
+    #[test]
+    fn findings_and_remedies_name_the_users_partitions_first() {
+        let mut snapshot = fixtures::cluster(2);
+        let mut partition = fixtures::partition(&[1], &[1]);
+        partition.leader = None;
+        for (name, count) in [("__consumer_offsets", 50), ("orders", 1)] {
+            let topic = fixtures::topic(vec![partition.clone(); count], "1");
+            snapshot.topics.insert(name.into(), topic);
+        }
+
+        let mut report = Report::default();
+        check(&snapshot, &|_, arguments| arguments.into(), &mut report);
+
+        assert_eq!(report.findings.len(), 2, "{report:?}");
+        for finding in report.findings {
+            assert!(finding.message.contains("(orders"), "{finding:?}");
+            assert!(finding.remedy.contains("--topic orders"), "{finding:?}");
+        }
     }
 
     #[test]

@@ -15,11 +15,12 @@ fn command_line(scripts: Option<String>, program: &str, tool: &str) -> String {
     let path = Path::new(program);
     let called_as = path.file_stem().and_then(|stem| stem.to_str());
     let is_link = called_as.is_some_and(|name| crate::NAMES.contains(&name));
+    let is_own = !tool.starts_with("kafka-");
     let program = shell_word(program);
     match scripts {
         // Milena's own commands have no script and no link.
-        _ if tool == "balance" && is_link => format!("milena {tool}"),
-        _ if tool == "balance" => format!("{program} {tool}"),
+        _ if is_own && is_link => format!("milena {tool}"),
+        _ if is_own => format!("{program} {tool}"),
         Some(folder) => shell_word(&format!("{folder}/{tool}.sh")),
         // The program was started by a link with a tool's name. The other tools have such links, too.
         None if is_link => shell_word(&path.with_file_name(tool).to_string_lossy()),
@@ -44,5 +45,9 @@ mod tests {
         assert_eq!(command(None, "/a b/milena"), "'/a b/milena' kafka-topics");
         assert_eq!(command(Some("a b"), built), "'a b/kafka-topics.sh'");
         assert_eq!(command(None, "/a b/kafka-groups"), "'/a b/kafka-topics'");
+        assert_eq!(
+            command_line(Some("bin".into()), "milena", "records"),
+            "milena records"
+        );
     }
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_admin::Snapshot;
+use milena_admin::late_groups::LateGroups;
 use milena_admin::snapshot::Quorum;
 use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::{BrokerId, ErrorCode};
@@ -33,6 +34,7 @@ pub type Probed<T> = Result<T, String>;
 /// The timeout for the first connection, and for each round of the snapshot.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Cluster {
@@ -47,6 +49,7 @@ pub struct Cluster {
     pub other_quorums: Vec<(Address, Quorum)>,
     pub enforcement: shared_cluster::Enforcement,
     pub unread_deletions: UnreadDeletions,
+    pub late_groups: LateGroups,
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<BrokerId, Probe>,
     /// Each coordinator's groups, with the causes of their latest rebalances.
@@ -173,9 +176,21 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         long_transactions::find(&snapshot, &probes, deadline)
     );
     let groups = list_groups(&probes, Instant::now() + TIMEOUT).await;
-    // It runs last, so that the offsets of many groups cannot make another check time out.
-    let unread_deletions =
-        find_unread_deletions(&snapshot, &groups, client_via(&bootstrap, &settings)).await;
+    // They run last, so that the offsets of many groups cannot make another check time out.
+    let (unread_deletions, late_groups) = match all_groups(&snapshot, &groups) {
+        Ok(all) => {
+            let deadline = Instant::now() + GROUPS_TIMEOUT;
+            let [mut first, mut second] = [(); 2].map(|()| client_via(&bootstrap, &settings));
+            tokio::join!(
+                UnreadDeletions::find(&mut first, all.clone(), deadline),
+                LateGroups::find(&mut second, &all, deadline)
+            )
+        }
+        Err(reason) => (
+            UnreadDeletions::unknown(&reason),
+            LateGroups::unknown(&reason),
+        ),
+    };
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
@@ -184,6 +199,7 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         other_quorums,
         enforcement,
         unread_deletions,
+        late_groups,
         probes,
         groups,
         hanging,
@@ -219,31 +235,20 @@ async fn list_groups(
     listings
 }
 
-async fn find_unread_deletions(
+fn all_groups(
     snapshot: &Snapshot,
     listings: &[Probed<Vec<ListedGroup>>],
-    mut client: Client,
-) -> UnreadDeletions {
+) -> Probed<Vec<GroupListing>> {
     if listings.len() < snapshot.live_brokers().count() {
-        return UnreadDeletions::unknown(
-            "the groups cannot be listed while a broker is unreachable",
-        );
+        return Err("the groups cannot be listed while a broker is unreachable".into());
     }
 
     // While its coordinator moves, two brokers can list a group.
     let mut groups = BTreeSet::new();
     for listing in listings {
-        match listing {
-            Ok(listed) => groups.extend(listed.iter().map(GroupListing::from)),
-            Err(reason) => return UnreadDeletions::unknown(reason),
-        }
+        groups.extend(listing.as_ref()?.iter().map(GroupListing::from));
     }
-    UnreadDeletions::find(
-        &mut client,
-        Vec::from_iter(groups),
-        Instant::now() + TIMEOUT,
-    )
-    .await
+    Ok(Vec::from_iter(groups))
 }
 
 async fn resolve(address: &Address, deadline: Instant) -> Vec<IpAddr> {
@@ -327,6 +332,7 @@ impl Cluster {
             other_quorums: Vec::new(),
             enforcement: Default::default(),
             unread_deletions: Default::default(),
+            late_groups: Default::default(),
             probes: (1..=nodes).map(|id| (BrokerId(id), probe())).collect(),
             groups: Vec::new(),
             hanging: Ok(Vec::new()),

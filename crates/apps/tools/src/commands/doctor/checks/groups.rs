@@ -1,9 +1,10 @@
-//! Consumer groups that rebalance so often that they hardly consume, that are too large to be stored, or whose offsets
-//! are beyond the end.
+//! Consumer groups that rebalance so often that they hardly consume, that are too large to be stored, that are late, or
+//! whose offsets are beyond the end.
 
 use std::collections::BTreeSet;
 
-use milena_admin::health::{Report, pluralize};
+use milena_admin::health::{CommandLine, Report, pluralize};
+use milena_admin::late_groups::SETTLING_MS;
 use milena_protocol::list_groups_response::ListedGroup;
 
 use crate::commands::doctor::cluster::Cluster;
@@ -39,6 +40,19 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     report_unstable(&too_large, OVERSIZED_REMEDY, report);
     report_unstable(&others, SLOW_MEMBERS_REMEDY, report);
     report_beyond_end(&at_least(BEYOND_END, 1.0), report);
+}
+
+pub fn check_late(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    let is_settling = |group: &&ListedGroup| {
+        group
+            .rebalances
+            .iter()
+            .flatten()
+            .any(|it| it.age_ms < SETTLING_MS)
+    };
+    let settling = cluster.listed_groups().filter(is_settling);
+    let settling = settling.map(|group| group.group_id.as_str()).collect();
+    cluster.late_groups.report(&settling, command, report);
 }
 
 /// Returns the ids of the reported groups. The finding is advice, because the limit may have been raised since.

@@ -48,6 +48,7 @@ pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut R
     cluster.unread_deletions.report(report);
     files::check(cluster, report);
     groups::check(cluster, report);
+    groups::check_late(cluster, command, report);
     rebalances::check(cluster, report);
     overridden::check(cluster, command, report);
     properties::check_ineffective_dynamic_configs(cluster, command, report);
