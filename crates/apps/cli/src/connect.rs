@@ -12,6 +12,8 @@ use crate::output::{self, Stop};
 use crate::settings;
 use crate::subcommands::Parsed;
 
+pub const SERVERS: &str = "bootstrap.servers";
+
 /// Properties by key.
 pub type Properties = BTreeMap<String, String>;
 
@@ -38,7 +40,7 @@ pub fn load_flag(options: &Options, flags: &[&str]) -> Result<Properties, String
 /// Sets the bootstrap addresses to those of `--bootstrap-server`.
 pub fn set_servers(properties: &mut Properties, options: &Options) -> Result<(), String> {
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
-    properties.insert("bootstrap.servers".into(), servers.into());
+    properties.insert(SERVERS.into(), servers.into());
     Ok(())
 }
 
@@ -49,16 +51,41 @@ pub fn properties_from_flags(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// Like [`properties_from_flags`], with defaults for the addresses and the client id.
-pub fn properties_with_defaults(options: &Options, client_id: &str) -> Result<Properties, String> {
-    let mut properties = load_flag(options, &["command-config"])?;
-    if options.has("bootstrap-server") {
-        set_servers(&mut properties, options)?;
+/// The client's properties in Milena's own commands. The flag `servers` overrides the addresses in the file of the flag
+/// `file`. There may be no addresses.
+pub fn properties_with_override(
+    options: &Options,
+    servers: &str,
+    file: &str,
+) -> Result<Properties, String> {
+    let mut properties = load_flag(options, &[file])?;
+    if let Some(addresses) = options.value(servers)? {
+        properties.insert(SERVERS.into(), addresses.into());
     }
-    for (key, value) in [
-        ("bootstrap.servers", "localhost:9092"),
-        ("client.id", client_id),
-    ] {
+    Ok(properties)
+}
+
+/// Fails if the result of [`properties_with_override`] has no addresses.
+pub fn require_servers(properties: &Properties, servers: &str, file: &str) -> Result<(), String> {
+    if properties.contains_key(SERVERS) {
+        return Ok(());
+    }
+    Err(format!(
+        "Give --{servers}, or a --{file} file with {SERVERS}."
+    ))
+}
+
+/// The client's properties in those of Milena's own commands that have no default address.
+pub fn properties_with_servers(options: &Options) -> Result<Properties, String> {
+    let properties = properties_with_override(options, "bootstrap-server", "command-config")?;
+    require_servers(&properties, "bootstrap-server", "command-config")?;
+    Ok(properties)
+}
+
+/// Like [`properties_with_servers`], with defaults for the addresses and the client id.
+pub fn properties_with_defaults(options: &Options, client_id: &str) -> Result<Properties, String> {
+    let mut properties = properties_with_override(options, "bootstrap-server", "command-config")?;
+    for (key, value) in [(SERVERS, "localhost:9092"), ("client.id", client_id)] {
         properties.entry(key.into()).or_insert_with(|| value.into());
     }
     Ok(properties)

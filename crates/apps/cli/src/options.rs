@@ -85,6 +85,12 @@ pub const BOOTSTRAP_SERVER: Flag = value(
     "server to connect to",
     "REQUIRED: connect to these brokers, host:port[,host:port…].",
 );
+/// The same flag for the commands that use `connect::properties_with_servers`.
+pub const OPTIONAL_BOOTSTRAP_SERVER: Flag = value(
+    "bootstrap-server",
+    "host:port",
+    "Connect to these brokers. The default is bootstrap.servers of --command-config.",
+);
 /// The same flag for the commands that use `connect::properties_with_defaults`.
 pub const LOCAL_BOOTSTRAP_SERVER: Flag = value(
     "bootstrap-server",

@@ -12,7 +12,7 @@ use tokio::net::unix::pipe::Sender;
 
 use crate::exceptions::exception;
 use crate::options::{CONFIG_SHORT, Options, Spec};
-use crate::progress;
+use crate::{progress, time_examples};
 
 /// Why a tool exits early.
 #[derive(Debug)]
@@ -151,8 +151,12 @@ impl StdoutWatcher {
     }
 }
 
-/// Writes to stderr, and ignores errors.
+/// Writes to stderr, and ignores errors. A line that refuses a time or a duration is followed by an example.
 pub fn err(text: impl Display) {
+    let mut text = text.to_string();
+    if let Some(example) = time_examples::example_for(&text) {
+        text += &format!("Hint: {example}\n");
+    }
     let _ = write!(std::io::stderr(), "{text}");
 }
 

@@ -19,6 +19,7 @@ mod console_commands;
 mod console_consumer;
 mod consumer_groups;
 mod controllers;
+mod daily_commands;
 mod demotion;
 mod diagnosis;
 mod doctor;

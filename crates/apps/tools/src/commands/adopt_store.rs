@@ -9,7 +9,9 @@ use milena_admin::health::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_cli::offsets::look_up_all;
-use milena_cli::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use milena_cli::options::{
+    CONFIG_SHORT, HELP, OPTIONAL_BOOTSTRAP_SERVER, Options, Spec, switch, value,
+};
 use milena_cli::output::{self, Stop, out};
 use milena_cli::{connect, settings};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
@@ -34,11 +36,7 @@ pub const SPEC: Spec = Spec {
         HELP,
         value("config", "file", "REQUIRED: a broker's server.properties."),
         CONFIG_SHORT,
-        value(
-            "bootstrap-server",
-            "servers",
-            "REQUIRED: connect to these brokers, host:port[,host:port…].",
-        ),
+        OPTIONAL_BOOTSTRAP_SERVER,
         value(
             "command-config",
             "file",
@@ -80,9 +78,6 @@ struct Command<'a> {
 impl<'a> Command<'a> {
     fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
         let path = output::config_path(options)?;
-        options
-            .require(&["bootstrap-server"])
-            .map_err(Stop::Usage)?;
         Ok(Command {
             path,
             is_dry_run: options.has("dry-run"),
@@ -94,8 +89,8 @@ impl<'a> Command<'a> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     let command = Command::parse(&options)?;
+    let properties = connect::properties_with_servers(&options)?;
     let remote = open_store(command.path)?;
-    let properties = connect::properties_from_flags(&options)?;
     let mut client = connect::open(&properties)?;
     let failed = |error: Error| format!("Cannot adopt {}: {error}.", remote.location);
     // In this order, concurrent uploads and retention cannot make a gap appear.

@@ -3,7 +3,9 @@
 use milena_admin::demotion;
 use milena_admin::health::{abbreviated, pluralize};
 use milena_base::BrokerId;
-use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, switch, value};
+use milena_cli::options::{
+    COMMAND_CONFIG, HELP, OPTIONAL_BOOTSTRAP_SERVER, Options, Spec, switch, value,
+};
 use milena_cli::output::{Stop, help_to_stdout, out, report_failure};
 use milena_cli::{connect, progress};
 use milena_client::{Client, Error};
@@ -16,7 +18,7 @@ const SPEC: Spec = Spec {
             for an invalid command line.",
     flags: &[
         HELP,
-        BOOTSTRAP_SERVER,
+        OPTIONAL_BOOTSTRAP_SERVER,
         COMMAND_CONFIG,
         value("broker", "id", "The broker to demote."),
         switch(
@@ -50,14 +52,13 @@ fn prepare(args: &[String]) -> Result<(Command, Client), Stop> {
     let options = SPEC.parse(args)?;
     help_to_stdout(&options)?;
     let command = Command::parse(&options)?;
-    let client = connect::open(&connect::properties_from_flags(&options)?)?;
+    let client = connect::open(&connect::properties_with_servers(&options)?)?;
     Ok((command, client))
 }
 
 impl Command {
     fn parse(options: &Options) -> Result<Command, String> {
         options.reject_operands()?;
-        options.require(&["bootstrap-server"])?;
         options.exclude("status", &["broker", "undo"])?;
         if options.has("status") {
             return Ok(Command::Status);

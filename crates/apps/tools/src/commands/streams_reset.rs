@@ -205,7 +205,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
                 "----Dry run displays the actions which will be performed when running Streams Reset Tool----\n",
             );
         }
-        let all_found = reset(&mut client, &command, strategy, &existing).await?;
+        let all_found = reset(&mut client, &command, strategy, &existing, &groups).await?;
         delete_internal(&mut client, &command, &existing, &groups).await?;
         Ok(i32::from(!all_found))
     })
@@ -288,6 +288,7 @@ async fn reset(
     command: &Command<'_>,
     strategy: Option<Strategy>,
     existing: &BTreeSet<Str>,
+    groups: &[String],
 ) -> Result<bool, Stop> {
     let SelectedTopics {
         input,
@@ -335,6 +336,9 @@ async fn reset(
         collect::commit(client, group, &plan)
             .await
             .map_err(request_failure)?;
+    }
+    if !groups.iter().any(|id| id == group) {
+        crate::shared::reset_offsets::warn_of_new_group(group, !command.is_dry_run);
     }
     out("Done.\n");
     Ok(all_found)

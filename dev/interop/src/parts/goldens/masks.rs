@@ -67,7 +67,8 @@ impl Masks {
 /// Returns the first sentence that is not a log line, a stack frame or an announcement.
 pub fn first_sentence(err: &str) -> String {
     let mut logged = false;
-    for line in err.lines() {
+    // Only Milena follows an error with an example.
+    for line in err.lines().filter(|line| !line.starts_with("Hint: ")) {
         // Skip a log line and its continuation: the logger name on a separate line, or an exception.
         if is_log_line(line) {
             logged = true;

@@ -10,7 +10,7 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
 use milena_base::BrokerId;
 use milena_cli::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
+    COMMAND_CONFIG, Flag, HELP, OPTIONAL_BOOTSTRAP_SERVER, Options, Spec, switch, value,
 };
 use milena_cli::output::{Stop, err, help_to_stdout, out, report_failure};
 use milena_cli::{connect, progress};
@@ -40,7 +40,7 @@ const BALANCE: Spec = Spec {
             only prints the plan. The exit status is 0 on success, 1 on failure, and 2 for an invalid command line.",
     flags: &[
         HELP,
-        BOOTSTRAP_SERVER,
+        OPTIONAL_BOOTSTRAP_SERVER,
         COMMAND_CONFIG,
         switch(
             "execute",
@@ -72,7 +72,7 @@ const DECOMMISSION: Spec = Spec {
             on success, 1 on failure, and 2 for an invalid command line.",
     flags: &[
         HELP,
-        BOOTSTRAP_SERVER,
+        OPTIONAL_BOOTSTRAP_SERVER,
         COMMAND_CONFIG,
         value("broker", "id", "The broker to remove."),
         switch("execute", "Carry out the decommission, or resume it."),
@@ -142,14 +142,13 @@ fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
     let command = Command::parse(&options)?;
     Ok((
         command,
-        connect::open(&connect::properties_from_flags(&options)?)?,
+        connect::open(&connect::properties_with_servers(&options)?)?,
     ))
 }
 
 impl Command {
     fn parse(options: &Options) -> Result<Command, String> {
         options.reject_operands()?;
-        options.require(&["bootstrap-server"])?;
         let actions = [
             ("execute", Action::Execute),
             ("status", Action::Status),

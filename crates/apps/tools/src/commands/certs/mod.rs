@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use milena_cli::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
+use milena_cli::options::{COMMAND_CONFIG, HELP, OPTIONAL_BOOTSTRAP_SERVER, Spec};
 use milena_cli::output::{self, Stop, err, out};
 use milena_cli::{connect, settings};
 use milena_client::{Client, certificates, now_millis};
@@ -20,7 +20,7 @@ pub const SPEC: Spec = Spec {
     about: "Shows the certificates that nodes use and when they expire. `milena certs server.properties` reads the files \
      of one node; `milena certs --bootstrap-server host:port` connects to each listener of each broker. The exit \
      status is 1 if a certificate or its CA has expired or cannot be read.",
-    flags: &[HELP, BOOTSTRAP_SERVER, COMMAND_CONFIG],
+    flags: &[HELP, OPTIONAL_BOOTSTRAP_SERVER, COMMAND_CONFIG],
 };
 
 /// The certificates of one listener, or the error.
@@ -42,10 +42,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             let options = SPEC.parse(args)?;
             output::help_to_stdout(&options)?;
             options.reject_operands()?;
-            if !options.has("bootstrap-server") {
+            if options.is_empty() {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
-            let properties = connect::properties_from_flags(&options)?;
+            let properties = connect::properties_with_servers(&options)?;
             let client = connect::open(&properties)?;
             let trusted = issuers::trusted_by_client(&properties);
             milena_cli::progress::run(from_cluster(client, &trusted))?

@@ -8,7 +8,7 @@ use super::collect::{self, Group};
 use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::groups::reset::{Inputs, check_kinds, commit};
+use crate::shared::groups::reset::{Inputs, check_kinds, commit, warn_of_new_groups};
 use crate::shared::reset_offsets::{self, Failure, Plan};
 
 /// Resets offsets, or shows the new ones. Returns false if there were none or a group is not empty.
@@ -43,6 +43,7 @@ pub async fn reset(
     // The groups before one that cannot be planned are still reset.
     let planned = planning.await;
     commit(client, reset, groups, &plans).await?;
+    warn_of_new_groups(reset, &described, &plans);
     planned?;
 
     reset.print(&plans, reset_offsets::table);

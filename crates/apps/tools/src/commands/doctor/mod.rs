@@ -16,7 +16,7 @@ use milena_admin::health::{self, Level, Report, pluralize};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
-    BOOTSTRAP_SERVER, COMMAND_CONFIG, Deferred, Flag, HELP, Options, Spec, switch, value,
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
 use milena_cli::output::{Stop, err, out};
 use milena_client::Error;
@@ -42,7 +42,8 @@ pub const SPEC: Spec = Spec {
     flags: &[
         HELP,
         Flag {
-            help: "Check the cluster of these brokers, host:port[,host:port…].",
+            help: "Check the cluster of these brokers, host:port[,host:port…]. Without a node's file, the default is \
+                   bootstrap.servers of --command-config.",
             ..BOOTSTRAP_SERVER
         },
         COMMAND_CONFIG,
@@ -78,7 +79,8 @@ struct Command<'a> {
     /// The node's properties file.
     file: Option<&'a str>,
     /// The client's properties file.
-    config_file: Deferred<Option<&'a str>>,
+    config_file: Option<&'a str>,
+    client_properties: Properties,
     prints_json: bool,
 }
 
@@ -97,16 +99,10 @@ impl<'a> Command<'a> {
             action: node.map_or(Action::CheckAll, Action::SafeToStop),
             server: options.value("bootstrap-server")?,
             file: file(options)?,
-            config_file: options.value("command-config"),
+            config_file: options.value("command-config")?,
+            client_properties: connect::load_flag(options, &["command-config"])?,
             prints_json: options.has("json"),
         })
-    }
-
-    fn client_properties(&self) -> Result<Properties, String> {
-        match self.config_file.clone()? {
-            Some(path) => connect::load(path),
-            None => Ok(Properties::new()),
-        }
     }
 }
 
@@ -117,7 +113,11 @@ fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
     let mut report = Report::default();
     let default_server = match command.file {
         Some(path) => check_file(path, dry_run, &command, &mut report)?,
-        None => Some(DEFAULT_SERVER.to_owned()),
+        None => command
+            .client_properties
+            .get(connect::SERVERS)
+            .cloned()
+            .or(Some(DEFAULT_SERVER.to_owned())),
     };
     let server = command.server.map(str::to_owned).or(default_server);
     let settings = server
@@ -135,9 +135,10 @@ fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
             (format!("It is {verdict} to stop node {node}."), is_safe)
         }
         Action::CheckAll => {
-            let config_file = command.config_file?;
             let scope = match settings {
-                Some(settings) => check_cluster(settings, command.file, config_file, &mut report),
+                Some(settings) => {
+                    check_cluster(settings, command.file, command.config_file, &mut report)
+                }
                 None => "checked the file and this machine".to_owned(),
             };
             let conclusion = format!("{} ({scope}).", report.summary());
@@ -154,7 +155,7 @@ fn run(args: &[String], dry_run: DryRun) -> Result<i32, Stop> {
 }
 
 fn client_settings(server: String, command: &Command<'_>) -> Result<Settings, String> {
-    let mut properties = command.client_properties()?;
+    let mut properties = command.client_properties.clone();
     properties.insert("bootstrap.servers".into(), server);
     properties
         .entry("client.id".into())
@@ -213,7 +214,7 @@ fn check_file(
         report.not_checked("cluster", format!("the server of {path} is not running"));
         return Ok(None);
     }
-    let client_listener = client_listener(&config, &command.client_properties()?);
+    let client_listener = client_listener(&config, &command.client_properties);
     if client_listener.is_none() && command.server.is_none() {
         report.not_checked(
             "cluster",

@@ -22,9 +22,9 @@ const SPEC: Spec = Spec {
         value(
             "from",
             "host:port",
-            "The source cluster. Required, except with --force.",
+            "The source cluster. The default is bootstrap.servers of --from-config. --force needs no source.",
         ),
-        value("to", "host:port", "The target cluster. Required."),
+        value("to", "host:port", "The target cluster. The default is bootstrap.servers of --to-config."),
         value(
             "from-config",
             "file",
@@ -171,11 +171,9 @@ impl Command {
 
 fn action(options: &Options) -> Result<Action, String> {
     options.reject_operands()?;
-    options.require(if options.has("force") {
-        &["promote", "to"]
-    } else {
-        &["from", "to"]
-    })?;
+    if options.has("force") {
+        options.require(&["promote"])?;
+    }
     let exclusive = ["dry-run", "status", "verify", "promote", "metrics"];
     for flag in exclusive {
         options.exclude(flag, &exclusive)?;
@@ -228,7 +226,7 @@ fn config(
     let target_registry = registry(options, "to-registry", &target)?;
     let registries = source_registry.zip(target_registry.clone());
     let target = client(options, "to", &target)?;
-    let source = if options.has("from") {
+    let source = if source.contains_key(connect::SERVERS) {
         client(options, "from", &source)?
     } else {
         let mut unreachable = target.clone();
@@ -279,12 +277,11 @@ fn client(options: &Options, flag: &str, properties: &Properties) -> Result<Clie
 
 /// The client properties of `--from` or `--to`.
 fn properties(options: &Options, flag: &str) -> Result<Properties, String> {
-    let path = options.value(&format!("{flag}-config"))?;
-    let mut properties = path.map(connect::load).transpose()?.unwrap_or_default();
-    properties.insert(
-        "bootstrap.servers".into(),
-        options.value(flag)?.unwrap_or_default().into(),
-    );
+    let file = format!("{flag}-config");
+    let mut properties = connect::properties_with_override(options, flag, &file)?;
+    if flag == "to" || !options.has("force") {
+        connect::require_servers(&properties, flag, &file)?;
+    }
     // The next round retries anyway, and the other work of a round waits for this timeout.
     for (key, default) in [
         ("client.id", "milena-mirror"),

@@ -116,14 +116,14 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
 
 /// Resets offsets, or shows the new ones. Returns false if there were none.
 async fn reset_group(client: &mut Client, group: &str, reset: &Reset<'_>) -> Result<bool, Failure> {
-    match only(collect::describe_each(client, &[group]).await) {
+    let is_new = match only(collect::describe_each(client, &[group]).await) {
         Ok(described) if !matches!(&described.state[..], "Empty" | "Dead") => {
             output::err(format_args!("Share group '{group}' is not empty.\n"));
             return Ok(false);
         }
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
-        _ => {}
-    }
+        described => !described.is_ok_and(|it| it.state == "Empty"),
+    };
     let mut start_offsets = Plan::new();
     if reset.needs_current_offsets() {
         let offsets = only(share::offsets_of_each(client, &[group]).await)?.into_iter();
@@ -144,6 +144,9 @@ async fn reset_group(client: &mut Client, group: &str, reset: &Reset<'_>) -> Res
         crate::shared::groups::share_offsets::alter(client, group, &plan).await?;
     }
     let has_offsets = !plan.is_empty();
+    if is_new && has_offsets {
+        reset_offsets::warn_of_new_group(group, reset.executes);
+    }
     let plans: BTreeMap<String, Plan> = has_offsets
         .then(|| (group.to_owned(), plan))
         .into_iter()

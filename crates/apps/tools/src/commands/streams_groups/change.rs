@@ -16,7 +16,7 @@ use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::delete::{Deletions, empty_groups};
 use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
-use crate::shared::groups::reset::{Inputs, check_kinds, commit};
+use crate::shared::groups::reset::{Inputs, check_kinds, commit, warn_of_new_groups};
 use crate::shared::reset_offsets::{self, Failure, Lookups, Plan};
 use crate::shared::{streams_topics, topics};
 
@@ -75,6 +75,7 @@ pub async fn reset(
     // The groups before one that cannot be planned are still reset.
     let planned = planning.await;
     commit(client, reset, &uncommitted, &plans).await?;
+    warn_of_new_groups(reset, &described, &plans);
     planned?;
 
     reset.print(&plans, tables::plans);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use milena_base::{Timestamp, Uuid};
-use milena_cli::options::{HELP, Options, Spec, switch, value};
+use milena_cli::options::{HELP, OPTIONAL_BOOTSTRAP_SERVER, Options, Spec, switch, value};
 use milena_cli::output::{self, Stop};
 use milena_cli::{connect, settings};
 use milena_client::{ClientConfig, now_millis};
@@ -21,7 +21,7 @@ pub const SPEC: Spec = Spec {
     flags: &[
         HELP,
         value("topic", "name", "The deleted topic. Required."),
-        value("bootstrap-server", "host:port", "The cluster. Required."),
+        OPTIONAL_BOOTSTRAP_SERVER,
         value(
             "command-config",
             "file",
@@ -102,7 +102,7 @@ impl Command {
         let options = SPEC.parse(args)?;
         output::help_to_stdout(&options)?;
         options.reject_operands()?;
-        options.require(&["topic", "bootstrap-server"])?;
+        options.require(&["topic"])?;
         let path = options.value("server-config")?.or(options.value("c")?);
         let path = Path::new(path.ok_or("Name a broker's server.properties with -c.".to_owned())?);
         let (node, _) =
@@ -131,7 +131,7 @@ impl Command {
         Ok(Command {
             topic: Str::copy(options.value("topic")?.unwrap_or_default()),
             topic_id: options.value("topic-id")?.map(parse_id).transpose()?,
-            client: ClientConfig::new(&connect::properties_from_flags(&options)?)
+            client: ClientConfig::new(&connect::properties_with_servers(&options)?)
                 .map_err(|it| it.to_string())?,
             connection_flags: connection_flags(&options)?,
             node: node.with_system_properties(settings::system_properties()),

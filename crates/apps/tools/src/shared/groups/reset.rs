@@ -58,6 +58,19 @@ fn check_kind(expected: Kind, group: &GroupListing) -> Result<(), Failure> {
     )))
 }
 
+/// Warns of each plan for a group that [`check_kinds`] has found to be new.
+pub fn warn_of_new_groups<T>(
+    reset: &Reset<'_>,
+    described: &BTreeMap<String, Result<Option<T>, Failure>>,
+    plans: &BTreeMap<String, Plan>,
+) {
+    for (id, plan) in plans {
+        if !plan.is_empty() && matches!(described[id], Ok(None)) {
+            reset_offsets::warn_of_new_group(id, reset.executes);
+        }
+    }
+}
+
 /// What the plans of the inactive groups depend on.
 #[derive(Default)]
 pub struct Inputs {

@@ -215,6 +215,20 @@ pub fn check_inactive(group: &str, state: &str) -> bool {
     is_inactive
 }
 
+/// A misspelled name would otherwise look like a successful reset. Standard output stays as in Kafka's tools.
+pub fn warn_of_new_group(group: &str, is_executed: bool) {
+    let effect = if is_executed {
+        "did not exist, and the reset has created it"
+    } else {
+        "does not exist, so the reset would create it"
+    };
+    output::log(
+        "WARN",
+        format_args!("The group '{group}' {effect}."),
+        "milena",
+    );
+}
+
 /// A group's committed offsets, without their leader epochs.
 pub async fn committed(client: &mut Client, group: &str) -> Result<Plan, Error> {
     groups::committed_offsets(client, group)

@@ -1,0 +1,155 @@
+//! Examples for refused times and durations.
+//!
+//! Kafka's errors, such as `Not a number of type LONG`, name neither the unit nor the format. Scripts match them, and
+//! brokers of either kind send them, so they stay as they are. [`crate::output::err`] follows them with an example.
+
+/// Parts of the errors about a format, each with its example.
+const FORMATS: [(&str, &str); 6] = [
+    (
+        "Invalid interval value. ",
+        "--interval is a number of milliseconds, such as --interval 30000 for 30 seconds.",
+    ),
+    ("Unparseable date: ", DATETIME),
+    ("Error parsing timestamp. ", DATETIME),
+    (
+        "Text cannot be parsed to a Duration",
+        "A duration has the form of ISO 8601, such as PT90M for 90 minutes, or P3D for 3 days.",
+    ),
+    (
+        "of the format 'by_duration:",
+        "A duration has the form of ISO 8601, such as by_duration:PT90M for 90 minutes, or by_duration:P3D for 3 days.",
+    ),
+    (
+        "Malformed time argument ",
+        "A time is in milliseconds since 1970, such as 1769860800000 for 2026-01-31 12:00 UTC.",
+    ),
+];
+const DATETIME: &str = "A time needs a T and milliseconds, such as 2026-01-31T12:00:00.000 in UTC, or \
+    2026-01-31T12:00:00.000+01:00 in another zone.";
+
+/// The spellings of each unit, its name in the plural, and its milliseconds.
+const UNITS: [(&[&str], &str, i64); 6] = [
+    (&["ms"], "milliseconds", 1),
+    (&["s", "sec", "secs", "second", "seconds"], "seconds", 1_000),
+    (&["m", "min", "minute", "minutes"], "minutes", 60_000),
+    (&["h", "hour", "hours"], "hours", 3_600_000),
+    (&["d", "day", "days"], "days", 86_400_000),
+    (&["w", "week", "weeks"], "weeks", 604_800_000),
+];
+
+/// The example for an error message, if it refuses a time or a duration.
+pub fn example_for(message: &str) -> Option<String> {
+    if let Some((_, example)) = FORMATS.iter().find(|(error, _)| message.contains(error)) {
+        return Some((*example).to_owned());
+    }
+    if let Some((value, key)) = fields(
+        message,
+        ["Invalid value ", " for configuration ", ": Not a number"],
+    ) {
+        return number_example(key, '=', key.rsplit('.').next()?, value);
+    }
+    let (value, flag) = fields(message, ["Cannot parse argument '", "' of option ", "\n"])
+        .or_else(|| {
+            let (flag, value) = fields(message, ["argument --", ": could not convert '", "'"])?;
+            Some((value, flag))
+        })?;
+    number_example(&format!("--{flag}"), ' ', flag_unit(flag)?, value)
+}
+
+/// The two texts between three markers.
+fn fields<'a>(message: &'a str, [start, middle, end]: [&str; 3]) -> Option<(&'a str, &'a str)> {
+    let (first, rest) = message.split_once(start)?.1.split_once(middle)?;
+    Some((first, rest.split_once(end)?.0))
+}
+
+fn flag_unit(flag: &str) -> Option<&'static str> {
+    let endings = [
+        "-ms",
+        "timeout",
+        "interval",
+        "time-period",
+        "duration-filter",
+    ];
+    match flag {
+        "max-transaction-timeout" => Some("minutes"),
+        _ => endings
+            .iter()
+            .any(|ending| flag.ends_with(ending))
+            .then_some("ms"),
+    }
+}
+
+fn find_unit(spelling: &str) -> Option<(&'static str, i64)> {
+    let unit = UNITS
+        .iter()
+        .find(|(spellings, ..)| spellings.contains(&spelling));
+    unit.map(|(_, name, millis)| (*name, *millis))
+}
+
+/// Converts the refused value if its meaning is clear.
+fn number_example(name: &str, separator: char, unit: &str, value: &str) -> Option<String> {
+    let (unit, unit_ms) = find_unit(unit)?;
+    let is_whole = |millis: &i64| *millis > 0 && millis % unit_ms == 0;
+    let (millis, meaning) = match parse_duration(value).filter(is_whole) {
+        Some(millis) => (millis, value),
+        None => (3_600_000, "one hour"),
+    };
+    let number = millis / unit_ms;
+    Some(format!(
+        "{name} is a number of {unit}, such as {name}{separator}{number} for {meaning}."
+    ))
+}
+
+/// The milliseconds of `3d`, `3 days` or `P3D`.
+fn parse_duration(text: &str) -> Option<i64> {
+    milena_client::duration_ms(text).or_else(|| {
+        let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+        number
+            .parse::<i64>()
+            .ok()?
+            .checked_mul(find_unit(unit.trim())?.1)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_gets_an_example_in_its_unit() {
+        for (key, value, expected) in [
+            ("retention.ms", "3d", Some("retention.ms=259200000 for 3d.")),
+            (
+                "log.retention.hours",
+                "2 weeks",
+                Some("log.retention.hours=336 for 2 weeks."),
+            ),
+            (
+                "log.retention.minutes",
+                "PT2H",
+                Some("log.retention.minutes=120 for PT2H."),
+            ),
+            (
+                "log.retention.hours",
+                "90m",
+                Some("log.retention.hours=1 for one hour."),
+            ),
+            (
+                "segment.ms",
+                "999999999999999w",
+                Some("segment.ms=3600000 for one hour."),
+            ),
+            ("segment.bytes", "1G", None),
+        ] {
+            let error =
+                format!("Invalid value {value} for configuration {key}: Not a number of type LONG");
+            let example = example_for(&error);
+            assert_eq!(
+                example
+                    .as_deref()
+                    .and_then(|it| it.split("such as ").nth(1)),
+                expected
+            );
+        }
+    }
+}
