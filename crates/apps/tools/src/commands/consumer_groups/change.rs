@@ -8,7 +8,7 @@ use super::collect::{self, Group};
 use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::offsets::resolve_partitions;
-use crate::shared::groups::reset::{Inputs, check_kinds, commit, warn_of_new_groups};
+use crate::shared::groups::reset::{Checked, Inputs, check_kinds, commit, warn_of_new_groups};
 use crate::shared::reset_offsets::{self, Failure, Plan};
 
 /// Resets offsets, or shows the new ones. Returns false if there were none or a group is not empty.
@@ -18,7 +18,7 @@ pub async fn reset(
     groups: &[String],
 ) -> Result<bool, Failure> {
     let described = collect::describe_each(client, groups).await;
-    let described = check_kinds(client, Kind::Consumer, described).await;
+    let Checked { described, new } = check_kinds(client, Kind::Consumer, described).await;
     let is_inactive = |id: &&str| {
         let group = described[*id].as_ref();
         group.is_ok_and(|group| reset_offsets::is_inactive(state(group)))
@@ -43,7 +43,7 @@ pub async fn reset(
     // The groups before one that cannot be planned are still reset.
     let planned = planning.await;
     commit(client, reset, groups, &plans).await?;
-    warn_of_new_groups(reset, &described, &plans);
+    warn_of_new_groups(reset, &new, &plans);
     planned?;
 
     reset.print(&plans, reset_offsets::table);

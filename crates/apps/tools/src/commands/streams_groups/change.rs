@@ -16,7 +16,7 @@ use crate::shared::groups::Kind;
 use crate::shared::groups::action::{Reset, Scope};
 use crate::shared::groups::delete::{Deletions, empty_groups};
 use crate::shared::groups::offsets::{self, delete_partitions, resolve_partitions};
-use crate::shared::groups::reset::{Inputs, check_kinds, commit, warn_of_new_groups};
+use crate::shared::groups::reset::{Checked, Inputs, check_kinds, commit, warn_of_new_groups};
 use crate::shared::reset_offsets::{self, Failure, Lookups, Plan};
 use crate::shared::{streams_topics, topics};
 
@@ -29,7 +29,7 @@ pub async fn reset(
 ) -> Result<bool, Failure> {
     let strategy = reset.strategy()?;
     let described = collect::describe_each(client, groups, false).await;
-    let described = check_kinds(client, Kind::Streams, described).await;
+    let Checked { described, new } = check_kinds(client, Kind::Streams, described).await;
     let is_inactive = |id: &&str| {
         let group = described[*id].as_ref();
         group.is_ok_and(|group| reset_offsets::is_inactive(state(group)))
@@ -75,7 +75,7 @@ pub async fn reset(
     // The groups before one that cannot be planned are still reset.
     let planned = planning.await;
     commit(client, reset, &uncommitted, &plans).await?;
-    warn_of_new_groups(reset, &described, &plans);
+    warn_of_new_groups(reset, &new, &plans);
     planned?;
 
     reset.print(&plans, tables::plans);

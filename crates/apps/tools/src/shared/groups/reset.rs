@@ -12,13 +12,16 @@ use super::action::{Reset, Scope};
 use super::offsets::resolve_partitions;
 use crate::shared::reset_offsets::{self, Failure, Lookups, Plan, Strategy};
 
-/// The descriptions of the groups by id: `None` for a new group, and an error for one of another kind. A reset would
-/// otherwise take that for a new group, and overwrite its offsets.
-pub async fn check_kinds<T>(
-    client: &mut Client,
-    kind: Kind,
-    described: ByGroup<T>,
-) -> BTreeMap<String, Result<Option<T>, Failure>> {
+/// The groups of a reset.
+pub struct Checked<T> {
+    /// By id: `None` for a group that does not have this kind yet, and an error for one of another kind.
+    pub described: BTreeMap<String, Result<Option<T>, Failure>>,
+    /// The ids that no group of any kind has.
+    pub new: BTreeSet<String>,
+}
+
+/// A reset would otherwise take a group of another kind for a new one, and overwrite its offsets.
+pub async fn check_kinds<T>(client: &mut Client, kind: Kind, described: ByGroup<T>) -> Checked<T> {
     let mut checked = BTreeMap::new();
     let mut not_found = Vec::new();
     for (id, result) in described {
@@ -29,15 +32,22 @@ pub async fn check_kinds<T>(
             result => drop(checked.insert(id.to_string(), result.map(Some).map_err(Failure::from))),
         }
     }
+    let mut new = BTreeSet::new();
     for (id, listed) in groups::find_each(client, &not_found).await {
         let result = match listed {
             Ok(Some(group)) => check_kind(kind, &group),
-            Ok(None) => Ok(()),
+            Ok(None) => {
+                new.insert(id.to_string());
+                Ok(())
+            }
             Err(error) => Err(error.into()),
         };
         checked.insert(id.to_string(), result.map(|()| None));
     }
-    checked
+    Checked {
+        described: checked,
+        new,
+    }
 }
 
 fn check_kind(expected: Kind, group: &GroupListing) -> Result<(), Failure> {
@@ -58,14 +68,14 @@ fn check_kind(expected: Kind, group: &GroupListing) -> Result<(), Failure> {
     )))
 }
 
-/// Warns of each plan for a group that [`check_kinds`] has found to be new.
-pub fn warn_of_new_groups<T>(
+/// Warns of each plan for a new group.
+pub fn warn_of_new_groups(
     reset: &Reset<'_>,
-    described: &BTreeMap<String, Result<Option<T>, Failure>>,
+    new: &BTreeSet<String>,
     plans: &BTreeMap<String, Plan>,
 ) {
     for (id, plan) in plans {
-        if !plan.is_empty() && matches!(described[id], Ok(None)) {
+        if !plan.is_empty() && new.contains(id) {
             reset_offsets::warn_of_new_group(id, reset.executes);
         }
     }
