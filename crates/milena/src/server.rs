@@ -93,6 +93,9 @@ pub fn start(mut args: Vec<OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             tracing::error!("{}", complete_commands(&reason, &arguments));
+            if let Some(example) = milena_tools::time_examples::example_for(&reason) {
+                tracing::error!("{example}");
+            }
             ExitCode::FAILURE
         }
     }

@@ -20,5 +20,5 @@ pub mod schemas;
 pub mod settings;
 pub mod signals;
 pub mod subcommands;
-mod time_examples;
+pub mod time_examples;
 pub mod transactions;

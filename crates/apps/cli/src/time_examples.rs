@@ -48,6 +48,12 @@ pub fn example_for(message: &str) -> Option<String> {
     ) {
         return number_example(key, '=', key.rsplit('.').next()?, value);
     }
+    // A node's file has its own form of the error.
+    if let Some((before, _)) = message.split_once(": expected a whole number") {
+        let (before, value) = before.rsplit_once('=')?;
+        let key = before.split_whitespace().next_back()?;
+        return number_example(key, '=', key.rsplit('.').next()?, value);
+    }
     let (value, flag) = fields(message, ["Cannot parse argument '", "' of option ", "\n"])
         .or_else(|| {
             let (flag, value) = fields(message, ["argument --", ": could not convert '", "'"])?;
@@ -114,6 +120,12 @@ fn parse_duration(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_in_a_nodes_file_gets_an_example() {
+        let example = example_for("a: is required\nlog.retention.ms=3d: expected a whole number");
+        assert!(example.is_some_and(|it| it.contains("log.retention.ms=259200000")));
+    }
 
     #[test]
     fn a_number_gets_an_example_in_its_unit() {

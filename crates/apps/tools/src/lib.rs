@@ -21,7 +21,7 @@ use milena_record_tools::commands as record_tools;
 use milena_zk_migration::FindOldCluster;
 
 pub use milena_cli::output::{err, out, shell_word, version};
-pub use milena_cli::settings;
+pub use milena_cli::{settings, time_examples};
 pub use shared::hints::command;
 pub use shared::jaas::apply_jaas_file;
 use shared::old_flags;
