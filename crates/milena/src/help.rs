@@ -28,6 +28,7 @@ Set up:
 
 Inspect:
   milena doctor                       find problems of a node or a cluster, and how to fix them
+  milena records --topic NAME         search a topic by key, text or time
   milena clients                      which clients are connected, and which topics they use
   milena certs                        which certificates nodes use, and when they expire
 

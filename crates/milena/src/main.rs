@@ -70,6 +70,7 @@ fn main() -> ExitCode {
         "clients" => run_command(commands::clients::main, &args),
         "doctor" => run_command(|args| commands::doctor::main(args, server::dry_run), &args),
         "jmx-rules" => run_command(commands::jmx_rules::main, &args),
+        "records" => run_command(commands::records::main, &args),
         "replay" => run_command(commands::replay::main, &args),
         "restore" => run_command(commands::restore::main, &args),
         "undo" => run_command(commands::undo::main, &args),

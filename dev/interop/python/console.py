@@ -165,7 +165,7 @@ def records(browser):
     if "harmed" in browser.run("return document.title"):
         raise SystemExit("a record has run a script")
     browser.picture("records")
-    browser.type("value", "tea")
+    browser.type("contains", "tea")
     browser.type("key", "CUSTOMER 2")
     browser.click("Show")
     browser.sees("1 record found in 3 scanned")

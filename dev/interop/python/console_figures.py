@@ -160,7 +160,7 @@ def records(cluster, browser):
     expect("the number of records on a screen, up to 15", min(sum(bottom <= HEIGHT for bottom in bottoms), 15), 15)
     with urllib.request.urlopen(browser.run("return document.querySelector('a[download]').href")) as file:
         downloaded = [[str(record["partition"]), str(record["offset"])] for record in map(json.loads, file)]
-    expect("the download", downloaded, [row[:2] for row in page.rows])
+    expect("the download", (len(downloaded), downloaded[:50]), (90, [row[:2] for row in page.rows]))
     browser.ask("POST", f"/element/{browser.element('tbody tr:nth-child(5) td')}/click")
     browser.sees('"order": 35,\n')
     browser.sees('"sku": "tea-1",\n')
@@ -175,7 +175,7 @@ def records(cluster, browser):
     expect("the aborted records", marks, [("5", True), ("4", True), ("2", False), ("1", False), ("0", False)])
 
     browser.open("/topics/archive/records?from=offset&at=58")
-    browser.run("document.querySelector('details').open = true")
+    browser.run("document.querySelector('.record').open = true")
     screenshot(browser, "hex")
     measure = """const range = document.createRange(); range.selectNodeContents(document.querySelector('pre.hex'));
                  return [...range.getClientRects()].map(it => Math.round(it.width)).filter(it => it > 0)"""

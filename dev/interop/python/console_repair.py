@@ -95,7 +95,7 @@ def dead_letter(cluster: Cluster, browser: Chromium, screenshot: Screenshot) -> 
 
 
 def search(browser: Chromium) -> None:
-    for field, text in (("value", '"status": "FAILED"'), ("key", "customer-1")):
+    for field, text in (("contains", '"status": "FAILED"'), ("key", "customer-1")):
         browser.open("/topics/invoices/records")
         browser.type(field, text)
         click(browser, "[name=exact-key]")

@@ -57,7 +57,7 @@ const GROUPS: &[Group] = &[
         &[
             "client replicator schemas",
             "admin mirror registry",
-            "cli",
+            "cli search",
             "record-tools",
             "console tools",
             "container",
@@ -92,6 +92,7 @@ const EDGE_CRATES: &[&str] = &[
     "object-store",
     "record-tools",
     "registry",
+    "search",
     "signals",
     "tools",
     "web",

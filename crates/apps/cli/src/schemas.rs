@@ -23,6 +23,13 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
         }
         return Ok(None);
     };
+    Ok(Some(
+        resolver_at(base, properties)?.with_notation(notation(options)),
+    ))
+}
+
+/// `base` is the value of `--schema-registry`.
+pub fn resolver_at(base: &str, properties: &Properties) -> Result<Resolver, String> {
     let base = base.trim_end_matches('/').to_owned();
     Url::parse(&base).map_err(|error| format!("--schema-registry: {error}"))?;
     let (client, authorization) = registry_client(properties);
@@ -44,7 +51,7 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
             Ok((status, String::from_utf8_lossy(&body).into_owned()))
         })
     });
-    Ok(Some(resolver.with_notation(notation(options))))
+    Ok(resolver)
 }
 
 /// The HTTP client and the `Authorization` header for a registry, from the properties of a Kafka client.

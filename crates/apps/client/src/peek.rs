@@ -13,7 +13,7 @@ use crate::consumer::Fetched;
 use crate::{Client, Error, Target};
 
 /// The last version of Fetch that names topics.
-pub const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
+const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A larger batch is returned only for the first partition of a request.
 const PARTITION_BYTES_MAX: i32 = 32 << 10;

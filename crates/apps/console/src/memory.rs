@@ -2,8 +2,7 @@
 //!
 //! The console runs in the broker's process, and a few kilobytes of compressed records can expand to many megabytes
 //! for each of its connections. Searches, downloads, large pages and large forms therefore count against one pool. A
-//! search is counted after each record that it reads. All pages run on one thread, so only one exceeds its count at a
-//! time.
+//! search reserves memory before each fetch, and before it keeps a record.
 
 use milena_base::{BytePool, HeldBytes};
 
@@ -27,9 +26,8 @@ impl ConsoleMemory {
         RECORD_BYTES_MAX.min(self.0.limit_bytes() as usize / 8)
     }
 
-    /// The memory for the matches that one search sorts. It leaves room for that search's reader.
-    pub fn match_bytes_max(&self) -> usize {
-        self.0.limit_bytes() as usize / 2
+    pub fn pool(&self) -> BytePool {
+        self.0.clone()
     }
 
     pub fn hold(&self, bytes: usize) -> Result<HeldBytes, PageError> {

@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use maud::Html;
-use milena_client::consumer::ConsumerRecord;
 use milena_registry::resolver::Resolver;
 use milena_registry::service::{Local, LocalUser, Registry};
 use milena_schemas::json::Json;
@@ -120,24 +119,6 @@ pub fn url(session: &Session) -> &str {
 
 fn page_error((status, reason): (u16, String)) -> PageError {
     PageError::new(status, reason)
-}
-
-/// Replaces a key or value that names a schema with its JSON. Whatever cannot be decoded keeps its bytes.
-pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) {
-    let parts = [
-        (&mut record.key, wire::KEY_HEADER, "key"),
-        (&mut record.value, wire::VALUE_HEADER, "value"),
-    ];
-    for (part, name, suffix) in parts {
-        let subject = format!("{}-{suffix}", record.topic);
-        let header = record.headers.iter().rfind(|it| it.key == name.as_bytes());
-        let header = header.and_then(|it| it.value.as_deref());
-        if let Some(bytes) = part
-            && let Some(Ok(json)) = resolver.decode(&subject, bytes, header).await
-        {
-            *bytes = json.into();
-        }
-    }
 }
 
 /// Converts JSON to a key or value with the latest schema of a subject. Without a subject, the text stays as it is.

@@ -19,8 +19,14 @@ use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
 use crate::shared_snapshots::SharedSnapshots;
 
-const STYLE: &str = include_str!("../assets/console.css");
-const SCRIPT: &str = include_str!("../assets/console.js");
+const STYLE: &str = concat!(
+    include_str!("../assets/console.css"),
+    include_str!("../assets/records.css")
+);
+const SCRIPT: &str = concat!(
+    include_str!("../assets/console.js"),
+    include_str!("../assets/records.js")
+);
 const ERROR_TITLE: &str = "Request failed";
 /// Percent-encoding can triple a record of one megabyte.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -1,5 +1,6 @@
-//! The tools that handle every record: the console clients, the performance tests, `milena replay`, `kafka-dump-log` and
-//! `kafka-replica-verification`. They are not in `tools`, because `cargo run --release` does not optimize that crate.
+//! The tools that handle every record: the console clients, the performance tests, `milena records`,
+//! `milena replay`, `kafka-dump-log` and `kafka-replica-verification`. They are not in `tools`, because
+//! `cargo run --release` does not optimize that crate.
 //!
 //! Each module in [`commands`] has a `main`, which `tools` calls by the tool's name.
 #![forbid(unsafe_code)]

@@ -14,11 +14,6 @@ pub fn contains_text(bytes: &[u8], text: &str) -> bool {
             .any(|part| part.eq_ignore_ascii_case(text))
 }
 
-/// Whether the bytes contain exactly this sequence.
-pub fn contains_bytes(bytes: &[u8], sequence: &[u8]) -> bool {
-    sequence.is_empty() || bytes.windows(sequence.len()).any(|part| part == sequence)
-}
-
 /// Removes the whitespace around JSON's punctuation, and reduces other whitespace to one space. Quotation marks are not
 /// considered, because the text of a search can begin inside a string.
 pub fn without_layout(bytes: &[u8]) -> Vec<u8> {

@@ -19,7 +19,7 @@ struct Word {
 /// The command of Milena that prints these scripts.
 const COMPLETION: &str = "completion";
 /// The other commands that only Milena has.
-const MILENA_COMMANDS: &str = "adopt-store balance certs clients container decommission demote doctor install-tools jmx-rules mirror recover-quorum replay restore secure undo";
+const MILENA_COMMANDS: &str = "adopt-store balance certs clients container decommission demote doctor install-tools jmx-rules mirror records recover-quorum replay restore secure undo";
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 /// Flags whose value is one of a few words. Any other value is completed as a file name.

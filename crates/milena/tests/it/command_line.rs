@@ -119,6 +119,7 @@ fn every_command_rejects_an_unknown_argument() {
         "decommission --broker 4 surplus",
         "demote --broker 4 surplus",
         "clients surplus",
+        "records --topic a surplus",
         "replay --topic a surplus",
     ] {
         let (status, output) = run(line);

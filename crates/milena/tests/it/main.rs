@@ -62,6 +62,7 @@ mod parked_responses;
 mod peer_links;
 mod pty;
 mod quotas;
+mod records;
 mod recover_quorum;
 mod recovery;
 mod recreated;

@@ -46,7 +46,14 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
             .arg(format!("http://localhost:{port}"));
         python::run(visit.arg(&screenshots))
     };
-    let mut visited = visit("pages");
+    let mut search = Command::new("python3");
+    search
+        .env("MILENA_BIN", server::milena()?)
+        .arg("-B")
+        .arg(java::root().join("dev/interop/python/console_search.py"))
+        .args([format!("http://localhost:{port}"), node_dir.bootstrap()])
+        .arg(&screenshots);
+    let mut visited = visit("pages").and_then(|()| python::run(&mut search));
     if with_many_topics {
         visited = visited
             .and_then(|()| create_topics(&node_dir.bootstrap()))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use maud::{Html, html};
 use milena_client::groups;
 use milena_protocol::{Str, TopicPartition};
+use milena_search::TransactionOutcome;
 use milena_web::path;
 use tokio::time::timeout;
 
@@ -14,7 +15,6 @@ use super::group_offsets::{check_stopped, commit_if_stopped};
 use super::records::filter::parse_number;
 use super::records::render::record_path;
 use super::records::single::StoredRecord;
-use super::records::transactions::TransactionOutcome;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, empty_state, form};

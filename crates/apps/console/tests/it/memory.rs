@@ -193,17 +193,20 @@ fn large_forms_and_pages_share_the_pool() {
 }
 
 #[test]
-fn a_search_stops_when_its_matches_take_half_of_the_pool() {
+fn a_search_returns_more_matches_than_fit_into_the_pool() {
     let (node, browser) = start_with_record(Record::default());
     let record = Record {
         topic: "t".into(),
         value: Some(vec![b'x'; 900_000].into()),
         ..Record::default()
     };
-    produce(&node, vec![record; 45]);
-    browser
-        .get("/topics/t/records")
-        .assert_contains("The search reached its limit.");
+    produce(&node, vec![record; 80]);
+    for from in ["newest", "oldest"] {
+        let page = browser.get(&format!("/topics/t/records?from={from}"));
+        page.assert_contains("50 records found");
+    }
+    let file = browser.get("/topics/t/records.jsonl").text;
+    assert_eq!(file.lines().count(), 81);
 }
 
 #[test]

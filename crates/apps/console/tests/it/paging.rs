@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use milena_base::Prng;
 use milena_client::Producer;
 use milena_client::producer::{ProducerConfig, Record};
+use serde_json::Value;
 
 use crate::browser::{Browser, link_target};
 use crate::node::Node;
@@ -63,9 +64,17 @@ fn paging_in_either_direction_yields_each_match_once() {
         }
         produce(&node, records);
         let path = |from| format!("/topics/{topic}/records?from={from}&value=wanted");
-        let mut forwards = keys_of_all_pages(&browser, path("oldest"));
-        forwards.sort();
+        let forwards = keys_of_all_pages(&browser, path("oldest"));
         assert_eq!(forwards, matches, "seed {seed}");
+        let file = browser
+            .get(&path("oldest").replace("records", "records.jsonl"))
+            .text;
+        let key = |line| serde_json::from_str::<Value>(line).unwrap()["key"].take();
+        assert_eq!(
+            Vec::from_iter(file.lines().map(key)),
+            matches,
+            "seed {seed}"
+        );
         matches.reverse();
         let backwards = keys_of_all_pages(&browser, path("newest"));
         assert_eq!(backwards, matches, "seed {seed}");
@@ -139,7 +148,7 @@ fn a_search_that_is_too_long_for_a_link_continues_with_a_form() {
     let mut fields = first.hidden_fields();
     // The first form is that of Download, and the last one that of Continue.
     let file = browser.submit("/topics/t/records.jsonl", &fields);
-    assert_eq!(file.text.lines().count(), 50);
+    assert_eq!(file.text.lines().count(), 60);
     fields.reverse();
     let second = browser.submit("/topics/t/records", &fields).text;
     assert!(second.contains("10 records found"), "{second}");
@@ -151,14 +160,12 @@ fn the_page_names_what_it_or_its_command_ignores() {
     for (query, expected) in [
         (
             "from=offset&at=0:1,1:2&partition=1",
-            "--partition 1 --offset 2 ",
+            "--partition 1 --offset 2<",
         ),
-        (
-            "from=time&at=9999-01-01&partition=1",
-            "--partition 1 --offset 3 ",
-        ),
-        ("from=time&at=1h", "The command reads from the beginning"),
-        ("value=x", "The command does not search"),
+        ("from=time&at=1h&contains=x", "--contains x --since 1h<"),
+        ("key=k&exact-key=on", "--topic t --key k --newest-first<"),
+        ("from=offset&at=0:1,1:2", "The command ignores the offsets"),
+        ("value=x", "The command ignores Value contains."),
         ("from=newest&at=1:00", "choose Offset or Time"),
         ("from=newest&at=1:00", "6 records found"),
     ] {

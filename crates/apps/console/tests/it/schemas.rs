@@ -13,7 +13,7 @@ use crate::{admin_and_alice, allow_alice, start_sasl_node};
 const SUBJECT_PATH: &str = "/schemas/orders-value";
 const NEW_VERSION_PATH: &str = "/schemas/orders-value/new-version";
 
-fn start_registry(node: &Node) -> Registry {
+pub fn start_registry(node: &Node) -> Registry {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw;";
     let keys = [
         ("bootstrap.servers", &*node.address()),
@@ -83,10 +83,10 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     assert_eq!(listed.row("orders-value")[1..], ["AVRO", "2", "2", "NONE"]);
     assert_eq!(listed.row("secret-value")[4], "FULL");
 
-    let flags = format!(" --schema-registry {} --logical-types ", registry.url);
-    for path in ["/topics/orders/records", "/topics/orders/new-record"] {
-        assert!(admin.get(path).text.contains(&flags), "{path}");
-    }
+    let flag = format!(" --schema-registry {}", registry.url);
+    admin.get("/topics/orders/records").assert_contains(&flag);
+    let form = admin.get("/topics/orders/new-record");
+    form.assert_contains(&format!("{flag} --logical-types "));
 }
 
 #[test]

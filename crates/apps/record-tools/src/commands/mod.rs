@@ -5,5 +5,6 @@ pub mod console_producer;
 pub mod console_share_consumer;
 pub mod dump_log;
 pub mod perf;
+pub mod records;
 pub mod replay;
 pub mod replica_verification;

@@ -38,4 +38,5 @@ pub(crate) mod topics;
 pub(crate) mod transactions;
 pub mod undo;
 
+pub use milena_record_tools::commands::records;
 pub use milena_record_tools::commands::replay;

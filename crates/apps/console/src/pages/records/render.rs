@@ -6,19 +6,15 @@ use maud::{Html, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter;
 use milena_schemas::text::unescaped;
+use milena_search::display::{
+    Format, TEXT_BYTES_MAX, hex, indented, is_hex, is_json, pretty_json_within, readable,
+};
+use milena_search::{Found, TransactionOutcome, ValueSchema};
 use milena_web::{Pairs, path};
 
-use super::transactions::TransactionOutcome;
+use super::file::DECODED_VALUE;
 use crate::parts::{colored_json, foldable_json, format_bytes, pluralize, time_element};
 
-pub const FORMATS: [(&str, &str); 4] = [
-    ("", "auto"),
-    ("text", "text"),
-    ("json", "JSON"),
-    ("hex", "hex"),
-];
-/// Longer values are truncated, and can be downloaded in full.
-pub const TEXT_BYTES_MAX: usize = 8 * 1024;
 const HEX_BYTES_MAX: usize = 1024;
 /// More than this does not fit on a line.
 const PREVIEW_BYTES_MAX: usize = 400;
@@ -31,40 +27,26 @@ pub struct Limits {
     key_or_value_bytes: usize,
     /// For all headers together.
     header_bytes: usize,
+    /// A row has the button on its first line instead.
+    has_copy_button: bool,
 }
 
 const ROW_LIMITS: Limits = Limits {
     key_or_value_bytes: TEXT_BYTES_MAX,
     header_bytes: 64 << 10,
+    has_copy_button: false,
 };
 pub const PAGE_LIMITS: Limits = Limits {
     key_or_value_bytes: 64 << 10,
     header_bytes: 1 << 20,
+    has_copy_button: true,
 };
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Format {
-    /// Detected from the content.
-    #[default]
-    Auto,
-    Text,
-    Json,
-    Hex,
-}
-
-impl Format {
-    pub fn from_name(name: &str) -> Format {
-        match name {
-            "text" => Format::Text,
-            "json" => Format::Json,
-            "hex" => Format::Hex,
-            _ => Format::Auto,
-        }
-    }
-}
-
-/// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(record: &ConsumerRecord, outcome: Option<TransactionOutcome>, format: Format) -> Html {
+/// A row of the table of records. It has one line, which expands to the whole record. `schema` describes
+/// the value's schema.
+pub fn row(found: &Found, schema: Option<&Html>, format: Format) -> Html {
+    let record = &found.record;
+    let outcome = found.outcome;
     let key = record.key.as_deref();
     let value = record.value.as_deref();
     let page = record_path(&record.topic, record.partition, record.offset);
@@ -81,13 +63,14 @@ pub fn row(record: &ConsumerRecord, outcome: Option<TransactionOutcome>, format:
                     summary {
                         (outcome.map(outcome_badge).unwrap_or_default())
                         @if !record.headers.is_empty() { span.badge { (pluralize(record.headers.len(), "header")) } " " }
+                        (found.schema.as_ref().map(schema_badge).unwrap_or_default())
                         (preview(value, format))
                     }
                     div.opened {
                         a.button href=(page) { "Open or send again" }
-                        (contents(record, outcome, format, ROW_LIMITS))
+                        (contents(found, schema, format, ROW_LIMITS))
                     }
-                } }
+                } (copy_button(found, format)) }
             }
         }
     }
@@ -112,12 +95,8 @@ fn too_large(bytes: u32) -> Html {
 }
 
 /// The key, the value and the headers, and the origin of a dead letter.
-pub fn contents(
-    record: &ConsumerRecord,
-    outcome: Option<TransactionOutcome>,
-    format: Format,
-    limits: Limits,
-) -> Html {
+pub fn contents(found: &Found, schema: Option<&Html>, format: Format, limits: Limits) -> Html {
+    let record = &found.record;
     if let Some(bytes) = record.omitted_bytes {
         return too_large(bytes);
     }
@@ -129,9 +108,11 @@ pub fn contents(
                 dt { "Original record" }
                 dd { a href=(record_path(topic, partition, offset)) { (position(topic, partition, offset)) } }
             }
-            @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
+            @if let Some(outcome) = found.outcome { dt { "Transaction" } dd { (outcome.name()) } }
             @if record.key.is_some() { dt { "Key" } dd { (block("key", record.key.as_deref())) } }
-            dt { "Value" } dd { (block("value", record.value.as_deref())) }
+            @if let Some(schema) = schema { dt { "Schema" } dd { (schema) } }
+            dt { "Value" }
+            dd.value { (block("value", record.value.as_deref())) @if limits.has_copy_button { (copy_button(found, format)) } }
             (header_entries(record, limits.header_bytes))
         }
     }
@@ -168,9 +149,48 @@ fn outcome_badge(outcome: TransactionOutcome) -> Html {
             TransactionOutcome::Committed => {},
             TransactionOutcome::Aborted => { span.badge.bad title="Read-committed consumers skip this record" { "aborted" } " " },
             TransactionOutcome::Undecided => { span.badge.warn title="This transaction or an earlier one was open" { "undecided" } " " },
-            TransactionOutcome::Unknown => { span.badge.warn title="The transaction may have been aborted" { "unknown" } " " },
         }
     }
+}
+
+fn schema_badge(schema: &ValueSchema) -> Html {
+    html! {
+        @match schema.explain_failure() {
+            Some(failure) => span.badge.warn title=(failure) { "not decoded" },
+            None => span.badge { (schema.name()) },
+        }
+        " "
+    }
+}
+
+/// The script copies the whole value, however it is shown. The clipboard takes only text.
+fn copy_button(found: &Found, format: Format) -> Html {
+    let record = &found.record;
+    let is_text = record
+        .value
+        .as_deref()
+        .is_some_and(|value| !is_hex(value, format));
+    let part = if found.schema.is_some() {
+        DECODED_VALUE
+    } else {
+        "value"
+    };
+    html! {
+        @if is_text { button.second.copy-value type="button" data-value=(part_path(record, part)) title="Copy the value" { "Copy" } }
+    }
+}
+
+fn part_path(record: &ConsumerRecord, part: &str) -> String {
+    let query = Pairs(vec![
+        ("partition".into(), record.partition.to_string()),
+        ("offset".into(), record.offset.to_string()),
+        ("part".into(), part.into()),
+    ]);
+    format!(
+        "{}?{}",
+        path(&["topics", &record.topic, "records.jsonl"]),
+        query.encode()
+    )
 }
 
 fn null_marker() -> Html {
@@ -183,12 +203,11 @@ fn preview(content: Option<&[u8]>, format: Format) -> Html {
         return null_marker();
     };
     if is_hex(content, format) {
-        let start = content.iter().take(PREVIEW_HEX_BYTES_MAX);
-        let bytes: Vec<String> = start.map(|byte| format!("{byte:02x}")).collect();
-        return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_BYTES_MAX { " …" } } };
+        let start = &content[..content.len().min(PREVIEW_HEX_BYTES_MAX)];
+        return html! { code.soft { (hex(start)) @if content.len() > PREVIEW_HEX_BYTES_MAX { " …" } } };
     }
     let start = String::from_utf8_lossy(&content[..content.len().min(PREVIEW_BYTES_MAX)]);
-    let text = unescape_if_json(&start, format);
+    let text = readable(&start, format);
     html! {
         code {
             @if format != Format::Text && starts_like_json(&text) { (colored_json(&text)) } @else { (text) }
@@ -214,10 +233,9 @@ fn content_block(content: &[u8], format: Format, bytes_max: usize) -> Html {
         return foldable_json(&unescaped(&json));
     }
     let text = String::from_utf8_lossy(&content[..content.len().min(bytes_max)]);
-    let text = unescape_if_json(&text, format);
-    let is_long_json =
-        content.len() > TEXT_BYTES_MAX && format != Format::Text && starts_like_json(&text);
-    html! { pre { @if is_long_json { (colored_json(&text)) } @else { (text) } } }
+    let text = readable(&text, format);
+    let is_long_json = format != Format::Text && is_json(content);
+    html! { pre { @if is_long_json { (colored_json(&indented(&text))) } @else { (text) } } }
 }
 
 /// A key, value or header, with a download link if it is truncated.
@@ -240,96 +258,10 @@ fn part_block(
     html! {
         (content_block(content, format, bytes_max))
         @if is_truncated {
-            @let query = Pairs(vec![
-                ("partition".into(), record.partition.to_string()),
-                ("offset".into(), record.offset.to_string()),
-                ("part".into(), name.into()),
-            ]);
             span.soft { "… truncated. " }
-            a href={ (path(&["topics", &record.topic, "records.jsonl"])) "?" (query.encode()) } download { "Download " (format_bytes(content.len() as i64)) }
+            a href=(part_path(record, name)) download { "Download " (format_bytes(content.len() as i64)) }
         }
     }
-}
-
-/// Unescapes text that starts like JSON, which may be truncated. The format `text` shows it as it is stored.
-fn unescape_if_json(text: &str, format: Format) -> String {
-    if format != Format::Text && text.trim_start().starts_with(['{', '[', '"']) {
-        unescaped(text)
-    } else {
-        text.to_owned()
-    }
-}
-
-pub fn is_hex(content: &[u8], format: Format) -> bool {
-    let prefix = &content[..content.len().min(TEXT_BYTES_MAX)];
-    format == Format::Hex
-        || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
-}
-
-/// Whether it is UTF-8 without control characters. Truncation may have split the last character.
-fn is_text(content: &[u8], is_truncated: bool) -> bool {
-    let valid = match std::str::from_utf8(content) {
-        Ok(text) => text,
-        Err(error) if is_truncated && error.error_len().is_none() => {
-            std::str::from_utf8(&content[..error.valid_up_to()]).unwrap_or_default()
-        }
-        Err(_) => return false,
-    };
-    !valid.contains(|c: char| c.is_control() && !"\n\r\t".contains(c))
-}
-
-/// Pretty-prints a JSON object or array. Only whitespace changes, so numbers keep their precision.
-pub fn pretty_json_within(content: &[u8], bytes_max: usize) -> Option<String> {
-    if content.len() > bytes_max || !matches!(content.trim_ascii_start().first(), Some(b'{' | b'['))
-    {
-        return None;
-    }
-    serde_json::from_slice::<serde_json::Value>(content).ok()?;
-    let mut text = String::new();
-    let mut depth = 0_usize;
-    let mut is_quoted = false;
-    let mut is_escaped = false;
-    let start_new_line = |text: &mut String, depth: usize| {
-        text.push('\n');
-        text.extend(std::iter::repeat_n("  ", depth));
-    };
-    let mut characters = std::str::from_utf8(content).ok()?.chars().peekable();
-    while let Some(character) = characters.next() {
-        if is_quoted {
-            text.push(character);
-            is_quoted = is_escaped || character != '"';
-            is_escaped = !is_escaped && character == '\\';
-            continue;
-        }
-        match character {
-            '{' | '[' => {
-                text.push(character);
-                while characters.next_if(|next| next.is_whitespace()).is_some() {}
-                if characters.peek().is_some_and(|next| !"}]".contains(*next)) {
-                    depth += 1;
-                    start_new_line(&mut text, depth);
-                } else {
-                    text.extend(characters.next());
-                }
-            }
-            '}' | ']' => {
-                depth = depth.saturating_sub(1);
-                start_new_line(&mut text, depth);
-                text.push(character);
-            }
-            ',' => {
-                text.push(character);
-                start_new_line(&mut text, depth);
-            }
-            ':' => text += ": ",
-            space if space.is_whitespace() => {}
-            other => {
-                is_quoted = other == '"';
-                text.push(other);
-            }
-        }
-    }
-    Some(text)
 }
 
 /// The format of `hexdump -C`.
@@ -339,7 +271,6 @@ fn hex_dump(content: &[u8]) -> String {
         .chunks(16)
         .enumerate()
     {
-        let bytes: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
         let plain = line.iter().map(|byte| {
             if (32..127).contains(byte) {
                 char::from(*byte)
@@ -351,7 +282,7 @@ fn hex_dump(content: &[u8]) -> String {
             text,
             "{:08x}  {:<47}  |{}|",
             index * 16,
-            bytes.join(" "),
+            hex(line),
             plain.collect::<String>()
         );
     }
@@ -382,6 +313,10 @@ mod tests {
                 "<pre class=\"hex\">00000000  00 41{}  |.A|\n</pre>",
                 " ".repeat(42)
             )
+        );
+        let large = format!(r#"{{"a":[1],"b":"{}"}}"#, "x".repeat(TEXT_BYTES_MAX));
+        assert!(
+            auto_format(large.as_bytes()).contains("[\n    <span class=\"literal\">1</span>\n  ],")
         );
         let long = "é".repeat(TEXT_BYTES_MAX);
         assert!(auto_format(&[b"a", long.as_bytes()].concat()).starts_with("<pre>aé"));

@@ -10,12 +10,12 @@ use milena_client::producer::Record;
 use milena_client::{Client, Target, dead_letter};
 use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::Str;
+use milena_search::TransactionOutcome;
 use tokio::time::timeout;
 
 use super::filter::parse_number;
 use super::render::record_path;
 use super::single::StoredRecord;
-use super::transactions::TransactionOutcome;
 use super::writer;
 use crate::page::{PageContext, PageResponse};
 use crate::page_error::PageError;

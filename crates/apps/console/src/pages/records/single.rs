@@ -3,13 +3,15 @@
 use maud::{Html, html};
 use milena_base::Uuid;
 use milena_client::consumer::ConsumerRecord;
+use milena_search::display::Format;
+use milena_search::{Found, TransactionOutcome};
 use milena_web::path;
 
 use super::super::topic::tabs;
-use super::filter::{RecordFilter, parse_number};
-use super::render::{self, Format};
-use super::search::{RecordSearch, StopReason};
-use super::transactions::TransactionOutcome;
+use super::filter::parse_number;
+use super::render;
+use super::schema_names::SchemaNames;
+use super::search::{PageSearch, first_record_from};
 use super::{TAB, send_again};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
@@ -41,27 +43,13 @@ impl StoredRecord {
     ) -> Result<Option<StoredRecord>, PageError> {
         let mut client = new_client(&ctx.session);
         let metadata = queries::topic_metadata(&mut client, topic).await?;
-        let filter = RecordFilter::starting_at(partition, offset);
-        let mut search =
-            RecordSearch::begin(client, ctx.session.clone(), &metadata, filter).await?;
-        if search.offline_partitions > 0 {
-            return Err(PageError::new(
-                503,
-                "The record cannot be read, because its partition has no leader.",
-            ));
-        }
-        match search.next().await? {
-            Ok(record) => Ok(Some(StoredRecord {
-                outcome: search.transaction_outcome(&record).await,
-                record,
-                topic_id: metadata.topic_id,
-            })),
-            Err(StopReason::Exhausted) => Ok(None),
-            Err(_) => Err(PageError::new(
-                504,
-                "The broker did not return the record in time.",
-            )),
-        }
+        let query = first_record_from(topic, partition, offset);
+        let mut search = PageSearch::begin(client, ctx.session.clone(), query, false).await?;
+        Ok(search.next_match().await?.map(|found| StoredRecord {
+            record: found.record,
+            outcome: found.outcome,
+            topic_id: metadata.topic_id,
+        }))
     }
 
     /// An offset alone names another record after the topic was recreated or its log truncated.
@@ -101,11 +89,17 @@ impl StoredRecord {
 
     /// The key, value and headers, decoded with their schemas.
     pub async fn contents(&self, ctx: &PageContext) -> Html {
-        let mut record = self.record.clone();
+        let mut found = Found {
+            record: self.record.clone(),
+            outcome: self.outcome,
+            schema: None,
+        };
         if let Some(mut resolver) = schemas::resolver(&ctx.session) {
-            schemas::decode(&mut resolver, &mut record).await;
+            found.schema = milena_search::decode(&mut resolver, &mut found.record).await;
         }
-        html! { div.single { (render::contents(&record, self.outcome, Format::Auto, render::PAGE_LIMITS)) } }
+        let mut names = SchemaNames::new(&ctx.session, &self.record.topic);
+        let schema = names.describe(found.schema.as_ref()).await;
+        html! { div.single { (render::contents(&found, schema.as_ref(), Format::Auto, render::PAGE_LIMITS)) } }
     }
 }
 

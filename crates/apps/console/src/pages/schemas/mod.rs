@@ -6,9 +6,9 @@ pub mod register;
 use maud::{Html, html};
 use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
+use milena_search::display::pretty_json_within;
 use milena_web::path;
 
-use super::records::render::pretty_json_within;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{

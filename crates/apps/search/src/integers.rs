@@ -1,44 +1,25 @@
 //! Shows and searches keys, values and headers as the numbers that Kafka's integer serializers wrote.
 
 use bytes::Bytes;
-use maud::{Html, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter::{is_error_text, signed_big_endian};
 use milena_records::Header;
 
-use crate::page::PageContext;
-use crate::parts::checkbox;
-
-const FIELDS: [(&str, &str); 3] = [
-    ("integer-keys", "Integer keys"),
-    ("integer-values", "Integer values"),
-    ("integer-headers", "Integer headers"),
-];
-
 /// The parts of a record that hold integers. Their bytes do not reveal that.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct IntegerParts {
-    keys: bool,
-    values: bool,
-    headers: bool,
+    pub keys: bool,
+    pub values: bool,
+    pub headers: bool,
 }
 
 impl IntegerParts {
-    pub fn from_page(ctx: &PageContext) -> IntegerParts {
-        let [keys, values, headers] = FIELDS.map(|(name, _)| !ctx.field(name).is_empty());
-        IntegerParts {
-            keys,
-            values,
-            headers,
-        }
-    }
-
     pub fn is_empty(self) -> bool {
         !(self.keys || self.values || self.headers)
     }
 
     /// Replaces these parts with their decimal text. A part that has no integer's size keeps its bytes.
-    pub fn decode(self, record: &mut ConsumerRecord) {
+    pub(crate) fn decode(self, record: &mut ConsumerRecord) {
         let headers = record.headers.iter_mut();
         let headers = headers.map(|header| (self.headers && !is_text(header), &mut header.value));
         let parts = [
@@ -51,10 +32,6 @@ impl IntegerParts {
             }
         }
     }
-}
-
-pub fn checkboxes(ctx: &PageContext) -> Html {
-    html! { @for (name, label) in FIELDS { (checkbox(label, name, !ctx.field(name).is_empty())) } }
 }
 
 /// A record has both numbers and text in its headers, and a word such as `payments` has the size of a long.

@@ -1,0 +1,172 @@
+//! Parses the times that users enter into milliseconds since 1970. The default zone is UTC.
+
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+use time::parsing::Parsed;
+use time::{Date, OffsetDateTime, Time, UtcOffset};
+
+type Description = &'static [BorrowedFormatItem<'static>];
+
+const DATE: Description = format_description!(
+    version = 2,
+    "[year]-[month padding:none]-[day padding:none][optional [[first [ ][T]]]]"
+);
+const CLOCK: Description = format_description!(
+    version = 2,
+    "[hour padding:none]:[minute padding:none][optional [:[second][optional [.[subsecond]]]]][optional [ ]]"
+);
+const ZONE: Description = format_description!(
+    version = 2,
+    "[offset_hour sign:mandatory][optional [[optional [:]][offset_minute]]]"
+);
+const AGE_UNITS_MS: [(char, i64); 4] = [
+    ('s', 1000),
+    ('m', 60_000),
+    ('h', 3_600_000),
+    ('d', 86_400_000),
+];
+/// As milliseconds, a smaller number would be before 1974. As seconds, a larger one would be after the year 5000.
+const EPOCH_SECONDS_END: i64 = 100_000_000_000;
+
+/// Parses `15m`, `2026-12-24 18:00:05.250 +09:00`, or seconds or milliseconds since 1970. The error is a sentence.
+pub fn parse(text: &str, now_ms: i64) -> Result<i64, String> {
+    parse_on(text, now_ms, None).map(millis)
+}
+
+/// Like [`parse`], but a time of day needs no date. That of `since` is today, and that of `until` has the date and the
+/// zone of `since`.
+pub fn parse_range(
+    since: Option<&str>,
+    until: Option<&str>,
+    now_ms: i64,
+) -> Result<[Option<i64>; 2], String> {
+    let today = from_millis(now_ms);
+    let since = since
+        .map(|text| parse_on(text, now_ms, today))
+        .transpose()?;
+    let until = until
+        .map(|text| parse_on(text, now_ms, since.or(today)))
+        .transpose()?;
+    Ok([since, until].map(|time| time.map(millis)))
+}
+
+fn parse_on(
+    text: &str,
+    now_ms: i64,
+    day: Option<OffsetDateTime>,
+) -> Result<OffsetDateTime, String> {
+    let number = epoch_millis(text).or_else(|| now_ms.checked_sub(age_millis(text)?));
+    let time = number.map_or_else(|| calendar_time(text, day), from_millis);
+    time.ok_or_else(|| {
+        format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a date such as 2026-12-24 18:00 +01:00.")
+    })
+}
+
+fn epoch_millis(text: &str) -> Option<i64> {
+    let number: i64 = text.parse().ok()?;
+    number.checked_mul(if number < EPOCH_SECONDS_END { 1000 } else { 1 })
+}
+
+fn age_millis(text: &str) -> Option<i64> {
+    let (unit, unit_ms) = AGE_UNITS_MS
+        .into_iter()
+        .find(|(unit, _)| text.ends_with(*unit))?;
+    let number: i64 = text.strip_suffix(unit)?.parse().ok()?;
+    // Other tools write an age as -15m. A time in the future would skip every record.
+    number.checked_abs()?.checked_mul(unit_ms)
+}
+
+fn calendar_time(text: &str, day: Option<OffsetDateTime>) -> Option<OffsetDateTime> {
+    let mut rest = text.as_bytes();
+    let [date, clock, zone] = [DATE, CLOCK, ZONE].map(|description| {
+        let mut parsed = Parsed::new();
+        rest = parsed.parse_items(rest, description).ok()?;
+        Some(parsed)
+    });
+    let zone = match (zone, rest) {
+        (Some(zone), b"") => UtcOffset::try_from(zone)
+            .ok()
+            .filter(|it| it.whole_hours().abs() < 24)?,
+        (None, b"Z" | b"UTC") => UtcOffset::UTC,
+        (None, b"") => day.map_or(UtcOffset::UTC, OffsetDateTime::offset),
+        _ => return None,
+    };
+    let date = match date {
+        Some(date) => Date::try_from(date).ok()?,
+        None => clock.and(day)?.checked_to_offset(zone)?.date(),
+    };
+    let clock = clock.map_or(Ok(Time::MIDNIGHT), Time::try_from).ok()?;
+    Some(OffsetDateTime::new_in_offset(date, clock, zone))
+}
+
+fn from_millis(millis: i64) -> Option<OffsetDateTime> {
+    OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000).ok()
+}
+
+fn millis(time: OffsetDateTime) -> i64 {
+    time.unix_timestamp() * 1000 + i64::from(time.millisecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: i64 = 86_400_000;
+
+    #[test]
+    fn a_time_of_day_ends_a_range_on_the_day_and_in_the_zone_of_its_start() {
+        let now = 9 * DAY_MS + 5;
+        let hours = |since, until| {
+            let range = parse_range(since, Some(until), now).unwrap();
+            range.map(|time| time.map(|millis| millis / 3_600_000))
+        };
+        assert_eq!(
+            hours(Some("1970-01-02 11:00"), "12:00"),
+            [Some(35), Some(36)]
+        );
+        assert_eq!(
+            hours(Some("1970-01-02 01:00 +09:00"), "2:00"),
+            [Some(16), Some(17)]
+        );
+        assert_eq!(hours(Some("1:00"), "2:00"), [Some(217), Some(218)]);
+        assert_eq!(hours(None, "1970-01-01 03:00"), [None, Some(3)]);
+    }
+
+    #[test]
+    fn ages_and_dates_are_parsed() {
+        let now = 1_000_000_000_000;
+        for (text, millis) in [
+            ("15m", now - 900_000),
+            ("-15m", now - 900_000),
+            ("2d", now - 2 * DAY_MS),
+            ("951782400123", 951_782_400_123),
+            ("951782400", 951_782_400_000),
+            ("2000-2-29 0:00", 951_782_400_000),
+            ("2000-02-29 00:00:05", 951_782_405_000),
+            ("2000-02-29T00:00:05.123Z", 951_782_405_123),
+            ("2000-02-29 00:00:05.1239 UTC", 951_782_405_123),
+            ("2000-02-29 09:00:05.5 +09:00", 951_782_405_500),
+            ("2000-02-28T20:30-0330", 951_782_400_000),
+            ("1970-01-02 +02", DAY_MS - 7_200_000),
+            ("1970-01-02", DAY_MS),
+        ] {
+            assert_eq!(parse(text, now).ok(), Some(millis), "{text}");
+        }
+        for invalid in [
+            "",
+            "soon",
+            "12:00",
+            "2000-13-01",
+            "2000-01-01 25:00",
+            "9999999999999999999d",
+            "1-2",
+            "2000-01-01 12:00 JST",
+            "2000-01-01 12:00:00.000 JST",
+            "2000-01-01 12:00 +9:00",
+            "2000-01-01 12:00 +24:00",
+            "2000-01-01 9223372036854775807:00",
+        ] {
+            assert_eq!(parse(invalid, now).ok(), None, "{invalid}");
+        }
+    }
+}
