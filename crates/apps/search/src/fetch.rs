@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use crate::merge::RESPONSE_BYTES_MAX;
-use crate::scan::{Counts, Ending, Scanner};
+use crate::scan::{Ending, Scanner};
 use crate::window::Window;
 
 /// The last version of Fetch that names topics.
@@ -36,7 +36,7 @@ pub struct Read {
 
 pub struct Reads {
     pub reads: Vec<Read>,
-    pub counts: Counts,
+    pub has_scanned: bool,
     /// The memory of the candidates.
     pub held: HeldBytes,
 }
@@ -121,7 +121,7 @@ fn scan(
     let reads = windows.into_iter().map(read).collect();
     Reads {
         reads,
-        counts: scanner.counts,
+        has_scanned: scanner.scanned_bytes > 0,
         held: scanner.held,
     }
 }

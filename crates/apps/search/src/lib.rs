@@ -30,10 +30,10 @@ pub use filter::Filter;
 pub use found::{Found, TransactionOutcome, ValueSchema};
 pub use integers::IntegerParts;
 pub use query::{Order, Query, Resources, Start};
-pub use scan::Counts;
 pub use schemas::decode;
 pub use search::{Event, Search, SearchError};
 pub use text::SearchText;
+pub use window::Counts;
 
 /// A future that is compiled in this crate.
 pub type Call<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + 'a>>;

@@ -17,33 +17,13 @@ use crate::contents::Contents;
 use crate::filter::{Encoded, Verdict};
 use crate::merge::RESPONSE_BYTES_MAX;
 use crate::schemas::{is_plausible, named_id};
-use crate::window::{Candidate, Window};
+use crate::window::{Candidate, Counts, Window};
 use crate::{Filter, Found, TransactionOutcome};
 
 /// A scan cannot be cancelled, so it begins no further batch after this many bytes of records.
 const SCANNED_BYTES_MAX: u64 = 256 << 20;
 /// It begins no further window after this many bytes of candidates, because each window has room for a large one.
 const KEPT_BYTES_MAX: usize = 4 << 20;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    pub records: u64,
-    /// After decompression.
-    pub bytes: u64,
-    /// The records that were too large to be searched for a text.
-    pub too_large: u64,
-    /// The values that name a schema, but were not decoded.
-    pub undecoded: u64,
-}
-
-impl Counts {
-    pub(crate) fn add(&mut self, other: Counts) {
-        self.records += other.records;
-        self.bytes += other.bytes;
-        self.too_large += other.too_large;
-        self.undecoded += other.undecoded;
-    }
-}
 
 /// What all scans of a search share.
 pub struct Rules {
@@ -73,7 +53,7 @@ pub struct Scanner {
     is_read_committed: bool,
     contents: Contents,
     buffer: Vec<u8>,
-    pub counts: Counts,
+    pub scanned_bytes: u64,
     pub held: HeldBytes,
     /// What `held` counts besides the buffers and the candidates.
     response_bytes: usize,
@@ -94,7 +74,7 @@ impl Scanner {
             is_read_committed,
             contents: Contents::default(),
             buffer: Vec::new(),
-            counts: Counts::default(),
+            scanned_bytes: 0,
             held,
             response_bytes: reserved_bytes,
             kept_bytes: 0,
@@ -142,7 +122,7 @@ impl Scanner {
             if !header.is_old() && header.base_offset().0 >= window.unread.end {
                 window.advance_to(window.unread.end);
             }
-            if !window.needs_records() || self.counts.bytes >= SCANNED_BYTES_MAX {
+            if !window.needs_records() || self.scanned_bytes >= SCANNED_BYTES_MAX {
                 return Ok(Ending::Done);
             }
 
@@ -192,7 +172,8 @@ impl Scanner {
                 continue;
             }
 
-            let verdict = self.judge(&outline);
+            let mut counts = window.counts;
+            let verdict = self.judge(&outline, &mut counts);
             let mut candidate = None;
             if verdict != Verdict::No {
                 let buffer_bytes = self.contents.memory_bytes() + self.buffer.capacity();
@@ -209,16 +190,19 @@ impl Scanner {
                         schema: None,
                     },
                     is_certain: verdict == Verdict::Yes,
+                    counts_before: window.counts,
                 });
             }
-            self.counts.records += 1;
-            self.counts.bytes += u64::from(outline.size);
+            counts.records += 1;
+            counts.bytes += u64::from(outline.size);
+            window.counts = counts;
+            self.scanned_bytes += u64::from(outline.size);
             window.push(outline.offset.0, outline.timestamp.0, candidate);
         }
         Ok(Some(Ending::Done))
     }
 
-    fn judge(&mut self, outline: &RecordOutline) -> Verdict {
+    fn judge(&mut self, outline: &RecordOutline, counts: &mut Counts) -> Verdict {
         let Rules {
             filter,
             decodes_schemas,
@@ -229,14 +213,13 @@ impl Scanner {
             return Verdict::No;
         }
         if contents.is_omitted() && filter.has_text() {
-            self.counts.too_large += 1;
+            counts.too_large += 1;
             return Verdict::No;
         }
 
         let schema = |content: Option<&[u8]>, header| named_id(content?, contents.header(header));
         let value_schema = schema(contents.value(), VALUE_HEADER);
-        self.counts.undecoded +=
-            u64::from(!decodes_schemas && value_schema.is_some_and(is_plausible));
+        counts.undecoded += u64::from(!decodes_schemas && value_schema.is_some_and(is_plausible));
         let encoded = Encoded {
             key: filter.integers.keys
                 || *decodes_schemas && schema(contents.key(), KEY_HEADER).is_some(),

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::bounds::{LATEST, RETRY_BACKOFF, Source};
 use crate::fetch::{self, Read, Reads};
 use crate::merge::{Merge, RESPONSE_BYTES_MAX};
-use crate::scan::{Counts, Ending, Rules, Scanner};
-use crate::window::Candidate;
+use crate::scan::{Ending, Rules, Scanner};
+use crate::window::{Candidate, Counts};
 use crate::{Call, Found, Order, Query, Resources, schemas};
 
 /// The memory that every search holds, for its connections and one response.
@@ -232,6 +232,7 @@ impl Search {
         let Candidate {
             mut found,
             is_certain,
+            ..
         } = candidate;
         let filter = &self.rules.filter;
         filter.integers.decode(&mut found.record);
@@ -312,8 +313,9 @@ impl Search {
                 leader.node,
                 self.stable_ends.get(&id).is_some_and(|end| offset < *end),
             );
-            let has_room =
-                |it: &&mut (Route, _, usize)| it.0 == route && it.2 + bytes <= RESPONSE_BYTES_MAX;
+            let has_room = |(other, _, total_bytes): &&mut (Route, _, usize)| {
+                *other == route && total_bytes + bytes <= RESPONSE_BYTES_MAX
+            };
             if let Some((_, partitions, total_bytes)) = requests.iter_mut().find(has_room) {
                 partitions.push(id);
                 *total_bytes += bytes;
@@ -359,11 +361,10 @@ impl Search {
         &mut self,
         Reads {
             reads,
-            counts,
+            has_scanned,
             held,
         }: Reads,
     ) -> Result<(), SearchError> {
-        self.counts.add(counts);
         // A partition can be empty only because the others have used up the response.
         let has_progress = reads.iter().any(|read| read.ending == Ending::Done);
         let mut out_of_range = Vec::new();
@@ -374,7 +375,7 @@ impl Search {
         } in reads
         {
             let id = window.partition;
-            self.merge.end_read(window);
+            self.counts.add(self.merge.end_read(window));
             if ending == Ending::NeedsOutcomes || self.stable_ends.contains_key(&id) {
                 self.stable_ends.extend(stable_end.map(|end| (id, end)));
             }
@@ -386,7 +387,7 @@ impl Search {
                 Ending::Throttled => self.fetches_max = 1,
                 // The search's own fetches may have taken the memory.
                 Ending::MemoryFull
-                    if self.fetches_max > 1 || !self.fetches.is_empty() || counts.records > 0 =>
+                    if self.fetches_max > 1 || !self.fetches.is_empty() || has_scanned =>
                 {
                     self.fetches_max = 1;
                 }

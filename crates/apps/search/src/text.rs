@@ -157,7 +157,8 @@ mod tests {
         };
         let mut matches = 0;
         for _ in 0..20_000 {
-            let (text, content) = (random_text(3), random_text(12));
+            let text = random_text(3);
+            let content = random_text(12);
             let compact = String::from_utf8(without_layout(text.as_bytes())).unwrap();
             let expected = contains_text(&without_layout(content.as_bytes()), &compact);
             let search = SearchText::new(&text, Format::Text);

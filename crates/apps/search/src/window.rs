@@ -9,11 +9,43 @@ use std::ops::Range;
 
 use crate::Found;
 
+/// The records that were scanned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub records: u64,
+    /// After decompression.
+    pub bytes: u64,
+    /// The records that were too large to be searched for a text.
+    pub too_large: u64,
+    /// The values that name a schema, but were not decoded.
+    pub undecoded: u64,
+}
+
+impl Counts {
+    pub(crate) fn add(&mut self, other: Counts) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.too_large += other.too_large;
+        self.undecoded += other.undecoded;
+    }
+
+    pub(crate) fn since(self, earlier: Counts) -> Counts {
+        Counts {
+            records: self.records - earlier.records,
+            bytes: self.bytes - earlier.bytes,
+            too_large: self.too_large - earlier.too_large,
+            undecoded: self.undecoded - earlier.undecoded,
+        }
+    }
+}
+
 /// A record that matches, or that may match after it is decoded.
 #[derive(Debug)]
 pub struct Candidate {
     pub found: Found,
     pub is_certain: bool,
+    /// The counts of its window before this record.
+    pub counts_before: Counts,
 }
 
 impl Candidate {
@@ -43,6 +75,7 @@ pub struct Window {
     pub candidates: VecDeque<Candidate>,
     pub candidate_bytes: usize,
     pub matches: usize,
+    pub counts: Counts,
     /// Whether it was too small for its candidates.
     pub is_truncated: bool,
     /// The timestamp of the record next to the offsets that the search reads afterwards.

@@ -132,6 +132,12 @@ fn records_are_filtered_and_merged_by_time() {
     );
     assert_eq!(summary, "Found 2 of 2 scanned records.\n");
     assert_eq!(tool(&node, "kafka-consumer-groups", &["--list"]).1, "");
+}
+
+#[test]
+fn mistakes_are_explained() {
+    let node = NodeDir::new().start();
+    Wire::connect(&node.address).create_topic("t", 3, &[]);
     for (flags, expected_status, expected) in [
         ("--topic none", 1, "Topic none does not exist"),
         ("--topic t --partition 3", 1, "Its last one is 2"),

@@ -205,6 +205,8 @@ fn a_search_returns_more_matches_than_fit_into_the_pool() {
         let page = browser.get(&format!("/topics/t/records?from={from}"));
         page.assert_contains("50 records found");
     }
+    let rest = browser.get("/topics/t/records?positions=0:40");
+    rest.assert_contains("40 records found in 40 scanned");
     let file = browser.get("/topics/t/records.jsonl").text;
     assert_eq!(file.lines().count(), 81);
 }

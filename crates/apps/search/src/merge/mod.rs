@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use crate::window::{Candidate, Capacity, Window};
+use crate::window::{Candidate, Capacity, Counts, Window};
 
 /// The size of a Fetch response, unless its first batch is larger.
 pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -73,7 +73,7 @@ impl Partition {
         }
     }
 
-    fn add_forward(&mut self, window: Window) {
+    fn add_forward(&mut self, window: Window) -> Counts {
         self.unread.start = window.unread.start;
         self.edge_timestamp = window.edge_timestamp.or(self.edge_timestamp);
         if window.is_truncated {
@@ -81,10 +81,12 @@ impl Partition {
         }
         self.pending_bytes += window.candidate_bytes;
         self.pending.extend(window.candidates);
+        window.counts
     }
 
-    fn add_backward(&mut self, window: Window) {
+    fn add_backward(&mut self, window: Window) -> Counts {
         let oldest_kept = window.candidates.front().filter(|_| window.is_truncated);
+        let dropped = oldest_kept.map_or(Counts::default(), |it| it.counts_before);
         let oldest_kept = oldest_kept.map(|it| &it.found.record);
         self.unread.end = oldest_kept.map_or(window.start, |it| it.offset);
         let edge_timestamp = oldest_kept.map(|it| it.timestamp).or(window.edge_timestamp);
@@ -103,6 +105,7 @@ impl Partition {
 
         self.pending_bytes += window.candidate_bytes;
         self.pending.extend(window.candidates.into_iter().rev());
+        window.counts.since(dropped)
     }
 
     fn set_fetch_bytes(&mut self, bytes: usize) {
@@ -246,20 +249,21 @@ impl Merge {
         })
     }
 
-    /// Takes a window back, however far it was read.
-    pub fn end_read(&mut self, window: Window) {
+    /// Takes a window back, however far it was read. Returns the counts of the records that will not be read again.
+    pub fn end_read(&mut self, window: Window) -> Counts {
         self.update(window.partition, |partition| {
             partition.is_being_read = false;
             // This also helps if nothing was read: only a request's first partition gets a batch above its fetch size.
             partition.set_fetch_bytes(FETCH_GROWTH * partition.fetch_bytes);
             if !window.is_backward {
-                partition.add_forward(window);
+                partition.add_forward(window)
             } else if window.unread.is_empty() {
-                partition.add_backward(window);
+                partition.add_backward(window)
             } else {
                 partition.unfinished = Some(window);
+                Counts::default()
             }
-        });
+        })
     }
 
     /// Forgets the unread offsets that the log no longer has. The partition must not be in a read.

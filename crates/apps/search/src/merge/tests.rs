@@ -50,6 +50,7 @@ fn candidate(partition: i32, offset: i64, timestamp: i64) -> Candidate {
             schema: None,
         },
         is_certain: true,
+        counts_before: Counts::default(),
     }
 }
 
