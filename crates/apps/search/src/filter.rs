@@ -154,7 +154,13 @@ mod tests {
     /// The partitions are those to which Apache Kafka's console producer and kcat wrote these keys.
     #[test]
     fn the_likely_partitions_are_those_of_java_and_librdkafka() {
-        for (key, java, librdkafka) in [("order-77", 0, 0)] {
+        for (key, java, librdkafka) in [
+            ("order-77", 0, 6),
+            ("order-0", 4, 9),
+            ("a", 4, 3),
+            ("customer-1234", 3, 11),
+            ("Zürich", 1, 6),
+        ] {
             let likely = exact_key(key).likely_partitions(12);
             assert_eq!(likely, BTreeSet::from([java, librdkafka]), "{key}");
         }
