@@ -272,9 +272,11 @@ def schemas(cluster, browser):
     browser.click("Send")
     browser.sees("The record was written at offset 1 of partition 0.")
     values = [row[4] for row in browser.run(ROWS)]
-    expect("the decoded records", values, ['{"price":"19.99","name":"Grüner Tee"}'] * 2)
+    decoded = '{"price":"19.99","name":"Grüner Tee"}'
+    expect("the decoded records", values, [f"schema id 2 {decoded}\nCopy"] * 2)
     command = browser.run("return document.querySelector('.line code').textContent")
-    expect("the consumed records", cluster.shell(f"{command} --max-messages 2").splitlines(), [f"tea\t{values[0]}"] * 2)
+    lines = cluster.shell(command).splitlines()
+    expect("the command's records", [line.split("\t")[2:4] for line in lines], [["tea", decoded]] * 2)
 
 
 def security(_, browser):
