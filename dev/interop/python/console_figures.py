@@ -275,7 +275,7 @@ def schemas(cluster, browser):
     decoded = '{"price":"19.99","name":"Grüner Tee"}'
     expect("the decoded records", values, [f"schema id 2 {decoded}\nCopy"] * 2)
     command = browser.run("return document.querySelector('.line code').textContent")
-    lines = cluster.shell(command).splitlines()
+    lines = cluster.shell(command.removeprefix("milena ")).splitlines()
     expect("the command's records", [line.split("\t")[2:4] for line in lines], [["tea", decoded]] * 2)
 
 
