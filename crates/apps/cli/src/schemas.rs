@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use milena_client::consumer::ConsumerRecord;
 use milena_client::producer::Record;
 use milena_http_client::{Client, Options as HttpOptions, Request, Tls, Url};
 use milena_registry::resolver::Resolver;
@@ -78,38 +77,6 @@ fn notation(options: &Options) -> Notation {
     } else {
         Notation::Standard
     }
-}
-
-/// Replaces a key or value that names a schema with its JSON. A key that cannot be decoded stays as it is, because
-/// small numbers also start with a zero byte.
-pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Result<(), String> {
-    let header = |name: &str| {
-        let found = record.headers.iter().rfind(|it| it.key == name.as_bytes());
-        found.and_then(|it| it.value.clone())
-    };
-    let key_header = header(wire::KEY_HEADER);
-    let value_header = header(wire::VALUE_HEADER);
-    let [key_subject, value_subject] = ["key", "value"].map(|it| format!("{}-{it}", record.topic));
-    if let Some(key) = &record.key
-        && let Some(Ok(json)) = resolver
-            .decode(&key_subject, key, key_header.as_deref())
-            .await
-    {
-        record.key = Some(json.into());
-    }
-    if let Some(value) = &record.value
-        && let Some(json) = resolver
-            .decode(&value_subject, value, value_header.as_deref())
-            .await
-    {
-        let topic = &record.topic;
-        let partition = record.partition;
-        let offset = record.offset;
-        let failed =
-            |reason| format!("Cannot decode offset {offset} of {topic}-{partition}: {reason}");
-        record.value = Some(json.map_err(failed)?.into());
-    }
-    Ok(())
 }
 
 /// The schema of a key or a value.

@@ -157,8 +157,15 @@ struct Printer {
 
 impl Printer {
     async fn write(&mut self, mut record: ConsumerRecord, out: &mut Vec<u8>) -> Result<(), String> {
-        if let Some(resolver) = &mut self.resolver {
-            schemas::decode(resolver, &mut record).await?;
+        // A key that cannot be decoded is printed as it is, because small numbers also start with a zero byte.
+        if let Some(resolver) = &mut self.resolver
+            && let Some(schema) = milena_search::decode(resolver, &mut record).await
+            && let Some(reason) = schema.failure
+        {
+            return Err(format!(
+                "Cannot decode offset {} of {}-{}: {reason}",
+                record.offset, record.topic, record.partition
+            ));
         }
         self.formatter.write(&record, out)
     }
