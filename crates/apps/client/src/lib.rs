@@ -30,6 +30,7 @@ mod page;
 pub mod peek;
 mod ports;
 pub mod producer;
+pub mod replay;
 mod renewals;
 mod security;
 mod server_certificates;

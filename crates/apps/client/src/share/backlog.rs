@@ -1,7 +1,7 @@
 //! The backlog of a share group, as reported by the partition leaders. Kafka has no request for it;
 //! `crates/wire/protocol/messages/README.md` describes the extension.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::describe_producers_response::{PartitionResponse, ShareRecords};
@@ -46,6 +46,29 @@ pub async fn backlogs(
     ids: &[impl AsRef<str>],
     topic: Option<&str>,
 ) -> ByGroup<Backlogs> {
+    let (mut groups, keys) = share_partitions(client, ids, topic).await;
+    add_backlogs(client, &mut groups, keys).await;
+    groups
+}
+
+/// Like [`backlogs`], but a partition without a leader has the backlog `None` instead of failing its group.
+pub async fn available_backlogs(client: &mut Client, ids: &[impl AsRef<str>], topic: Option<&str>) -> ByGroup<Backlogs> {
+    let (mut groups, mut keys) = share_partitions(client, ids, topic).await;
+    let topics = BTreeSet::from_iter(keys.iter().map(|(_, (topic, _))| topic.clone()));
+    let topics = Vec::from_iter(topics);
+    if !topics.is_empty() && client.metadata("describeTopics", Some(&topics)).await.is_ok() {
+        for (id, partition) in keys.extract_if(.., |(_, (topic, index))| client.leader(topic, *index).is_err()) {
+            if let Some(Ok(backlogs)) = groups.get_mut(&id) {
+                backlogs.insert(partition, None);
+            }
+        }
+    }
+    add_backlogs(client, &mut groups, keys).await;
+    groups
+}
+
+/// The groups without their backlogs, and the partitions that they read.
+async fn share_partitions(client: &mut Client, ids: &[impl AsRef<str>], topic: Option<&str>) -> (ByGroup<Backlogs>, Vec<SharePartition>) {
     let mut groups = ByGroup::new();
     let mut keys = Vec::new();
     for (id, offsets) in offsets_of_each(client, ids).await {
@@ -54,7 +77,10 @@ pub async fn backlogs(
         keys.extend(selected.map(|partition| (id.clone(), partition.clone())));
         groups.insert(id, offsets.map(|_| Backlogs::new()));
     }
+    (groups, keys)
+}
 
+async fn add_backlogs(client: &mut Client, groups: &mut ByGroup<Backlogs>, keys: Vec<SharePartition>) {
     for ((id, partition), result) in call_each(client, &DescribeBacklog, keys).await {
         let group = groups.get_mut(&id).expect("it was requested");
         match (group.as_mut(), result) {
@@ -63,7 +89,6 @@ pub async fn backlogs(
             (Err(_), _) => {}
         }
     }
-    groups
 }
 
 /// A group id and one of the group's partitions.

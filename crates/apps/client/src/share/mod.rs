@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
 pub use acks::{AckResult, Acknowledge};
-pub use backlog::{Backlog, BacklogRecords, Backlogs, backlogs};
+pub use backlog::{Backlog, BacklogRecords, Backlogs, available_backlogs, backlogs};
 pub use config::ShareConfig;
 pub use start_offsets::{Offsets, offsets_of_each};
 

@@ -10,9 +10,10 @@ use milena_cli::output::{Stop, err, help_to_stdout, shell_word};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter;
 use milena_config::alter::check_topic_name;
+use milena_client::replay::Risk;
 use milena_protocol::Str;
 
-use super::risks::Risk;
+use super::risks;
 
 const SPEC: Spec = Spec {
     about: "Sends the dead letters of Spring, Kafka Connect, Kafka Streams and share groups again. Without --execute, it \
@@ -147,7 +148,7 @@ impl Command {
             records_per_second: options.number("rate")?,
             accepted_risks: Risk::ALL
                 .into_iter()
-                .filter(|it| options.has(it.flag()))
+                .filter(|it| options.has(risks::flag(*it)))
                 .collect(),
             skips_unusable: options.has("skip-unusable"),
             sends_tombstones: options.has("send-tombstones"),

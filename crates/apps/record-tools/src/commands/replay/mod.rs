@@ -14,7 +14,6 @@ mod position;
 mod preview;
 mod reader;
 mod risks;
-mod rules;
 mod sender;
 mod summary;
 mod survey;

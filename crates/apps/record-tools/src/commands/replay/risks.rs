@@ -4,45 +4,15 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::originals::Outcome;
+use milena_client::replay::Risk;
 
 use super::dead_letters;
 use super::flags::Command;
 use super::target::Target;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Risk {
-    CompactedTarget,
-    UndecidedOriginal,
-    UnreadableOriginal,
-    MissingOriginal,
-    /// The origin has other records at the offsets of the originals.
-    ReplacedOrigin,
-    /// The dead letter may have been sent under a position that has expired.
-    ExpiredPosition,
-}
-
-impl Risk {
-    pub const ALL: [Risk; 6] = [
-        Risk::CompactedTarget,
-        Risk::UndecidedOriginal,
-        Risk::UnreadableOriginal,
-        Risk::MissingOriginal,
-        Risk::ReplacedOrigin,
-        Risk::ExpiredPosition,
-    ];
-
-    pub fn of_original(outcome: Outcome) -> Option<Risk> {
-        match outcome {
-            Outcome::Committed | Outcome::Aborted => None,
-            Outcome::Undecided => Some(Risk::UndecidedOriginal),
-            Outcome::Unreadable => Some(Risk::UnreadableOriginal),
-            Outcome::Missing => Some(Risk::MissingOriginal),
-        }
-    }
-
-    pub fn flag(self) -> &'static str {
-        match self {
+    /// The flag that accepts a risk.
+pub fn flag(risk: Risk) -> &'static str {
+        match risk {
             Risk::CompactedTarget => "overwrite-keys",
             Risk::UndecidedOriginal | Risk::UnreadableOriginal => "send-unchecked",
             Risk::MissingOriginal | Risk::ReplacedOrigin => "send-without-original",
@@ -50,13 +20,13 @@ impl Risk {
         }
     }
 
-    fn describe(self, count: u64, command: &Command, target: &Target) -> String {
+    fn describe(risk: Risk, count: u64, command: &Command, target: &Target) -> String {
         const IF_ABORTED: &str = "If it was aborted, the copy would commit it";
         const REPLACES: &str =
             "would replace the current value of each key, even if that is newer or was deleted";
         let letters = dead_letters(count);
         let Target { topic, origin, .. } = target;
-        match (self, &target.rules) {
+        match (risk, &target.rules) {
             (Risk::CompactedTarget, Ok(_)) => {
                 format!(
                     "{topic} is compacted, so {letters} {REPLACES}. Choose another target with --to"
@@ -91,7 +61,6 @@ impl Risk {
             ),
         }
     }
-}
 
 /// The number of dead letters with each risk.
 #[derive(Default)]
@@ -111,8 +80,8 @@ impl Risks {
         let lines = refused.map(|(risk, count)| {
             format!(
                 "Refused: {}. To send anyway, add --{}.\n",
-                risk.describe(*count, command, target),
-                risk.flag()
+                describe(*risk, *count, command, target),
+                flag(*risk)
             )
         });
         lines.collect()

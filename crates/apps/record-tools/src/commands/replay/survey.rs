@@ -4,20 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cli::progress::Progress;
 use milena_client::consumer::ConsumerRecord;
-use milena_client::originals::{Originals, Outcome};
+use milena_client::originals::Originals;
+use milena_client::replay::{Defect, Replacement, Risk};
 use milena_client::{Client, Error, dead_letter};
 use milena_protocol::Str;
 
 use super::Offsets;
 use super::effects::Effects;
 use super::flags::{Action, Command};
-use super::identity::{Repetitions, Replacement};
+use super::identity::Repetitions;
 use super::position::SavedPosition;
 use super::reader::{Reader, Source};
-use super::risks::{Risk, Risks};
+use super::risks::Risks;
 use super::summary::Summary;
 use super::target::Target;
-use super::unusable::{Defect, Unusable};
+use super::unusable::Unusable;
 
 /// Forged headers can name any number of topics.
 const ORIGINS_MAX: usize = 100;
@@ -80,7 +81,7 @@ impl OriginSurvey {
         record: &ConsumerRecord,
         has_memory: bool,
     ) -> Result<(), Defect> {
-        let defect = Defect::in_contents(command, record);
+        let defect = Defect::in_contents(record, command.sends_tombstones);
         let Ok(target) = &self.target else {
             return defect.map_or(Ok(()), Err);
         };
@@ -95,16 +96,8 @@ impl OriginSurvey {
             .replacement
             .outcome(client, &mut self.originals, record)
             .await;
-        if original == Outcome::Aborted {
-            return Err(Defect::Aborted);
-        }
         let copy = target.copy(command, record).ok_or(Defect::InvalidHeader)?;
-        if let Some(defect) = target
-            .rules
-            .as_ref()
-            .ok()
-            .and_then(|rules| rules.rejection(&copy))
-        {
+        if let Some(defect) = Defect::in_copy(&copy, original, &target.rules) {
             return Err(defect);
         }
         if self.repetitions.is_repeated(record, has_memory) {
@@ -112,25 +105,13 @@ impl OriginSurvey {
         }
         self.effects.add_copy(target, &copy);
 
-        let may_be_compacted = !target.rules.as_ref().is_ok_and(|it| !it.is_compacted);
         let may_be_sent = self
             .position
             .as_ref()
             .is_ok_and(|it| it.may_have_expired(record));
-        let risks = [
-            (may_be_compacted && copy.key.is_some()).then_some(Risk::CompactedTarget),
-            match original {
-                Outcome::Committed | Outcome::Missing if self.replacement.is_detected() => {
-                    Some(Risk::ReplacedOrigin)
-                }
-                _ => Risk::of_original(original),
-            },
-            may_be_sent.then_some(Risk::ExpiredPosition),
-        ];
-        risks
-            .into_iter()
-            .flatten()
-            .for_each(|risk| self.risks.add(risk));
+        let mut risks = Risk::of_copy(&copy, original, &self.replacement, &target.rules);
+        risks.extend(may_be_sent.then_some(Risk::ExpiredPosition));
+        risks.into_iter().for_each(|risk| self.risks.add(risk));
         Ok(())
     }
 }
@@ -229,7 +210,7 @@ impl Survey {
                 && let Some(origin) = self.origins.get(original.topic)
                 && origin.target.is_ok()
                 && !origin.is_done(record)
-                && Defect::in_contents(command, record).is_none()
+                && Defect::in_contents(record, command.sends_tombstones).is_none()
             {
                 let positions = needed.entry(original.topic).or_default();
                 positions.insert((original.partition, original.offset));

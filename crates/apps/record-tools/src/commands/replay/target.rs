@@ -2,13 +2,12 @@
 
 use milena_client::consumer::ConsumerRecord;
 use milena_client::producer::{Partitioner, ProducerConfig, Record};
+use milena_client::replay::{Rules, check_target};
 use milena_client::{Client, Error, dead_letter};
-use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::Str;
 
 use super::flags::Command;
-use super::rules::Rules;
-use super::{partition_count, refusal};
+use super::partition_count;
 
 #[derive(Clone)]
 pub struct Target {
@@ -28,14 +27,7 @@ impl Target {
         origin: &Str,
     ) -> Result<Target, Error> {
         let topic = command.target_of(origin);
-        if is_internal_topic(topic) {
-            return Err(refusal(format!("The topic {topic} is internal")));
-        }
-        if *topic == command.topic {
-            return Err(refusal(format!(
-                "The target {topic} is the dead-letter topic itself"
-            )));
-        }
+        check_target(topic, Some(&command.topic))?;
         let partitions = partition_count(client, topic).await?;
         let producer = ProducerConfig::new(&command.properties)?;
         Ok(Target {

@@ -4,48 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use milena_client::consumer::ConsumerRecord;
-use milena_client::dead_letter;
+use milena_client::replay::Defect;
 
 use super::dead_letters;
-use super::flags::Command;
 
 /// The most ranges of offsets that are named for each defect.
 const NAMED_RANGES_MAX: usize = 200;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Defect {
-    NoOrigin,
-    /// A share group copies no payload by default. In a compacted topic, a record without a value deletes its key.
-    NoValue,
-    TooLargeToRead,
-    InvalidHeader,
-    Aborted,
-    /// Two groups have failed on one record, or a write of its dead letter was retried.
-    Repeated,
-    TooLargeForTarget,
-    NoKey,
-    RejectedTimestamp,
-}
-
-impl Defect {
-    pub fn in_contents(command: &Command, record: &ConsumerRecord) -> Option<Defect> {
-        let may_lack_value = command.sends_tombstones
-            && record.key.is_some()
-            && dead_letter::may_be_from_connect(record);
-        if record.value.is_none() && !may_lack_value {
-            return Some(Defect::NoValue);
-        }
-        let mut names = record
-            .headers
-            .iter()
-            .map(|header| std::str::from_utf8(&header.key));
-        names
-            .any(|name| name.is_err())
-            .then_some(Defect::InvalidHeader)
-    }
-
-    fn description(self) -> &'static str {
-        match self {
+    fn description(defect: Defect) -> &'static str {
+        match defect {
             Defect::NoOrigin => "without an origin",
             Defect::NoValue => "without a value",
             Defect::TooLargeToRead => "of more than 32 MiB",
@@ -58,8 +25,8 @@ impl Defect {
         }
     }
 
-    fn remedy(self) -> Option<&'static str> {
-        match self {
+    fn remedy(defect: Defect) -> Option<&'static str> {
+        match defect {
             Defect::NoOrigin => Some(
                 "Kafka Connect writes the origin only with errors.deadletterqueue.context.headers.enable=true. To send \
                  records without such headers, add --default-origin TOPIC.",
@@ -75,7 +42,6 @@ impl Defect {
             _ => None,
         }
     }
-}
 
 /// A run skips exactly these. Checking again while sending could give another result, as when the origin goes offline.
 #[derive(Default)]
@@ -102,10 +68,10 @@ impl Unusable {
                 text,
                 "{} {} cannot be sent:",
                 dead_letters(ranges.records),
-                defect.description()
+                description(*defect)
             );
             text += &ranges.describe();
-            if let Some(remedy) = defect.remedy() {
+            if let Some(remedy) = remedy(*defect) {
                 let _ = writeln!(text, "  {remedy}");
             }
         }

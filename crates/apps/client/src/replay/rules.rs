@@ -2,12 +2,12 @@
 
 use std::ops::RangeInclusive;
 
-use milena_client::configs::{self, Detail};
-use milena_client::producer::{ProducerConfig, Record};
-use milena_client::{Client, Error, Target, now_millis};
 use milena_records::{Codec, Compression, HEADER_BYTES};
 
-use super::unusable::Defect;
+use super::Defect;
+use crate::configs::{self, Detail};
+use crate::producer::{ProducerConfig, Record};
+use crate::{Client, Error, Target, now_millis};
 
 #[derive(Clone)]
 pub struct Rules {
@@ -70,7 +70,7 @@ impl Rules {
         })
     }
 
-    pub fn rejection(&self, copy: &Record) -> Option<Defect> {
+    pub(super) fn rejection(&self, copy: &Record) -> Option<Defect> {
         let is_rejected =
             |timestamp| !self.replaces_timestamps && !self.accepted_timestamps.contains(&timestamp);
         if self.is_compacted && copy.key.is_none() {
