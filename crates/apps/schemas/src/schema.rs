@@ -198,6 +198,15 @@ impl Schema {
         }
     }
 
+    /// An example record, as JSON that a user can edit and pass to [`Schema::encode_as`].
+    pub fn sample(&self, notation: Notation) -> Result<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => self.decode_as(&avro::sample(schema)?, notation),
+            Parsed::Protobuf(schema) => self.decode_as(&protobuf::sample(schema)?, notation),
+            Parsed::Json(schema) => json_schema::sample(&schema.text),
+        }
+    }
+
     /// Validates JSON against this schema and converts it to a payload. An Avro union may omit its branch's name.
     /// `message` is the name of a Protobuf message; the default is the first message of the file.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {

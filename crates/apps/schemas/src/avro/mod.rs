@@ -11,6 +11,7 @@ mod logical;
 mod model;
 mod parse;
 mod print;
+mod sample;
 mod temporal;
 
 pub use compatibility::compare;
@@ -18,3 +19,4 @@ pub use data::{decode, encode};
 pub use model::Avro;
 pub use parse::parse;
 pub use print::{comparable, normalized, resolved};
+pub use sample::sample;

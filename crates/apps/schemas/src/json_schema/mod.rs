@@ -12,10 +12,12 @@ mod load;
 mod meta_schemas;
 mod model;
 mod pattern;
+mod sample;
 mod siblings;
 mod validate;
 
 pub use compatibility::compare;
 pub use load::{parse, unchecked_text};
 pub use model::JsonSchema;
+pub use sample::sample;
 pub use validate::validate;

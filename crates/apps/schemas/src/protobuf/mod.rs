@@ -20,8 +20,10 @@ mod options;
 mod parse;
 mod print;
 mod repair;
+mod sample;
 mod syntax;
 
 pub use compatibility::compare;
 pub use data::{decode, encode};
 pub use model::{Protobuf, parse, unlinked_text};
+pub use sample::sample;
