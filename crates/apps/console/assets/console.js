@@ -1,5 +1,5 @@
-// The pages work without this script. It updates command lines as their forms change, adds copy buttons, shows times in
-// the local time zone, and refreshes live sections.
+// The pages work without this script. It updates command lines as their forms change, adds copy buttons, suggests names,
+// shows times in the local time zone, and refreshes live sections.
 "use strict";
 
 const fields = /\{([\w*-]+)\}/g;
@@ -65,6 +65,39 @@ function addZone(input) {
   if (!isNaN(time)) input.value = `${text} ${zone(time)}`;
 }
 
+// A picked date also selects the option "time", without which the form would not use it.
+function copyPickedDate(picker) {
+  picker.form.elements.namedItem(picker.dataset.fills).value = picker.value.replace("T", " ");
+  const option = picker.form.querySelector("option[value=time]");
+  if (option && picker.value) option.selected = true;
+}
+
+// A cluster can have too many names for a page, so the server returns those that match. A list in the form can choose
+// their kind.
+function suggestNames(input) {
+  clearTimeout(input.timer);
+  const timer = setTimeout(async () => {
+    const chosen = input.dataset.names === "resources" ? `${input.form.elements.kind.value.toLowerCase()}s` : input.dataset.names;
+    const response = await fetch(`/names/${chosen}?find=${encodeURIComponent(input.value)}`, { redirect: "error" }).catch(() => null);
+    const names = response?.ok ? await response.json() : [];
+    if (input.timer !== timer) return;
+    if (!input.list) {
+      const list = Object.assign(document.createElement("datalist"), { id: `names-${timer}` });
+      input.form.append(list);
+      input.setAttribute("list", list.id);
+    }
+    input.list.replaceChildren(...names.map((name) => new Option(name)));
+  }, TYPING_PAUSE_MS);
+  input.timer = timer;
+}
+
+function addRow(button) {
+  const row = button.previousElementSibling.cloneNode(true);
+  row.querySelectorAll("input").forEach((input) => (input.value = ""));
+  button.before(row);
+  row.querySelector("input").focus();
+}
+
 function copyButton(line) {
   if (!line.querySelector("code") || line.querySelector("button")) return;
   const button = document.createElement("button");
@@ -109,7 +142,7 @@ function markOutdated(part) {
 // Identifies a control across refreshes. A button includes its form's fields, so the focus never moves to the button of
 // another row.
 function identity(control) {
-  const fields = control.form ? [...new FormData(control.form)] : [];
+  const fields = control.form ? [...new FormData(control.form)].filter(([name]) => name !== "form-number") : [];
   return JSON.stringify([control.tagName, control.getAttribute("href"), fields]);
 }
 
@@ -160,9 +193,9 @@ function keepFresh(part) {
 
 document.addEventListener("input", (event) => event.target.form && follow(event.target.form));
 document.addEventListener("submit", (event) => event.target.querySelectorAll("input[name=at]:not([type=hidden])").forEach(addZone));
-// A double click must not send such a form twice.
-document.addEventListener("submit", (event) => event.target.querySelector(".once button")?.setAttribute("disabled", ""));
-window.addEventListener("pageshow", () => document.querySelector(".once button")?.removeAttribute("disabled"));
+document.addEventListener("input", (event) => event.target.dataset.fills && copyPickedDate(event.target));
+for (const type of ["focusin", "input"]) document.addEventListener(type, (event) => event.target.dataset?.names && suggestNames(event.target));
+document.addEventListener("click", (event) => event.target.dataset?.adds && addRow(event.target));
 // The whole line of a record expands it, unless the user is selecting text.
 document.addEventListener("click", (event) => {
   const details = event.target.closest("details, a") ? null : event.target.closest(".records tr")?.querySelector("details");

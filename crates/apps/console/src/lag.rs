@@ -300,6 +300,15 @@ impl LagLookup {
         lag
     }
 
+    /// The lag of a group in some partitions, such as those of one member.
+    pub fn sum<'a>(&self, group: &GroupOffsets, partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Lag {
+        let lag = |partition| match group.committed.get(partition) {
+            Some(offset) => self.for_partition(partition, *offset),
+            None => self.for_uncommitted_partition(partition),
+        };
+        partitions.into_iter().map(lag).fold(Lag::default(), Lag::plus)
+    }
+
     /// The lag in all partitions of the group's topics.
     pub fn total(&self, group: &GroupOffsets) -> Lag {
         let committed = group.committed.iter();
@@ -334,7 +343,7 @@ impl LagLookup {
 /// The backlogs of share groups in one topic, or in all (`None`). Ready offsets are not counted if none of them has a
 /// record.
 pub async fn backlogs(client: &mut Client, ids: &[&str], topic: Option<&str>) -> ByGroup<Backlogs> {
-    let mut groups = share::backlogs(client, ids, topic).await;
+    let mut groups = share::available_backlogs(client, ids, topic).await;
     let offsets = Vec::from_iter(groups.values().flatten().map(first_ready_offsets));
     let lags = LagLookup::fetch(client, &offsets, VERIFIED_LAG_MAX).await;
     for (backlogs, offsets) in groups.values_mut().flatten().zip(offsets) {

@@ -9,10 +9,12 @@
 //! user's client, the path and query parameters, and the submitted form. It returns markup built from the components in
 //! `parts/`; `maud` escapes all text. A page may change something only if `visit.form` is set, which means that the
 //! form's token has been verified. If it returns an error for a form, it is shown again below that error, and fills in
-//! its fields with `entered`.
+//! its fields with `entered`. A form takes effect once (`submissions.rs`), and a change that cannot be undone goes through
+//! a preview (`plan.rs`).
 #![forbid(unsafe_code)]
 
 mod connector;
+mod copy_speeds;
 mod lag;
 mod load;
 mod memory;
@@ -20,6 +22,8 @@ mod page;
 mod page_error;
 mod pages;
 mod parts;
+mod permissions;
+mod plan;
 mod proxy;
 mod queries;
 mod random;
@@ -28,6 +32,7 @@ mod schemas;
 mod session;
 mod shared_snapshots;
 mod site;
+mod submissions;
 
 use milena_client::peek;
 use std::io;

@@ -9,6 +9,8 @@ use milena_protocol::describe_cluster_response::LoadSample;
 use milena_protocol::{DescribeClusterRequest, Str};
 use tokio::time::Instant;
 
+use crate::page_error::explain;
+
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The brokers' sampling interval.
 pub const SAMPLE_INTERVAL_SECONDS: i32 = 10;
@@ -88,7 +90,7 @@ impl LoadHistory {
                     "No samples yet. Milena takes one every ten seconds; Apache Kafka takes none."
                         .to_owned()
                 }
-                Err(error) => error.to_string(),
+                Err(error) => explain(error),
             };
             by_reason.entry(reason).or_default().push(id.to_string());
         }

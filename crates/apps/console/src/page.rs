@@ -5,10 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use maud::Html;
+use milena_auth::AuthorizerOptions;
 use milena_base::Prng;
 use milena_client::Client;
 use milena_web::{ChunkSender, Pairs, Response};
 
+use crate::copy_speeds::CopySpeeds;
+use crate::permissions::Permissions;
 use crate::page_error::PageError;
 use crate::parts::CommandLines;
 use crate::random;
@@ -38,10 +41,14 @@ pub struct PageContext {
     pub rejected_form: Option<Pairs>,
     /// This node's `delete.topic.enable`.
     pub is_deletion_enabled: bool,
+    /// This node's `super.users` and `allow.everyone.if.no.acl.found`.
+    pub authorizer_options: Arc<AuthorizerOptions>,
+    pub permissions: Permissions,
     /// Writes the equivalent command lines.
     pub commands: CommandLines,
     pub session: Arc<Session>,
     pub snapshots: Arc<SharedSnapshots>,
+    pub copy_speeds: Arc<CopySpeeds>,
 }
 
 impl PageContext {
@@ -62,9 +69,14 @@ impl PageContext {
         entered.unwrap_or(initial)
     }
 
+    /// The submitted form or, on the page that shows its error, the rejected one.
+    pub fn sent_form(&self) -> Option<&Pairs> {
+        self.form.as_ref().or(self.rejected_form.as_ref())
+    }
+
     /// A multi-line field of the form. Leading and trailing spaces are kept. Browsers send line breaks as CRLF.
     pub fn text_area(&self, name: &str) -> String {
-        let text = self.form.as_ref().and_then(|form| form.get(name));
+        let text = self.sent_form().and_then(|form| form.get(name));
         text.unwrap_or_default().replace("\r\n", "\n")
     }
 
@@ -74,11 +86,7 @@ impl PageContext {
         notice: impl Into<String>,
         path: &str,
     ) -> Result<PageResponse, PageError> {
-        let key = self.session.add_notice(notice.into());
-        let separator = if path.contains('?') { '&' } else { '?' };
-        Ok(PageResponse::Redirect(format!(
-            "{path}{separator}done={key}"
-        )))
+        Ok(PageResponse::Done { notice: notice.into(), path: path.to_owned() })
     }
 
     /// Like [`PageContext::redirect`], and appends a warning to the notice if there is one.
@@ -108,7 +116,8 @@ pub enum PageResponse {
     Page(String, Html),
     /// A status, a title and a body that shows a form again, so that its input is not lost.
     Rejected(u16, String, Html),
-    Redirect(String),
+    /// A change was made. The browser is redirected to `path`, which shows the notice.
+    Done { notice: String, path: String },
     /// A title and a streamed body. Streaming stops when the browser closes the page.
     Streamed(String, StreamBody),
     /// Anything else, such as a file.
@@ -116,6 +125,11 @@ pub enum PageResponse {
 }
 
 impl PageResponse {
+    /// Plain text for the page's script.
+    pub fn text(text: String) -> Result<PageResponse, PageError> {
+        Ok(PageResponse::Raw(Response::new(200, "text/plain; charset=utf-8", text)))
+    }
+
     pub fn page(title: impl Into<String>, body: Html) -> Result<PageResponse, PageError> {
         Ok(PageResponse::Page(title.into(), body))
     }

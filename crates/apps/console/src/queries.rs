@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::consumer::list_offsets;
-use milena_client::{Client, Error, now_millis};
+use milena_admin::configs::Configs;
+use milena_client::configs::{self, Detail};
+use milena_client::{Client, Error, Target, now_millis};
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{DescribeLogDirsRequest, Str, TopicPartition};
 use tokio::time::{sleep, timeout};
 
-use crate::page_error::PageError;
+use crate::page_error::{PageError, explain};
 
 /// The timeout for one broker, after which the page shows the others.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -61,6 +63,7 @@ pub async fn describe_log_dirs(
 /// A sentence about the brokers that did not describe their log directories, if there are any.
 pub fn missing_brokers_notice(directories: &LogDirsByBroker) -> Option<String> {
     let error = directories.values().find_map(|dirs| dirs.as_ref().err())?;
+    let error = explain(error);
     let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
     Some(format!(
@@ -121,7 +124,8 @@ pub async fn record_rates(
     found.unwrap_or_default()
 }
 
-async fn look_up_rates(
+/// Like [`record_rates`], without its limits.
+pub async fn look_up_rates(
     client: &mut Client,
     partitions: &[TopicPartition],
 ) -> BTreeMap<TopicPartition, f64> {
@@ -219,4 +223,28 @@ pub async fn topic_metadata(
     Err(PageError::not_found(format!(
         "Topic {name} does not exist, or you are not authorized to describe it."
     )))
+}
+
+/// The partitions of a topic.
+pub fn partitions_of(topic: &MetadataResponseTopic) -> Vec<TopicPartition> {
+    let name = topic.name.clone().unwrap_or_default();
+    topic.partitions.iter().map(|it| (name.clone(), it.partition_index)).collect()
+}
+
+/// The offsets between the start of each partition and `end`. `None` if that is unknown for one of them.
+pub async fn records_before(client: &mut Client, topic: &MetadataResponseTopic, end: OffsetSpec) -> Option<i64> {
+    let partitions = partitions_of(topic);
+    let starts = offsets(client, &partitions, OffsetSpec::Beginning).await.ok()?;
+    let mut ends = offsets(client, &partitions, OffsetSpec::End).await.ok()?;
+    if matches!(end, OffsetSpec::AtTimestamp(_)) {
+        let found = offsets(client, &partitions, end).await.ok()?;
+        ends.extend(found.into_iter().filter(|(_, offset)| *offset >= 0));
+    }
+    partitions.iter().map(|it| Some((ends.get(it)? - starts.get(it)?).max(0))).sum()
+}
+
+/// The configs of a topic.
+pub async fn topic_configs(client: &mut Client, name: &str) -> Result<Configs, Error> {
+    let described = configs::describe(client, Target::Any, configs::TOPIC, name, Detail::Synonyms).await?;
+    Ok(described.into_iter().collect())
 }

@@ -140,3 +140,9 @@ pub async fn encode(
     })?;
     Ok(wire::join(id, &payload).into())
 }
+
+/// An example for the latest schema of a subject, if it has one.
+pub async fn sample(session: &Session, subject: &str) -> Option<String> {
+    let (_, schema) = resolver(session)?.version(subject, "latest").await.ok()?;
+    schema.sample(Notation::Readable).ok()
+}

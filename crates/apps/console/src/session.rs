@@ -15,6 +15,7 @@ use milena_web::Secret;
 use crate::memory::ConsoleMemory;
 use crate::random;
 use crate::schemas::SchemaSource;
+use crate::submissions::Submissions;
 
 /// A session expires after this idle time, and at the latest after `SESSION_AGE_MAX`.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -23,8 +24,11 @@ const SESSION_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 const SESSIONS_MAX: usize = 200;
 /// The limit for notices that have not been shown yet.
 const NOTICES_MAX: usize = 20;
-/// The number of forms whose repetition is detected.
-const SUBMISSIONS_MAX: usize = 100;
+/// The number of records that are remembered as sent again.
+const COPIES_MAX: usize = 100;
+
+/// When the operations that the user may perform on the cluster were requested, and the result.
+type ClusterOperations = Option<(Instant, Option<i32>)>;
 
 /// A user at a browser.
 #[derive(Clone)]
@@ -51,8 +55,10 @@ pub struct Session {
     pub can_log_out: bool,
     /// Notices for the next page, by the key in its query.
     notices: Arc<Mutex<VecDeque<(String, String)>>>,
-    /// The ids and targets of the latest forms that must not take effect twice.
-    submissions: Arc<Mutex<VecDeque<(u64, String)>>>,
+    submissions: Arc<Mutex<Submissions>>,
+    /// A hash of the record and the target of each of the latest copies.
+    copies: Arc<Mutex<VecDeque<u64>>>,
+    cluster_operations: Arc<Mutex<ClusterOperations>>,
 }
 
 impl Session {
@@ -75,6 +81,8 @@ impl Session {
             can_log_out,
             notices: Arc::default(),
             submissions: Arc::default(),
+            copies: Arc::default(),
+            cluster_operations: Arc::default(),
         }))
     }
 
@@ -103,18 +111,25 @@ impl Session {
         key
     }
 
-    /// Returns false if the form with this id was already submitted for this target.
-    pub fn add_submission(&self, id: u64, target: &str) -> bool {
-        let mut submissions = lock(&self.submissions);
-        let submission = (id, target.to_owned());
-        if submissions.contains(&submission) {
-            return false;
+    pub fn submissions(&self) -> MutexGuard<'_, Submissions> {
+        lock(&self.submissions)
+    }
+
+    pub fn cluster_operations(&self) -> MutexGuard<'_, ClusterOperations> {
+        lock(&self.cluster_operations)
+    }
+
+    /// How often this session has sent a record again. `copy` is a hash of the record and the target.
+    pub fn copy_count(&self, copy: u64) -> usize {
+        lock(&self.copies).iter().filter(|it| **it == copy).count()
+    }
+
+    pub fn add_copy(&self, copy: u64) {
+        let mut copies = lock(&self.copies);
+        copies.push_back(copy);
+        if copies.len() > COPIES_MAX {
+            copies.pop_front();
         }
-        submissions.push_back(submission);
-        if submissions.len() > SUBMISSIONS_MAX {
-            submissions.pop_front();
-        }
-        true
     }
 
     pub fn is_closed(&self) -> bool {

@@ -3,14 +3,19 @@
 use std::sync::Arc;
 
 use maud::Html;
+use milena_auth::AuthorizerOptions;
+use milena_client::Client;
+use tokio::task::spawn_local;
 use milena_config::{NodeConfig, keys};
 use milena_registry::service::Login;
 use milena_web::{Body, Pairs, Request, Response, ResponseFuture};
 
 use crate::connector::Connector;
+use crate::copy_speeds::CopySpeeds;
+use crate::permissions::Permissions;
 use crate::memory::ConsoleMemory;
 use crate::page::{Page, PageContext, PageResponse, StreamBody, new_client};
-use crate::page_error::PageError;
+use crate::page_error::{LOGIN_REJECTED, PageError};
 use crate::pages::{self, PAGES, login};
 use crate::parts::{CommandLines, Layout, error_banner};
 use crate::proxy::Proxies;
@@ -51,6 +56,10 @@ pub struct Site {
     cookie_name: String,
     schemas: Option<SchemaSource>,
     is_deletion_enabled: bool,
+    authorizer_options: Arc<AuthorizerOptions>,
+    copy_speeds: Arc<CopySpeeds>,
+    /// `console.cluster.name`.
+    cluster_name: Option<String>,
 }
 
 impl Site {
@@ -81,6 +90,12 @@ impl Site {
             memory,
             schemas,
             is_deletion_enabled: config.get(keys::DELETE_TOPIC_ENABLE),
+            authorizer_options: Arc::new(AuthorizerOptions {
+                super_users: config.super_users(),
+                allow_if_no_acl: config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
+            }),
+            copy_speeds: Arc::default(),
+            cluster_name: config.get(keys::CONSOLE_CLUSTER_NAME).map(str::to_owned),
             // Browsers send a cookie to all ports of a host.
             cookie_name: format!("milena-console-{port}"),
         })
@@ -215,55 +230,69 @@ impl Site {
         };
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
-        let context = |form, rejected_form| PageContext {
-            client: new_client(&session),
+        let mut client = new_client(&session);
+        let topic = params.first().filter(|_| page.path.starts_with("/topics/") && query.get("command").is_none());
+        let permissions = Permissions::fetch(&session, &mut client, topic.map(String::as_str)).await;
+        let context = |client: Client, form, rejected_form| PageContext {
+            client,
             params: params.clone(),
             query: query.clone(),
             form,
             rejected_form,
             is_deletion_enabled: self.is_deletion_enabled,
+            authorizer_options: self.authorizer_options.clone(),
+            permissions,
             commands: CommandLines::new(&self.connector.bootstrap_server(), session.user.is_some()),
             session: session.clone(),
             snapshots: self.snapshots.clone(),
+            copy_speeds: self.copy_speeds.clone(),
         };
-        let is_read_only = form.is_none();
-        let result = match (page.show)(context(form.clone(), None)).await {
-            Err(error) if form.is_some() => show_again(page, context(None, form), error).await,
+        let result = match show_once(page, request.path(), context(client, form.clone(), None)).await {
+            Err(error) if form.is_some() => show_again(page, context(new_client(&session), None, form), error).await,
             result => result,
         };
-        let layout = |title| Layout {
-            session: Some(&session),
+        let layout = Layout {
             page: Some(page),
-            title,
             notice: notice.as_deref(),
+            permissions,
+            ..self.layout(Some(&session))
         };
         match result {
-            Ok(PageResponse::Page(title, body)) if is_read_only => {
-                self.counted_page(&session, layout(&title).wrap(&body))
-            }
-            Ok(PageResponse::Page(title, body)) => html(200, layout(&title).wrap(&body)),
-            Ok(PageResponse::Rejected(status, title, body)) => {
-                html(status, layout(&title).wrap(&body))
-            }
-            Ok(PageResponse::Streamed(title, stream)) => {
-                // A random marker cannot occur in the page by accident.
-                let marker = random::token().unwrap_or_default();
-                streamed_response(
-                    layout(&title).wrap(&maud::html! { (marker) }),
-                    &marker,
-                    stream,
-                )
-            }
-            Ok(PageResponse::Redirect(location)) => Response::see_other(&location),
-            Ok(PageResponse::Raw(response)) => with_security_headers(response),
+            Ok(response) => self.respond(request, &session, &layout, response),
             Err(_) if session.is_closed() => login::redirect(request),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
-                html(
-                    error.status,
-                    layout(title).wrap(&error_body(&error, Some(page))),
-                )
+                html(error.status, layout.wrap(title, &error_body(&error, Some(page))))
             }
+        }
+    }
+
+    fn respond(&self, request: &Request, session: &Session, layout: &Layout, response: PageResponse) -> Response {
+        match response {
+            PageResponse::Page(title, body) if request.method() != "POST" => self.counted_page(session, layout.wrap(&title, &body)),
+            PageResponse::Page(title, body) => html(200, layout.wrap(&title, &body)),
+            PageResponse::Rejected(status, title, body) => html(status, layout.wrap(&title, &body)),
+            PageResponse::Streamed(title, stream) => {
+                // A random marker cannot occur in the page by accident.
+                let marker = random::token().unwrap_or_default();
+                streamed_response(layout.wrap(&title, &maud::html! { (marker) }), &marker, stream)
+            }
+            PageResponse::Done { notice, path } => {
+                let separator = if path.contains('?') { '&' } else { '?' };
+                Response::see_other(&format!("{path}{separator}done={}", session.add_notice(notice)))
+            }
+            PageResponse::Raw(response) => with_security_headers(response),
+        }
+    }
+
+    /// The frame of a page that is not in the navigation bar.
+    pub fn layout<'a>(&self, session: Option<&'a Session>) -> Layout<'a> {
+        Layout {
+            session,
+            page: None,
+            notice: None,
+            cluster_name: self.cluster_name.clone().unwrap_or_else(|| self.connector.bootstrap_server()),
+            permissions: session.map(Permissions::cached).unwrap_or_default(),
         }
     }
 
@@ -279,14 +308,23 @@ impl Site {
     }
 
     fn error_page(&self, session: Option<&Session>, error: &PageError) -> Response {
-        let layout = Layout {
-            session,
-            page: None,
-            title: ERROR_TITLE,
-            notice: None,
-        };
-        html(error.status, layout.wrap(&error_body(error, None)))
+        html(error.status, self.layout(session).wrap(ERROR_TITLE, &error_body(error, None)))
     }
+}
+
+/// Runs a page, unless its form has already taken effect.
+async fn show_once(page: &'static Page, path: &str, ctx: PageContext) -> Result<PageResponse, PageError> {
+    let Some(form) = &ctx.form else {
+        return (page.show)(ctx).await;
+    };
+    // A request for a command line changes nothing.
+    if ctx.query.get("command").is_some() {
+        return (page.show)(ctx).await;
+    }
+    let submission = ctx.session.submissions().find(path, form)?;
+    // A double click closes the first connection. Its task must finish nevertheless, so that the second finds the result.
+    let task = spawn_local(async move { submission.once((page.show)(ctx)).await });
+    task.await.map_err(|_| PageError::new(500, "The request failed unexpectedly. Check the node's log."))?
 }
 
 /// Shows the page of a rejected form below the error, so that the user can correct the input.
@@ -315,6 +353,7 @@ fn error_body(error: &PageError, page: Option<&Page>) -> Html {
     maud::html! {
         (error_banner(error))
         @if error.status == 404 { a.button href=(href) { "Go to " (name) } }
+        @if error.status == LOGIN_REJECTED { a.button href="/login" { "Log in again" } }
     }
 }
 

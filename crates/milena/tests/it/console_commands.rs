@@ -10,12 +10,13 @@ use crate::node::NodeDir;
 use crate::tools::tool;
 
 /// Each is a form as a browser sends it.
-const FORMS: [&str; 7] = [
+const FORMS: [&str; 8] = [
     "value=",
     "value=+it's+$HOME+%5Cn+%7Btopic%7D+%5Ba%5D+",
     "key=auth0%7C123&value=a%7Cb",
-    "key=a%7C1%23%7C&headers=+h+:+x%7C2%23+,,url:http://y&value=%09",
-    "key=NULL&headers=h:NULL1&null=on",
+    "key=a%7C1%23%7C&header-name=+h+&header-value=+x%7C2%23+&header-name=url&header-value=http://y&value=%09",
+    "header-name=a:b,&header-value=%7B%22a%22:1,%22b%22:2%7D&header-name=c&header-value=&value=v",
+    "key=NULL&header-name=h&header-value=NULL1&null=on",
     "key=+k+&value=NULL",
     "null=on&value=ignored",
 ];

@@ -131,6 +131,7 @@ const MILENA_ONLY: &[&str] = &[
     "topic.policy.retention.bytes.min",
     "topic.policy.retention.ms.max",
     "topic.policy.retention.ms.min",
+    "console.cluster.name",
     "console.hosts",
     "console.listener",
     "console.login.listener",

@@ -1,24 +1,19 @@
-//! Lists, adds and removes ACLs, and evaluates them for a given access.
-
-use std::sync::Arc;
+//! Lists and adds ACLs.
 
 use maud::{Html, html};
-use milena_auth::{
-    AccessRequest, Authorizer, AuthorizerOptions, Groups, Operation, Principal, Resource,
-    StandardAuthorizer, pattern_warning,
-};
-use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::{ErrorCode, Instant, Uuid};
+use milena_auth::{GROUP_PREFIX, Operation, Principal, pattern_warning};
+use milena_base::ErrorCode;
+use milena_base::acl::{AclHost, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
 use milena_client::acls::{self, Acl};
 use milena_client::{Client, Error, Target};
-use milena_protocol::{AccessControlEntryRecord, ApiKey, Str};
+use milena_config::alter::check_topic_name;
+use milena_protocol::Str;
+use milena_web::{Pairs, path};
 
+use super::{access_check, acl_removal};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    Button, ROWS_PER_PAGE, dropdown, empty_state, error_banner, field, form, hidden_field,
-    no_matches, pagination, pluralize, search_form, table, text_column,
-};
+use crate::parts::{Button, dropdown, empty_state, error_banner, field, form, name_field, no_matches, pluralize, search_form, table, text_column};
 use crate::queries;
 
 pub const PAGE: Page = Page {
@@ -35,7 +30,8 @@ const RESOURCE_TYPES: [ResourceType; 6] = [
     ResourceType::DelegationToken,
     ResourceType::User,
 ];
-const OPERATIONS: [Operation; 13] = [
+pub const PATTERNS: [(&str, &str); 2] = [("literal", "Literal"), ("prefixed", "Prefixed")];
+pub const OPERATIONS: [Operation; 13] = [
     Operation::Read,
     Operation::Write,
     Operation::Create,
@@ -53,33 +49,21 @@ const OPERATIONS: [Operation; 13] = [
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
-        return match ctx.field("remove") {
-            "" => add_acl(&mut ctx).await,
-            _ => remove_acl(&mut ctx).await,
-        };
+        return add_acl(&mut ctx).await;
     }
-    let acls = match describe_acls(&mut ctx.client).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-            let body = html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } };
-            return PageResponse::page("ACLs", body);
-        }
-        acls => acls?,
+    let Some(acls) = describe_all(&mut ctx.client).await? else {
+        return PageResponse::page("ACLs", no_authorizer_notice());
     };
-    let verdict = match ctx.field("who") {
-        "" => None,
-        _ => Some(check_access(&ctx, &acls)),
-    };
+    let verdict = (!ctx.field("who").is_empty()).then(|| access_check::verdict(&ctx, &acls));
     let filter = ctx.field("find").to_lowercase();
-    let matches = |acl: &&AccessControlEntryRecord| {
+    let matches = |acl: &&Acl| {
         let all = [&acl.principal, &acl.resource_name];
         all.iter().any(|text| text.to_lowercase().contains(&filter))
     };
-    let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(matches).collect();
-    let start: usize = ctx.field("from").parse().unwrap_or(0);
-    let shown = found.iter().skip(start).take(ROWS_PER_PAGE);
+    let found: Vec<&Acl> = acls.iter().filter(matches).collect();
     let body = html! {
         h2 { "Check access" }
-        (access_form(&ctx))
+        (access_check::question_form(&ctx))
         @match &verdict {
             None => {},
             Some(Ok(verdict)) => (verdict),
@@ -87,10 +71,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         }
         h2 { "All ACLs" }
         (search_form(PAGE.path, "Search", field("Principal or resource", "find", ctx.field("find"), "contains")))
-        @if !found.is_empty() { p { (pluralize(found.len(), "ACL")) "." } (acls_table(&ctx, shown.copied())) }
+        @if !found.is_empty() { p { (pluralize(found.len(), "ACL")) "." } (acls_table(&ctx.query, found, None)) }
         @else if !filter.is_empty() { (no_matches("ACL", PAGE.path)) }
         @else { (empty_state("There are no ACLs.", html! { a.button href="#add" { "Add the first ACL" } })) }
-        (pagination(&ctx.query, PAGE.path, start, found.len()))
         h2 id="add" { "Add an ACL" }
         (add_form(&ctx))
     };
@@ -100,169 +83,67 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-async fn describe_acls(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, Error> {
-    let acls = (0..).zip(acls::describe(client, acls::any()).await?);
-    let records = acls.map(|(index, acl)| AccessControlEntryRecord {
-        id: Uuid::from_parts(1, index),
-        resource_type: acl.resource_type,
-        resource_name: acl.resource_name,
-        pattern_type: acl.pattern_type,
-        principal: acl.principal,
-        host: acl.host,
-        operation: acl.operation,
-        permission_type: acl.permission_type,
-    });
-    Ok(records.collect())
+/// `None` if the brokers have no authorizer.
+pub async fn describe_all(client: &mut Client) -> Result<Option<Vec<Acl>>, Error> {
+    match acls::describe(client, acls::any()).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
-fn operation_name(operation: Operation) -> &'static str {
-    AclOperation::from_code(operation as i8).map_or("", AclOperation::name)
+pub fn no_authorizer_notice() -> Html {
+    html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } }
 }
 
-fn resource_type_options() -> Vec<(&'static str, &'static str)> {
-    RESOURCE_TYPES
-        .iter()
-        .map(|kind| (kind.name(), kind.name()))
-        .collect()
+pub fn operation_name(code: i8) -> &'static str {
+    AclOperation::from_code(code).map_or("", AclOperation::name)
 }
 
-fn operation_options() -> Vec<(&'static str, &'static str)> {
-    let named = OPERATIONS
-        .iter()
-        .map(|operation| operation_name(*operation));
-    named.map(|name| (name, name)).collect()
+pub fn resource_type_options() -> [(&'static str, &'static str); 6] {
+    RESOURCE_TYPES.map(|kind| (kind.name(), kind.name()))
 }
 
-fn access_form(ctx: &PageContext) -> Html {
-    let fields = html! {
-        (field("User", "who", ctx.field("who"), "alice"))
-        (field("Groups", "groups", ctx.field("groups"), "separated by commas"))
-        (dropdown("Operation", "operation", &operation_options(), ctx.field("operation")))
-        (dropdown("Resource type", "kind", &resource_type_options(), ctx.field("kind")))
-        (field("Resource name", "name", ctx.field("name"), "orders"))
-        (field("Host", "host", ctx.field("host"), "127.0.0.1"))
+pub fn operation_options() -> [(&'static str, &'static str); 13] {
+    OPERATIONS.map(|operation| operation_name(operation as i8)).map(|name| (name, name))
+}
+
+/// `User:bob is allowed READ on each topic that begins with ord, from any host`.
+pub fn describe(acl: &Acl) -> String {
+    let kind = ResourceType::from_code(acl.resource_type).map_or("resource", ResourceType::name);
+    let kind = kind.to_lowercase().replace('_', " ");
+    let resource = match acl.resource_name.as_str() {
+        _ if acl.resource_type == ResourceType::Cluster.code() => "the cluster".into(),
+        name if acl.pattern_type == PatternType::Prefixed.code() => format!("each {kind} that begins with {name}"),
+        WILDCARD => format!("each {kind}"),
+        name => format!("the {kind} {name}"),
     };
-    search_form(PAGE.path, "Check", fields)
+    let verb = if acl.permission_type == Permission::Allow.code() { "allowed" } else { "denied" };
+    let host = if acl.host == WILDCARD { "any host" } else { acl.host.as_str() };
+    format!("{} is {verb} {} on {resource}, from {host}", acl.principal, operation_name(acl.operation))
 }
 
-fn checked_principal(ctx: &PageContext) -> Result<Principal, PageError> {
-    let user = ctx.field("who");
-    let mut principal = if user.contains(':') {
-        Principal::parse(user).ok_or_else(|| PageError::bad_request("The principal is invalid."))?
-    } else {
-        Principal::user(user)
-    };
-    let groups = ctx.field("groups").split(',').map(str::trim);
-    principal.groups = Groups::new(groups.filter(|name| !name.is_empty()))
-        .map_err(|error| PageError::bad_request(format!("A user cannot have {error}.")))?;
-    Ok(principal)
-}
-
-/// Evaluates the current ACLs with the brokers' authorizer.
-fn check_access(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Html, PageError> {
-    let principal = checked_principal(ctx)?;
-    let operation = OPERATIONS
-        .into_iter()
-        .find(|operation| operation_name(*operation) == ctx.field("operation"))
-        .ok_or_else(|| PageError::bad_request("The operation is unknown."))?;
-    let host = match ctx.field("host") {
-        "" => "127.0.0.1",
-        host => host,
-    };
-    let host = host
-        .parse()
-        .map_err(|_| PageError::bad_request(format!("{host} is not an IP address.")))?;
-    let name = ctx.field("name").to_owned();
-    let resource = match ResourceType::from_name(ctx.field("kind")) {
-        Some(ResourceType::Topic) => Resource::Topic(&name),
-        Some(ResourceType::Group) => Resource::Group(&name),
-        Some(ResourceType::TransactionalId) => Resource::TransactionalId(&name),
-        Some(ResourceType::DelegationToken) => Resource::DelegationToken(&name),
-        Some(ResourceType::User) => Resource::User(&name),
-        _ => Resource::Cluster,
-    };
-    let authorizer = StandardAuthorizer::new(AuthorizerOptions::default());
-    let all = acls
-        .iter()
-        .map(|acl| (acl.id, Arc::new(acl.clone())))
-        .collect();
-    authorizer.publish(&all);
-    let allowed = authorizer.allows(&principal, host, operation, resource);
-    let request = AccessRequest {
-        principal: &principal,
-        host,
-        operation,
-        resource,
-        api: ApiKey::DescribeAcls,
-        now: Instant::ZERO,
-    };
-    let reason = match authorizer.reason(&request).as_str() {
-        // Brokers do not reveal their super users.
-        "DefaultDeny" => "no ACL allows it (super.users are not considered)".to_owned(),
-        acl => acl.to_owned(),
-    };
-    Ok(html! {
-        p class=(if allowed { "well" } else { "trouble" }) role="status" {
-            b { (if allowed { "Allowed" } else { "Denied" }) } ": " (reason) "."
-        }
-    })
-}
-
-fn acls_table<'a>(
-    ctx: &PageContext,
-    acls: impl Iterator<Item = &'a AccessControlEntryRecord>,
-) -> Html {
-    let row = |acl: &AccessControlEntryRecord| {
+/// `user` is the user whose page shows the table.
+pub fn acls_table(query: &Pairs, acls: Vec<&Acl>, user: Option<&str>) -> Html {
+    let row = |acl: &&Acl| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
-        let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
         let allows = acl.permission_type == Permission::Allow.code();
         let is_prefix = acl.pattern_type == PatternType::Prefixed.code();
+        let linked_user = acl.principal.strip_prefix("User:").filter(|name| *name != WILDCARD && user.is_none());
         vec![
-            html! { (acl.principal) },
-            html! { @if allows { "Allow" } @else { span.bad { "Deny" } } },
-            html! { (operation) },
+            html! { @if let Some(name) = linked_user { a href=(path(&["users", name])) { (acl.principal) } } @else { (acl.principal) } },
+            html! { @if allows { span.badge.good { "Allow" } } @else { span.badge.bad { "Deny" } } },
+            html! { (operation_name(acl.operation)) },
             html! { (kind) " " b { (acl.resource_name) } @if is_prefix { "…" } },
             html! { (acl.host) },
-            remove_form(ctx, acl),
+            html! { a.bad href=(acl_removal::link(acl, user)) { "Remove" } },
         ]
     };
-    let columns = [
-        text_column("Principal"),
-        text_column("Permission"),
-        text_column("Operation"),
-        text_column("Resource"),
-        text_column("Host"),
-        text_column(""),
-    ];
-    table(&columns, acls.map(row))
-}
-
-fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Html {
-    let codes = [
-        acl.resource_type,
-        acl.pattern_type,
-        acl.operation,
-        acl.permission_type,
-    ];
-    let codes = codes.map(|code| code.to_string()).join(" ");
-    let fields = html! {
-        (hidden_field("remove", &codes)) (hidden_field("name", &acl.resource_name))
-        (hidden_field("principal", &acl.principal)) (hidden_field("host", &acl.host))
-    };
-    form(
-        ctx,
-        PAGE.path,
-        Button::Destructive("Remove"),
-        fields,
-        html! {},
-    )
+    let columns = ["Principal", "Permission", "Operation", "Resource", "Host", ""].map(text_column);
+    table(query, &columns, acls, row)
 }
 
 fn add_form(ctx: &PageContext) -> Html {
     let permissions = [("allow", "Allow"), ("deny", "Deny")];
-    let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
-    // The form that removes an ACL has fields with the same names.
-    let was_removing = !ctx.entered("remove", "").is_empty();
     let values = [
         ("principal", ""),
         ("permission", "allow"),
@@ -272,25 +153,16 @@ fn add_form(ctx: &PageContext) -> Html {
         ("pattern", "literal"),
         ("host", "*"),
     ]
-    .map(|(name, initial)| {
-        (
-            name,
-            if was_removing {
-                initial
-            } else {
-                ctx.entered(name, initial)
-            },
-        )
-    });
+    .map(|(name, initial)| (name, ctx.entered(name, initial)));
     let [principal, permission, operation, kind, name, pattern, host] =
         values.map(|(_, value)| value);
     let fields = html! {
-        (field("Principal", "principal", principal, "User:alice"))
+        (name_field("Principal", "principal", principal, "User:alice", "principals"))
         (dropdown("Permission", "permission", &permissions, permission))
         (dropdown("Operation", "operation", &operation_options(), operation))
         (dropdown("Resource type", "kind", &resource_type_options(), kind))
-        (field("Name", "name", name, "* for all"))
-        (dropdown("Pattern type", "pattern", &patterns, pattern))
+        (name_field("Name", "name", name, "* for all", "resources"))
+        (dropdown("Pattern type", "pattern", &PATTERNS, pattern))
         (field("Host", "host", host, "an address, or * for all"))
     };
     let arguments = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} \
@@ -312,8 +184,7 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let operation = ctx.field("operation");
     let permission = ctx.field("permission");
     let pattern = ctx.field("pattern");
-    let principal = Principal::parse(ctx.field("principal"))
-        .ok_or_else(|| PageError::bad_request("A principal must have the form User:alice."))?;
+    let principal = parse_principal(ctx.field("principal"))?;
     let creation = Acl {
         resource_type: require(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
@@ -332,45 +203,53 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
             Permission::from_name(permission).map(Permission::code),
         )?,
     };
-    let warning =
-        PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
-    let client = &mut ctx.client;
-    acls::create(client, Target::Controller, std::slice::from_ref(&creation)).await?;
-    let is_created = |acl: &AccessControlEntryRecord| {
-        acl.principal == creation.principal && acl.resource_name == creation.resource_name
-    };
-    queries::wait_until_visible(async || {
-        describe_acls(client)
-            .await
-            .is_ok_and(|all| all.iter().any(is_created))
-    })
-    .await;
+    let warning = PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
+    create(&mut ctx.client, &[creation]).await?;
     ctx.redirect_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
-async fn remove_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
-    let codes = ctx.field("remove").split(' ').map(str::parse::<i8>);
-    let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
-    let [kind, pattern, operation, permission] = codes[..] else {
-        return Err(PageError::bad_request("The form does not describe an ACL."));
-    };
-    let before = describe_acls(&mut ctx.client).await?.len();
-    let acl = Acl {
-        resource_type: kind,
-        resource_name: Str::copy(ctx.exact_field("name")),
-        pattern_type: pattern,
-        principal: Str::copy(ctx.exact_field("principal")),
-        host: Str::copy(ctx.exact_field("host")),
-        operation,
-        permission_type: permission,
-    };
-    let client = &mut ctx.client;
-    acls::delete(client, Target::Controller, vec![acl.filter()]).await?;
-    queries::wait_until_visible(async || {
-        describe_acls(client)
-            .await
-            .is_ok_and(|all| all.len() < before)
+/// Parses `User:alice` or `Group:ops`. No client has a principal of another type.
+pub fn parse_principal(text: &str) -> Result<Principal, PageError> {
+    let has_known_type = text.starts_with("User:") || text.starts_with(GROUP_PREFIX);
+    Principal::parse(text).filter(|_| has_known_type).ok_or_else(|| {
+        PageError::bad_request(format!("No client has the principal {text:?}. Enter one such as User:alice or Group:ops, with a capital letter."))
     })
-    .await;
-    ctx.redirect("The ACL was removed.", PAGE.path)
+}
+
+/// Fails for an ACL that brokers accept, but that no request can match.
+fn check_can_apply(acl: &Acl) -> Result<(), PageError> {
+    let refuse = |reason: String| Err(PageError::bad_request(format!("This ACL would never apply. {reason}")));
+    if AclHost::parse(&acl.host) == AclHost::Invalid {
+        return refuse(format!("The host {:?} is not an IP address, a CIDR range or *.", acl.host.as_str()));
+    }
+    let name = acl.resource_name.as_str();
+    let pattern = PatternType::from_code(acl.pattern_type).unwrap_or(PatternType::Literal);
+    let is_valid = match pattern {
+        PatternType::Prefixed => check_topic_name(name).is_ok() || name == "." || name == "..",
+        _ => name == WILDCARD || check_topic_name(name).is_ok(),
+    };
+    if acl.resource_type == ResourceType::Topic.code() && !is_valid {
+        let invalid = || format!("No topic can be named {name:?}. Enter one name of letters, digits, '.', '_' and '-'.");
+        return refuse(pattern_warning(pattern, name).unwrap_or_else(invalid));
+    }
+    Ok(())
+}
+
+/// Checks and creates ACLs, and waits until the next page lists them.
+pub async fn create(client: &mut Client, new: &[Acl]) -> Result<(), PageError> {
+    new.iter().try_for_each(check_can_apply)?;
+    acls::create(client, Target::Controller, new).await?;
+    wait_until(client, |all| new.iter().all(|acl| all.contains(acl))).await;
+    Ok(())
+}
+
+/// Deletes exactly these ACLs, and waits until the next page no longer lists them.
+pub async fn delete(client: &mut Client, old: &[Acl]) -> Result<(), Error> {
+    acls::delete(client, Target::Controller, old.iter().map(Acl::filter).collect()).await?;
+    wait_until(client, |all| !old.iter().any(|acl| all.contains(acl))).await;
+    Ok(())
+}
+
+async fn wait_until(client: &mut Client, holds: impl Fn(&[Acl]) -> bool) {
+    queries::wait_until_visible(async || acls::describe(client, acls::any()).await.is_ok_and(|all| holds(&all))).await;
 }

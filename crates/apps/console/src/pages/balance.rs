@@ -5,15 +5,16 @@ use std::sync::Arc;
 use maud::{Html, html};
 use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{
-    BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
+    BrokerChange, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
 use milena_base::BrokerId;
 use milena_http_client::run_on_thread;
+use milena_web::Pairs;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_PER_PAGE, dropdown, format_bytes, format_duration, format_ids, number_column, pluralize,
+    dropdown, format_bytes, format_duration, format_ids, number_column, pluralize,
     search_form, table, text_column,
 };
 
@@ -30,12 +31,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .transpose();
     let broker =
         broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
-    let state = State::fetch(&mut ctx.client)
-        .await
-        .map_err(|failure| match failure {
-            Failure::Request(error) | Failure::Incomplete { error, .. } => PageError::from(error),
-            other => PageError::bad_request(other.to_string()),
-        })?;
+    let state = State::fetch(&mut ctx.client).await?;
     // Planning takes seconds in a large cluster, so it is done only when the form is submitted.
     let is_requested = ctx.query.get("broker").is_some() && ctx.query.get("refresh").is_none();
     let state = Arc::new(state);
@@ -47,7 +43,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let command = broker.map_or("balance".to_owned(), |id| {
         format!("decommission --broker {id}")
     });
-    let refresh = format!("{}?broker={field}&refresh=1", PAGE.path);
+    let refresh = format!("{}?refresh=1&{}", PAGE.path, ctx.query.encode());
     let brokers = state.snapshot.brokers.keys();
     let goals: Vec<(String, String)> = brokers
         .map(|id| (id.to_string(), format!("Decommission broker {id}")))
@@ -61,13 +57,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(
         "Balance",
         html! {
-            div id="now" data-fresh="5" data-from=(refresh) { (progress_section(&Status::from_state(&state))) (decommission_section(&state, broker)) }
+            div id="now" data-fresh="5" data-from=(refresh) { (progress_section(&ctx.query, &Status::from_state(&state))) (decommission_section(&state, broker)) }
             h2 { "Plan" }
             (search_form(PAGE.path, "Show the plan", dropdown("Goal", "broker", &options, &field)))
             @match &proposal {
                 None => {},
                 Some(Ok(proposal)) => {
-                    (plan_section(proposal))
+                    (plan_section(&ctx.query, proposal))
                     div.line { code { (ctx.commands.milena_command(&command)) " --execute" } }
                 }
                 Some(Err(failure)) => p { "This is not possible now: " (failure) "." },
@@ -86,8 +82,8 @@ async fn compute_proposal(state: Arc<State>, broker: Option<BrokerId>) -> Result
     planned.map_err(|failure| failure.to_string())
 }
 
-fn progress_section(status: &Status) -> Html {
-    let row = |transfer: &Transfer| {
+fn progress_section(query: &Pairs, status: &Status) -> Html {
+    let row = |transfer: &&Transfer| {
         vec![
             html! { (name(&transfer.partition)) },
             html! { (format_ids(&transfer.removing)) },
@@ -96,7 +92,7 @@ fn progress_section(status: &Status) -> Html {
                 meter min="0" max=(transfer.bytes.max(1)) value=(transfer.bytes_done) { }
                 " " (format_bytes(transfer.bytes_done as i64)) " of " (format_bytes(transfer.bytes as i64))
             },
-            html! { @if let Some(obstacle) = transfer.obstacle { "Stalled: " (obstacle) } @else { "Copying" } },
+            html! { @if let Some(obstacle) = transfer.obstacle { span.badge.bad { "stalled" } " " (obstacle) } @else { span.badge.good { "copying" } } },
         ]
     };
     let columns = [
@@ -110,7 +106,7 @@ fn progress_section(status: &Status) -> Html {
         @if status.transfers.is_empty() { p { "No moves are in progress." } }
         @else {
             p { (pluralize(status.transfers.len(), "move")) " in progress." }
-            (table(&columns, status.transfers.iter().take(ROWS_PER_PAGE).map(row)))
+            (table(query, &columns, &status.transfers, row))
         }
         p {
             @if let Some(rate) = status.throttle { "The throttle is " (format_bytes(rate as i64)) "/s per broker. " }
@@ -137,10 +133,10 @@ fn decommission_section(state: &State, chosen: Option<BrokerId>) -> Html {
     }
 }
 
-fn plan_section(proposal: &Proposal) -> Html {
+fn plan_section(query: &Pairs, proposal: &Proposal) -> Html {
     let format_change =
         |before: String, after: String| html! { (before) @if before != after { " → " (after) } };
-    let row = |BrokerChange { id, before, after }: &BrokerChange| {
+    let row = |BrokerChange { id, before, after }: &&BrokerChange| {
         vec![
             html! { (id) },
             format_change(before.replicas.to_string(), after.replicas.to_string()),
@@ -158,7 +154,7 @@ fn plan_section(proposal: &Proposal) -> Html {
         number_column("Size"),
     ];
     html! {
-        (table(&columns, proposal.brokers.iter().map(row)))
+        (table(query, &columns, &proposal.brokers, row))
         @for note in &proposal.notes { p { (note) } }
         @if proposal.is_empty() { p.well { (proposal.describe_empty()) } }
         @else {

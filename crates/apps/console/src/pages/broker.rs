@@ -7,18 +7,15 @@ use maud::{Html, html};
 use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir, Partition};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
-use milena_web::path;
+use milena_web::{Pairs, path};
 
 use super::broker_damage::damage_sections;
 use super::brokers::{self, broker_state, disk_usage_cell};
 use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, display_value, source_label};
 use crate::load::LoadHistory;
 use crate::page::{Page, PageContext, PageResponse};
-use crate::page_error::PageError;
-use crate::parts::{
-    ROWS_PER_PAGE, config_value, format_bytes, format_count, number_column, pagination, pluralize,
-    produce_latency_chart, table, text_column, throughput_chart, tiles,
-};
+use crate::page_error::{PageError, explain};
+use crate::parts::{Table, config_value, format_bytes, format_count, number_column, pluralize, produce_latency_chart, table, text_column, throughput_chart, tiles};
 
 pub const PAGE: Page = Page {
     path: "/brokers/{}",
@@ -43,7 +40,6 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .partitions()
         .filter(|(_, _, partition)| partition.replicas.contains(&broker.id));
     let hosted: Vec<HostedPartition<'_>> = hosted.collect();
-    let start: usize = ctx.field("from").parse().unwrap_or(0);
     let describe_arguments = "--describe --all --entity-type brokers --entity-name {broker}";
     let body = html! {
         nav.tabs aria-label="This broker" {
@@ -52,23 +48,22 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             a href="#partitions" { "Partitions" }
         }
         (summary_tiles(broker, &hosted))
-        (damage_sections(&broker.damage))
+        (damage_sections(&ctx.query, &broker.damage))
         div.charts.grid { (throughput_chart(&load)) (produce_latency_chart(&load, "Produce p99")) }
         @for omission in load.omission_notices() { p.soft { (omission) } }
         h2 id="directories" { "Log directories" }
         @match &broker.log_dirs {
-            Ok(dirs) => (log_dirs_table(dirs)),
-            Err(error) => p.soft { "The log directories are unknown: " (error) },
+            Ok(dirs) => (log_dirs_table(&ctx.query, dirs)),
+            Err(error) => p.soft { "The log directories are unknown: " (explain(error)) },
         }
         h2 id="configuration" { "Configuration" }
         @match &broker.configs {
-            Ok(configs) => (configs_table(configs.0.values())),
-            Err(error) => p.soft { "The configuration is unknown: " (error) },
+            Ok(configs) => (configs_table(&ctx.query, configs.0.values())),
+            Err(error) => p.soft { "The configuration is unknown: " (explain(error)) },
         }
         (ctx.commands.line("kafka-configs", describe_arguments, &[("broker", &name)]))
         h2 id="partitions" { "Partitions" }
-        (partitions_table(broker, hosted.iter().skip(start).take(ROWS_PER_PAGE)))
-        (pagination(&ctx.query, &format!("{}#partitions", path(&["brokers", &name])), start, hosted.len()))
+        (partitions_table(&ctx.query, broker, hosted))
     };
     PageResponse::page(format!("Broker {name}"), body)
 }
@@ -92,8 +87,8 @@ fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Html {
     }
 }
 
-fn log_dirs_table(dirs: &[LogDir]) -> Html {
-    let row = |dir: &LogDir| {
+fn log_dirs_table(query: &Pairs, dirs: &[LogDir]) -> Html {
+    let row = |dir: &&LogDir| {
         let if_online = |text: String| html! { @if dir.error.is_none() { (text) } @else { "–" } };
         vec![
             html! { code { (dir.path) } },
@@ -110,10 +105,10 @@ fn log_dirs_table(dirs: &[LogDir]) -> Html {
         number_column("Volume size"),
         text_column("Disk"),
     ];
-    table(&columns, dirs.iter().map(row))
+    table(query, &columns, dirs, row)
 }
 
-fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Html {
+fn configs_table<'a>(query: &Pairs, configs: impl Iterator<Item = &'a Config>) -> Html {
     let (defaults, configured): (Vec<_>, Vec<_>) =
         configs.partition(|it| it.config_source == DEFAULT_CONFIG_SOURCE);
     let row = |config: &&Config| {
@@ -137,18 +132,19 @@ fn configs_table<'a>(configs: impl Iterator<Item = &'a Config>) -> Html {
         text_column("Source"),
         text_column("Overrides"),
     ];
+    // A default overrides nothing.
+    let mut defaults_table = Table::new(query, &columns[..3]).without_pages();
+    let defaults = defaults_table.select(defaults, row);
     html! {
-        (table(&columns, configured.iter().map(row)))
+        (table(query, &columns, configured, row))
         details {
             summary { (pluralize(defaults.len(), "key")) " with default values" }
-            (table(&columns, defaults.iter().map(row)))
+            (defaults_table.render(defaults.iter().map(|config| row(config).into_iter().take(3).collect())))
         }
     }
 }
 
-fn partitions_table<'a>(
-    broker: &Broker,
-    hosted: impl Iterator<Item = &'a HostedPartition<'a>>,
+fn partitions_table(query: &Pairs, broker: &Broker, hosted: Vec<HostedPartition<'_>>
 ) -> Html {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
@@ -164,10 +160,10 @@ fn partitions_table<'a>(
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (index) },
             html! {
-                @if partition.offline_replicas.contains(&broker.id) { span.bad { "offline" } }
-                @else if partition.leader == Some(broker.id) { "leader" }
-                @else if partition.isr.contains(&broker.id) { "follower" }
-                @else { span.bad { "not in sync" } }
+                @if partition.offline_replicas.contains(&broker.id) { span.badge.bad { "offline" } }
+                @else if partition.leader == Some(broker.id) { span.badge.good { "leader" } }
+                @else if partition.isr.contains(&broker.id) { span.badge { "follower" } }
+                @else { span.badge.bad { "not in sync" } }
             },
             html! { @for id in &partition.replicas { (brokers::link(*id)) " " } },
             html! { (stored.map_or("–".into(), |(_, size)| format_bytes(*size))) },
@@ -182,5 +178,5 @@ fn partitions_table<'a>(
         number_column("Size"),
         text_column("Directory"),
     ];
-    table(&columns, hosted.map(row))
+    table(query, &columns, hosted, row)
 }

@@ -3,20 +3,20 @@
 use maud::{Html, html};
 use milena_admin::damage::{DamageReport, DamagedFile, Repair};
 use milena_base::TopicPartition;
-use milena_web::path;
+use milena_web::{Pairs, path};
 
 use crate::parts::{table, text_column};
 
-pub fn damage_sections(damage: &DamageReport) -> Html {
+pub fn damage_sections(query: &Pairs, damage: &DamageReport) -> Html {
     html! {
         @if !damage.replicas.is_empty() {
             h2 id="damage" { "Damaged files" }
-            (files_table(damage))
+            (files_table(query, damage))
             p.soft { "The " a href="/" { "dashboard" } " shows what to do." }
         }
         @if !damage.segment_repairs.is_empty() {
             h2 id="segment-repairs" { "Repairs in place" }
-            (repairs_table(&damage.segment_repairs))
+            (repairs_table(query, &damage.segment_repairs))
         }
     }
 }
@@ -25,12 +25,12 @@ fn partition_link(partition: &TopicPartition) -> Html {
     html! { a href=(path(&["topics", partition.topic.as_str()])) { (partition.to_string()) } }
 }
 
-fn files_table(damage: &DamageReport) -> Html {
+fn files_table(query: &Pairs, damage: &DamageReport) -> Html {
     let replicas = damage.replicas.iter();
     let rows = replicas
-        .flat_map(|(partition, files)| files.iter().map(move |file| file_row(partition, file)));
+        .flat_map(|(partition, files)| files.iter().map(move |file| (partition, file)));
     let columns = ["Partition", "File", "Offsets", "Damage"].map(text_column);
-    table(&columns, rows)
+    table(query, &columns, rows, |(partition, file)| file_row(partition, file))
 }
 
 fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Html> {
@@ -42,8 +42,8 @@ fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Html> {
     ]
 }
 
-fn repairs_table(repairs: &[Repair]) -> Html {
-    let row = |repair: &Repair| {
+fn repairs_table(query: &Pairs, repairs: &[Repair]) -> Html {
+    let row = |repair: &&Repair| {
         vec![
             partition_link(&repair.partition),
             html! { (repair.progress()) },
@@ -51,5 +51,5 @@ fn repairs_table(repairs: &[Repair]) -> Html {
         ]
     };
     let columns = ["Partition", "State", "Damaged copy"].map(text_column);
-    table(&columns, repairs.iter().map(row))
+    table(query, &columns, repairs, row)
 }

@@ -8,6 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::demotion::MANUAL;
 use milena_admin::snapshot::{Broker, LogDir};
 use milena_base::BrokerId;
+use milena_web::Pairs;
 
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse};
@@ -29,7 +30,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, SNAPSHOT_TIMEOUT).await?;
     let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
-    let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers_table(&snapshot, &load)) } };
+    let body = html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (brokers_table(&ctx.query, &snapshot, &load)) } };
     PageResponse::page("Brokers", body)
 }
 
@@ -37,7 +38,7 @@ pub fn link(id: BrokerId) -> Html {
     html! { a href={ (PAGE.path) "/" (id) } { (id) } }
 }
 
-pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Html {
+pub fn brokers_table(query: &Pairs, snapshot: &Snapshot, load: &LoadHistory) -> Html {
     let mut leaders = BTreeMap::new();
     let mut replicas = BTreeMap::new();
     for (_, _, partition) in snapshot.partitions() {
@@ -46,7 +47,7 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Html {
             *replicas.entry(*id).or_insert(0) += 1;
         }
     }
-    let row = |broker: &Broker| {
+    let row = |broker: &&Broker| {
         let id = broker.id;
         let sample = load.latest_sample(broker.id);
         let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
@@ -73,27 +74,27 @@ pub fn brokers_table(snapshot: &Snapshot, load: &LoadHistory) -> Html {
         number_column("Produce p99"),
         text_column("Disks"),
     ];
-    table(&columns, snapshot.brokers.values().map(row))
+    table(query, &columns, snapshot.brokers.values(), row)
 }
 
 pub fn broker_state(broker: &Broker) -> Html {
     html! {
-        @if broker.is_fenced { span.bad { "fenced" } }
+        @if broker.is_fenced { span.badge.bad { "fenced" } }
         @else if let Some(demotion) = &broker.demotion {
-            span.bad[*demotion.cause != *MANUAL] { @if demotion.is_enforced { "demoted" } @else { "sick" } }
+            span.badge.bad[*demotion.cause != *MANUAL] { @if demotion.is_enforced { "demoted" } @else { "sick" } }
             " " span.soft { "(" (demotion.evidence.as_str()) ")" }
         }
-        @else if broker.connectivity.is_err() { span.bad { "unreachable" } }
-        @else if !broker.damage.replicas.is_empty() { span.bad { "damaged files" } }
-        @else if broker.is_cordoned() { "cordoned" }
-        @else { span.good { "online" } }
+        @else if broker.connectivity.is_err() { span.badge.bad { "unreachable" } }
+        @else if !broker.damage.replicas.is_empty() { span.badge.bad { "damaged files" } }
+        @else if broker.is_cordoned() { span.badge.warn { "cordoned" } }
+        @else { span.badge.good { "online" } }
     }
 }
 
 pub fn disk_usage_cell(dir: &LogDir) -> Html {
     html! {
         div.disk title=(dir.path) {
-            @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }
+            @if dir.error.is_some() { span.badge.bad { "offline" } " " (dir.path) }
             @else if let Some((total, free)) = dir.total_bytes.zip(dir.usable_bytes) {
                 meter min="0" max=(total) high=(total / 100 * 85) optimum="0" value=(total.saturating_sub(free)) { }
                 " " (format_bytes(free as i64)) " free"

@@ -10,13 +10,15 @@ use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::BrokerId;
 use milena_client::{Client, Error, groups};
 use tokio::time::{Instant, timeout};
+use milena_web::Pairs;
 
 use super::brokers::{SNAPSHOT_TIMEOUT, brokers_table};
+use super::finding_links::Names;
 use super::groups::fetch_group_offsets;
 use crate::lag;
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
-use crate::page_error::PageError;
+use crate::page_error::{PageError, explain};
 use crate::parts::{
     Series, format_bytes, format_count, number_column, produce_latency_chart, table, text_column,
     throughput_chart, tiles, timeline,
@@ -42,6 +44,8 @@ struct LargestLags {
     warnings: Vec<String>,
     /// The groups that may have an offset before the start.
     suspects: Vec<groups::GroupListing>,
+    /// All groups, which findings can name.
+    group_ids: Vec<String>,
 }
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -51,8 +55,47 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             .take(&ctx.session, &mut ctx.client, SNAPSHOT_TIMEOUT),
         timeout(SNAPSHOT_TIMEOUT, fetch_largest_lags(&mut group_client))
     );
+    if let Err(error @ Error::Login { .. }) = snapshot {
+        return Err(error.into());
+    }
     let lags =
         lags.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
+    let mut report = check_groups(&mut group_client, &lags).await;
+    let details = match &snapshot {
+        Ok(snapshot) => {
+            health::check(
+                snapshot,
+                &|tool, arguments| ctx.commands.remedy_command(tool, arguments),
+                &mut report,
+            );
+            let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
+            let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
+            details_section(
+                &ctx,
+                snapshot,
+                &load,
+                &lags,
+            )
+        }
+        Err(error) => {
+            report.problem(
+                "cluster",
+                format!("No broker responds. {}", explain(error)),
+                "Check this node's log.",
+            );
+            html! {}
+        }
+    };
+    let groups = lags.iter().flat_map(|lags| &lags.group_ids);
+    let names = Names { snapshot: snapshot.as_deref().ok(), groups: groups.map(String::as_str).collect() };
+    let findings = findings_section(&report, &names, ctx.permissions.may_describe_cluster());
+    PageResponse::page(
+        "Dashboard",
+        html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (findings) (details) } },
+    )
+}
+
+async fn check_groups(client: &mut Client, lags: &Result<LargestLags, Error>) -> Report {
     let mut report = Report::default();
     for warning in lags
         .iter()
@@ -65,43 +108,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             "Stop its members, and reset its offsets on its page.",
         );
     }
-    match &lags {
+    match lags {
         Ok(lags) => {
             // It has its own deadline, so that the lags and their problems remain if it is slow.
             let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
             let found =
-                UnreadDeletions::find_among(&mut group_client, &lags.suspects, deadline).await;
+                UnreadDeletions::find_among(client, &lags.suspects, deadline).await;
             found.report(&mut report);
         }
-        Err(error) => report.not_checked("consumer lag", error),
+        Err(error) => report.not_checked("consumer lag", explain(error).trim_end_matches('.')),
     }
-    let details = match &snapshot {
-        Ok(snapshot) => {
-            health::check(
-                snapshot,
-                &|tool, arguments| ctx.commands.remedy_command(tool, arguments),
-                &mut report,
-            );
-            let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
-            details_section(
-                snapshot,
-                &LoadHistory::fetch(&mut ctx.client, &live, None).await,
-                &lags,
-            )
-        }
-        Err(error) => {
-            report.problem(
-                "cluster",
-                format!("No broker responds: {error}"),
-                "Check this node's log.",
-            );
-            html! {}
-        }
-    };
-    PageResponse::page(
-        "Dashboard",
-        html! { div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) { (findings_section(&report)) (details) } },
-    )
+    report
 }
 
 async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
@@ -125,6 +142,7 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     let suspects = Vec::from_iter(all.iter().filter(|group| is_suspect(&group.id)).cloned());
     let mut lags = LargestLags {
         suspects,
+        group_ids: all.iter().map(|group| group.id.clone()).collect(),
         largest: Vec::new(),
         omitted_groups: all.len().saturating_sub(known.len()),
         warnings: totals()
@@ -145,37 +163,44 @@ async fn fetch_largest_lags(client: &mut Client) -> Result<LargestLags, Error> {
     Ok(lags)
 }
 
-fn findings_section(report: &Report) -> Html {
+fn findings_section(report: &Report, names: &Names, may_describe_cluster: bool) -> Html {
     html! {
         @if report.is_healthy() { p.well { (report.summary()) "." } }
         ul.problems {
             @for finding in report.by_level() {
                 li.advice[finding.level == Level::Advice] {
-                    b { (finding.message) } " "
+                    b { (names.with_links(&finding.message)) } " "
                     @for (index, part) in finding.remedy.split('`').enumerate() {
                         @if index % 2 == 1 { code { (part) } } @else { (part) }
                     }
                 }
             }
-            @for check in &report.unchecked { li.advice { b { "Not checked: " (check.check) "." } " " (check.reason) "." } }
+            @if may_describe_cluster {
+                @for check in &report.unchecked { li.advice { b { "Not checked: " (check.check) "." } " " (check.reason) "." } }
+            }
         }
+        @if !may_describe_cluster { p.soft { "You see the topics and groups that you may describe. The cluster's health and load need DESCRIBE on the cluster." } }
     }
 }
 
 fn details_section(
+    ctx: &PageContext,
     snapshot: &Snapshot,
     load: &LoadHistory,
     lags: &Result<LargestLags, Error>,
 ) -> Html {
+    if !ctx.permissions.may_describe_cluster() {
+        return html! { (totals_tiles(snapshot)) p { a.button href="/topics" { "Show the topics" } " " a.button href="/groups" { "Show the groups" } } };
+    }
     html! {
         (totals_tiles(snapshot))
         (charts_section(load, lags))
         h2 { "Brokers" }
-        (brokers_table(snapshot, load))
+        (brokers_table(&ctx.query, snapshot, load))
         h2 { "Controllers" }
         @match &snapshot.quorum {
-            Ok(quorum) => (controllers_table(quorum)),
-            Err(error) => p.soft { "The state of the controllers is unknown: " (error) },
+            Ok(quorum) => (controllers_table(&ctx.query, quorum)),
+            Err(error) => p.soft { "The state of the controllers is unknown: " (explain(error)) },
         }
         p.soft {
             "Cluster id " (snapshot.cluster_id) ". " code { "milena doctor" }
@@ -192,39 +217,22 @@ fn totals_tiles(snapshot: &Snapshot) -> Html {
     let under_replicated = snapshot.partitions().filter(|(topic, index, partition)| {
         health::under_replicated(snapshot, topic, *index, partition)
     });
-    let is_complete = snapshot
-        .brokers
-        .values()
-        .all(|broker| broker.log_dirs.is_ok());
-    let stored: u64 = snapshot
-        .stored_replicas()
-        .map(|(_, _, replica)| replica.bytes)
-        .sum();
-    // Without the quorum, the in-sync replicas may be outdated.
-    let if_known = |is_known: bool, value: String| if is_known { value } else { "–".to_owned() };
+    let (internal, others): (Vec<_>, Vec<_>) = under_replicated.partition(|(topic, ..)| snapshot.topics[*topic].is_internal);
+    let is_complete = snapshot.brokers.values().all(|broker| broker.log_dirs.is_ok());
+    let stored: u64 = snapshot.stored_replicas().map(|(_, _, replica)| replica.bytes).sum();
     let topics = snapshot.topics.values().filter(|topic| !topic.is_internal);
     let partitions: usize = topics.clone().map(|topic| topic.partitions.len()).sum();
-    let has_internal_topics = snapshot.topics.values().any(|topic| topic.is_internal);
-    let totals = [
-        (
-            "Brokers online",
-            format!("{online} of {}", snapshot.brokers.len()),
-        ),
-        ("Topics", format_count(topics.count() as i64)),
-        ("Partitions", format_count(partitions as i64)),
-        (
-            "Under-replicated",
-            if_known(
-                snapshot.quorum.is_ok(),
-                format_count(under_replicated.count() as i64),
-            ),
-        ),
-        ("Stored", if_known(is_complete, format_bytes(stored as i64))),
-    ];
-    html! {
-        (tiles(&totals.map(|(name, value)| (name, html! { (value) }))))
-        @if has_internal_topics { p.soft { "Only the last two figures include internal topics." } }
-    }
+    // All counts name the internal topics separately, so that they can be compared.
+    let count = |number: usize, internal: usize| html! { (format_count(number as i64)) @if internal > 0 { " " small { "+ " (format_count(internal as i64)) " internal" } } };
+    let topic_count = topics.count();
+    tiles(&[
+        ("Brokers online", html! { (online) " of " (snapshot.brokers.len()) }),
+        ("Topics", count(topic_count, snapshot.topics.len() - topic_count)),
+        ("Partitions", count(partitions, snapshot.partitions().count() - partitions)),
+        // Without the quorum, the in-sync replicas may be outdated.
+        ("Under-replicated", html! { @if snapshot.quorum.is_ok() { (count(others.len(), internal.len())) } @else { "–" } }),
+        ("Stored", html! { @if is_complete { (format_bytes(stored as i64)) } @else { "–" } }),
+    ])
 }
 
 fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Html {
@@ -261,14 +269,14 @@ fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Html
     }
 }
 
-fn controllers_table(quorum: &Quorum) -> Html {
-    let row = |voter: &ReplicaState| {
+fn controllers_table(query: &Pairs, quorum: &Quorum) -> Html {
+    let row = |voter: &&ReplicaState| {
         let state = match health::voter_status(quorum, voter) {
-            VoterStatus::Leader => html! { "leader" },
-            VoterStatus::Follower => html! { "follower" },
-            VoterStatus::Lagging => html! { span.bad { "lagging" } },
-            VoterStatus::Offline => html! { span.bad { "offline" } },
-            VoterStatus::Replaced => html! { span.bad { "replaced, not voting" } },
+            VoterStatus::Leader => html! { span.badge.good { "leader" } },
+            VoterStatus::Follower => html! { span.badge { "follower" } },
+            VoterStatus::Lagging => html! { span.badge.bad { "lagging" } },
+            VoterStatus::Offline => html! { span.badge.bad { "offline" } },
+            VoterStatus::Replaced => html! { span.badge.bad { "replaced, not voting" } },
         };
         let lag = (voter.log_end_offset >= 0)
             .then(|| (quorum.high_watermark - voter.log_end_offset).max(0));
@@ -279,11 +287,13 @@ fn controllers_table(quorum: &Quorum) -> Html {
         ]
     };
     table(
+        query,
         &[
             text_column("Controller"),
             text_column("State"),
             number_column("Lag"),
         ],
-        quorum.voters.iter().map(row),
+        &quorum.voters,
+        row,
     )
 }

@@ -6,17 +6,14 @@ use maud::{Html, html};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, Group, Member};
 use milena_client::{Client, Error};
-use milena_web::path;
+use milena_web::{Pairs, path};
 
 use super::brokers;
 use super::group_next_record::next_record_path;
 use crate::lag::{CommittedOffsets, GroupOffsets, Lag, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    self, Button, check_confirmed, confirm_field, empty_state, form, format_count, format_duration,
-    last_hour_chart, number_column, pluralize, table, text_column,
-};
+use crate::parts::{self, empty_state, format_count, format_duration, last_hour_chart, number_column, pluralize, state_badge, table, text_column};
 
 pub const PAGE: Page = Page {
     path: "/groups/{}",
@@ -25,7 +22,7 @@ pub const PAGE: Page = Page {
 };
 
 /// The pages of a group, by the last part of their path.
-const TABS: [(&str, &str); 2] = [("", "Members and lag"), ("offsets", "Reset offsets")];
+const TABS: [(&str, &str, Option<&str>); 2] = [("", "Members and lag", None), ("offsets", "Reset offsets", None)];
 
 pub fn tabs(group: &str, active: &str) -> Html {
     parts::tabs("This group", &["groups", group], &TABS, active)
@@ -33,11 +30,6 @@ pub fn tabs(group: &str, active: &str) -> Html {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
-    if ctx.form.is_some() {
-        check_confirmed(&ctx, &id)?;
-        groups::delete(&mut ctx.client, &id).await?;
-        return ctx.redirect(format!("The group {id} was deleted."), "/groups");
-    }
     let group = describe_group(&mut ctx.client, &id).await?;
     let offsets = groups::committed_offsets(&mut ctx.client, &id)
         .await?
@@ -50,7 +42,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let offsets = GroupOffsets::new(offsets, assigned_topics.collect());
     let lags = LagLookup::fetch(&mut ctx.client, [&offsets], i64::MAX).await;
     let samples = groups::lag_history(&mut ctx.client, &id).await;
-    let rebalances = super::rebalances::section(&mut ctx.client, &id).await;
+    let rebalances = super::rebalances::section(&mut ctx.client, &ctx.query, &id).await;
     PageResponse::page(
         id.clone(),
         html! {
@@ -64,15 +56,15 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 }
                 (lag_summary(&id, &lags.total(&offsets)))
                 (state_section(&group))
-                @if !group.members.is_empty() { h2 { "Members" } (members_table(&group.members)) }
+                @if !group.members.is_empty() { h2 { "Members" } (members_table(&ctx.query, &group.members, &offsets, &lags)) }
                 h2 { "Offsets" }
-                (offsets_section(&group, &offsets, &lags))
+                (offsets_section(&ctx.query, &group, &offsets, &lags))
                 (rebalances)
                 h2 { "Last hour" }
                 (lag_history_charts(&samples.unwrap_or_default()))
             }
             (ctx.commands.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
-            @if group.state == "Empty" { (delete_form(&ctx, &id)) }
+            @if group.state == "Empty" { (deletion_section(&id)) }
         },
     )
 }
@@ -98,15 +90,16 @@ fn state_section(group: &Group) -> Html {
     let (host, port, id) = &group.coordinator;
     html! {
         dl {
-            dt { "State" } dd { (group.state) }
+            dt { "State" } dd { (state_badge(&group.state)) }
             @if !group.assignor.is_empty() { dt { "Assignor" } dd { (group.assignor) } }
             dt { "Coordinator" } dd { "broker " (brokers::link(*id)) ", " (host) ":" (port) }
         }
     }
 }
 
-fn members_table(members: &[Member]) -> Html {
-    let row = |member: &Member| {
+fn members_table(query: &Pairs, members: &[Member], offsets: &GroupOffsets, lags: &LagLookup) -> Html {
+    let row = |member: &&Member| {
+        let lag = lags.sum(offsets, &member.assigned);
         let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (topic, partition) in &member.assigned {
             topics.entry(topic).or_default().push(partition.to_string());
@@ -115,6 +108,8 @@ fn members_table(members: &[Member]) -> Html {
             html! { (member.client_id) @if let Some(instance) = &member.instance_id { " " span.soft { (instance) } } },
             html! { (member.host) },
             html! { @for (topic, partitions) in topics { div { (topic) " " span.soft { (partitions.join(", ")) } } } },
+            html! { (lag) },
+            lag.time_lag_cell(),
             html! { span.soft { (member.id) } },
         ]
     };
@@ -122,9 +117,11 @@ fn members_table(members: &[Member]) -> Html {
         text_column("Client"),
         text_column("Host"),
         text_column("Partitions"),
+        number_column("Lag"),
+        number_column("Time lag"),
         text_column("Member id"),
     ];
-    table(&columns, members.iter().map(row))
+    table(query, &columns, members, row)
 }
 
 fn lag_summary(id: &str, total: &Lag) -> Html {
@@ -156,7 +153,7 @@ fn lag_summary(id: &str, total: &Lag) -> Html {
     }
 }
 
-fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> Html {
+fn offsets_section(query: &Pairs, group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> Html {
     if offsets.topics.is_empty() {
         let link =
             html! { a.button href=(path(&["groups", &group.id, "offsets"])) { "Set its offsets" } };
@@ -181,10 +178,7 @@ fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> H
     let row = |partition: &TopicPartition| {
         let (topic, index) = partition;
         let offset = offsets.committed.get(partition).copied();
-        let mut lag = match offset {
-            Some(offset) => lags.for_partition(partition, offset),
-            None => lags.for_uncommitted_partition(partition),
-        };
+        let mut lag = lags.sum(offsets, [partition]);
         // The row already shows that there is no commit.
         lag.uncommitted_partitions = 0;
         vec![
@@ -211,7 +205,7 @@ fn offsets_section(group: &Group, offsets: &GroupOffsets, lags: &LagLookup) -> H
         text_column("Consumer"),
     ];
     html! {
-        (table(&columns, all.iter().map(row)))
+        (table(query, &columns, all, row))
         @if lags.total(offsets).records > 0 { p.soft { "Click a committed offset to see or skip the next record." } }
     }
 }
@@ -234,17 +228,10 @@ fn lag_history_charts(lags: &BTreeMap<i16, groups::Lag>) -> Html {
     }
 }
 
-fn delete_form(ctx: &PageContext, id: &str) -> Html {
-    let line = ctx.commands.text(
-        "kafka-consumer-groups",
-        "--delete --group {group}",
-        &[("group", id)],
-    );
-    let line = html! { div.line { code { (line) } } };
-    let fields = confirm_field(id);
+fn deletion_section(id: &str) -> Html {
     html! {
-        h2 { "Delete" }
-        p.soft { "This deletes the group's committed offsets, but no records." }
-        (form(ctx, &path(&["groups", id]), Button::Destructive("Delete group"), fields, line))
+        section.danger {
+            p.action { a.button href=(path(&["groups", id, "deletion"])) { "Delete" } "Deletes the group's committed offsets, but no records." }
+        }
     }
 }

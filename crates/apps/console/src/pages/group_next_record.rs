@@ -156,7 +156,7 @@ fn skip_section(ctx: &PageContext, group: &str, committed: i64, next: &StoredRec
             Some(TransactionOutcome::Undecided) => p.caution { "Read-committed consumers are waiting for an open transaction. Skipping does not end it." },
             _ => {},
         }
-        div.once { (form(ctx, action, Button::Destructive("Skip this record"), next.identity_field(), line)) }
+        (form(ctx, action, Button::Destructive("Skip this record"), next.identity_field(), line))
     }
 }
 

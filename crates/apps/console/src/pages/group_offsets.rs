@@ -11,12 +11,10 @@ use milena_web::{Pairs, path};
 
 use super::group::tabs;
 use super::records::filter::{parse_partition, parse_time};
+use crate::plan::{self, Plan};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    Button, dropdown, error_banner, field, form, format_count, hidden_field, number_column,
-    pluralize, search_form, table, text_column, time_element,
-};
+use crate::parts::{dropdown, error_banner, field, format_approximate, format_count, name_field, number_column, pluralize, search_form, table, text_column, time_element, time_field};
 use crate::queries::{self, OffsetSpec};
 
 const TAB: &str = "offsets";
@@ -86,36 +84,37 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .map(|(partition, (offset, _))| (partition, offset))
         .collect();
     let target = ctx.field("to").to_owned();
-    let plan = if target.is_empty() {
-        None
-    } else {
-        Some(plan_reset(&mut ctx, &target, &committed).await)
-    };
-    if let (Some(_), Some(plan)) = (&ctx.form, &plan) {
-        let plan = plan.as_ref().map_err(PageError::clone)?;
-        return apply_reset(&mut ctx, &group, plan).await;
+    let is_editing = ctx.query.get("edit").is_some() || target.is_empty() && ctx.field("at").is_empty();
+    if is_editing {
+        return PageResponse::page(group.clone(), target_form(&ctx, &group, None));
     }
-    let mut topics: Vec<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
-    topics.dedup();
-    let fields = html! {
-        (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
-        (field("Partition", "partition", ctx.field("partition"), "all"))
-        (dropdown("Reset to", "to", &RESET_TARGETS, &target))
-        (field("Time, offset or shift", "at", ctx.field("at"), "2h, 2026-12-24 18:00, 1700, -10"))
-    };
-    let body = html! {
-        (tabs(&group, TAB))
-        p.soft { "Stop the group's members first. If no topic is given, all topics with committed offsets are reset." }
-        (search_form(&path(&["groups", &group, TAB]), "Preview", fields))
-        @match &plan {
-            None => {},
-            Some(Ok(plan)) => (preview_section(&ctx, &group, plan)),
-            Some(Err(error)) => (error_banner(error)),
+    let reset = match plan_reset(&mut ctx, &target, &committed).await {
+        Ok(reset) => reset,
+        Err(error) if ctx.form.is_some() => return Err(error),
+        Err(error) => {
+            let body = target_form(&ctx, &group, Some(&error));
+            return Ok(PageResponse::Rejected(error.status, group, body));
         }
     };
-    match plan {
-        Some(Err(error)) => Ok(PageResponse::Rejected(error.status, group, body)),
-        _ => PageResponse::page(group, body),
+    // The preview has no fields that could be changed without effect.
+    match to_plan(&ctx, &group, &reset).review(&ctx)? {
+        Some(preview) => Ok(preview),
+        None => apply_reset(&mut ctx, &group, &reset).await,
+    }
+}
+
+fn target_form(ctx: &PageContext, group: &str, error: Option<&PageError>) -> Html {
+    let fields = html! {
+        (name_field("Topic", "topic", ctx.field("topic"), "all with offsets", "topics"))
+        (field("Partition", "partition", ctx.field("partition"), "all"))
+        (dropdown("Reset to", "to", &RESET_TARGETS, ctx.field("to")))
+        (time_field("Time, offset or shift", "at", ctx.field("at"), "2h, 1700, -10"))
+    };
+    html! {
+        (tabs(group, TAB))
+        @if let Some(error) = error { (error_banner(error)) }
+        p.soft { "Stop the group's members first. Nothing is changed until you confirm the preview." }
+        (search_form(&path(&["groups", group, TAB]), "Preview", fields))
     }
 }
 
@@ -137,6 +136,9 @@ async fn plan_reset(
             .map_err(|_| PageError::bad_request(format!("{reset_value:?} is not a number.")))
     };
     let targets = match target {
+        "earliest" | "latest" | "" if !reset_value.is_empty() => {
+            return Err(PageError::bad_request(format!("To use {reset_value}, choose Time, Offset or Shift by. Otherwise, clear that field.")));
+        }
         "earliest" => start_offsets.clone(),
         "latest" => end_offsets.clone(),
         "time" => {
@@ -232,8 +234,8 @@ async fn partitions_to_reset(
     Ok(committed.keys().cloned().collect())
 }
 
-fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Html {
-    let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
+fn offsets_table(query: &Pairs, plan: &ResetPlan) -> Html {
+    let row = |&(partition, (before, after)): &(&TopicPartition, &(Option<i64>, i64))| {
         let shift = before.map(|before| after - before);
         vec![
             html! { (partition.0) },
@@ -250,6 +252,10 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Html {
         number_column("New offset"),
         number_column("Change"),
     ];
+    table(query, &columns, &plan.offsets, row)
+}
+
+fn command(ctx: &PageContext, group: &str, time: Option<i64>) -> String {
     let topic = ctx.field("topic");
     let partition = ctx.field("partition");
     let target = ctx.field("to");
@@ -264,10 +270,8 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Html {
     let arguments = format!(
         "--reset-offsets --group {{group}}[ --topic {{topic}}][:{{partition}}][!topic  --all-topics] {flag} --execute"
     );
-    let time = parse_time(reset_value, now_millis()).ok();
-    let time = time.filter(|_| target == "time");
     let formatted_value = time.map_or_else(|| reset_value.to_owned(), crate::parts::format_utc);
-    let line = ctx.commands.text(
+    ctx.commands.text(
         "kafka-consumer-groups",
         &arguments,
         &[
@@ -276,25 +280,39 @@ fn preview_section(ctx: &PageContext, group: &str, plan: &ResetPlan) -> Html {
             ("partition", partition),
             ("at", formatted_value.trim_end_matches('Z')),
         ],
-    );
-    let fields = html! {
-        (hidden_field("topic", topic)) (hidden_field("to", target)) (hidden_field("at", reset_value))
-        (hidden_field("partition", partition)) (hidden_field("previewed", &plan.encode()))
-    };
-    // After an error, the query shows the same preview again.
-    let query = ["topic", "partition", "to", "at"]
-        .map(|name| (name.to_owned(), ctx.field(name).to_owned()));
-    let action = format!(
-        "{}?{}",
-        path(&["groups", group, TAB]),
-        Pairs(query.into()).encode()
-    );
-    html! {
-        h2 { "Preview" }
-        @if let Some(time) = time { p { "The group continues with the first records at or after " (time_element(time)) "." } }
-        @if let Some(warning) = plan.warning() { (error_banner(&PageError::new(503, warning))) }
-        (table(&columns, plan.offsets.iter().map(row)))
-        (form(ctx, &action, Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
+    )
+}
+
+fn to_plan(ctx: &PageContext, group: &str, reset: &ResetPlan) -> Plan {
+    let time = parse_time(ctx.field("at"), now_millis()).ok().filter(|_| ctx.field("to") == "time");
+    let mut fields = Vec::from(["topic", "partition", "to", "at"].map(|name| (name, ctx.field(name).to_owned())));
+    // After an error, the query shows a new preview.
+    let query = Pairs(fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect());
+    let action = format!("{}?{}", path(&["groups", group, TAB]), query.encode());
+    fields.push(("previewed", reset.encode()));
+    let topic_ids = reset.offsets.keys().map(|(topic, _)| ctx.client.topic(topic).map(|it| it.id));
+    let shifts = || reset.offsets.values().filter_map(|(before, after)| Some(after - (*before)?));
+    let repeated: i64 = shifts().map(|shift| (-shift).max(0)).sum();
+    let skipped: i64 = shifts().map(|shift| shift.max(0)).sum();
+    Plan {
+        question: format!("Reset the offsets of {group}?"),
+        identity: plan::identity((Vec::from_iter(topic_ids), &reset.offsets)),
+        consequence: html! {
+            p.lead {
+                "The offsets of " (pluralize(reset.offsets.len(), "partition")) " will be set."
+                @if repeated > 0 { " The group will read " (format_approximate(repeated, "record")) " again." }
+                @if skipped > 0 { " It will skip " (format_approximate(skipped, "record")) "." }
+            }
+            @if let Some(time) = time { p { "The group continues with the first records at or after " (time_element(time)) "." } }
+            @if let Some(warning) = reset.warning() { p.caution { (warning) } }
+            (offsets_table(&ctx.query, reset))
+        },
+        back: format!("{action}&edit=yes"),
+        action,
+        fields,
+        typed_name: None,
+        button: "Reset offsets",
+        command: command(ctx, group, time),
     }
 }
 

@@ -10,10 +10,7 @@ use milena_web::path;
 use crate::lag::{GroupOffsets, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    ROWS_PER_PAGE, empty_state, field, format_count, no_matches, number_column, pagination,
-    pluralize, search_form, table, text_column,
-};
+use crate::parts::{Table, empty_state, field, format_count, no_matches, number_column, pluralize, search_form, state_badge, text_column};
 
 pub const PAGE: Page = Page {
     path: "/groups",
@@ -26,20 +23,17 @@ const GROUPS_PER_REQUEST: usize = 1000;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
-    let start: usize = ctx.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut ctx.client).await?;
     // Share groups have a separate page.
     all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&filter));
     let match_count = all.len();
-    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
-    let offsets = fetch_group_offsets(&mut ctx.client, &shown).await;
-    let lags = LagLookup::fetch(&mut ctx.client, offsets.values(), i64::MAX).await;
+    let list = groups_table(&mut ctx, all).await;
     let fields = field("Name", "find", ctx.field("find"), "contains");
     PageResponse::page(
         "Groups",
         html! {
             div.toolbar { (search_form(PAGE.path, "Search", fields)) span.soft { (pluralize(match_count, "group")) } }
-            @if match_count > 0 { (groups_table(&shown, &offsets, &lags)) }
+            @if match_count > 0 { (list) }
             @else if !filter.is_empty() { (no_matches("group", PAGE.path)) }
             @else {
                 (empty_state(
@@ -47,7 +41,6 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                     ctx.commands.line("kafka-console-consumer", "--topic {topic} --group my-group --from-beginning", &[]),
                 ))
             }
-            (pagination(&ctx.query, PAGE.path, start, match_count))
             @if match_count > 0 { (ctx.commands.line("kafka-consumer-groups", "--list --state", &[])) }
         },
     )
@@ -74,31 +67,37 @@ pub async fn fetch_group_offsets(
     offsets
 }
 
-fn groups_table(
-    shown: &[GroupListing],
-    offsets: &BTreeMap<String, GroupOffsets>,
-    lags: &LagLookup,
-) -> Html {
-    let row = |group: &GroupListing| {
-        let offsets = offsets.get(&group.id);
-        let lag = offsets.map(|it| lags.total(it)).unwrap_or_default();
-        let topics = offsets.map(|it| &it.topics);
-        vec![
-            html! { a href=(path(&["groups", &group.id])) { (group.id) } },
-            html! { (group.group_type) },
-            html! { (group.state) },
-            html! { (topics.map_or("–".into(), |topics| format_count(topics.len() as i64))) },
-            html! { (lag) },
-            lag.time_lag_cell(),
-        ]
-    };
+async fn groups_table(ctx: &mut PageContext, mut groups: Vec<GroupListing>) -> Html {
     let columns = [
         text_column("Group"),
         text_column("Protocol"),
         text_column("State"),
         number_column("Topics"),
         number_column("Lag"),
-        text_column("Time lag"),
+        number_column("Time lag"),
     ];
-    table(&columns, shown.iter().map(row))
+    let mut table = Table::new(&ctx.query, &columns);
+    let needs_all = matches!(table.sorted_by(), Some("Topics" | "Lag" | "Time lag"));
+    if !needs_all {
+        groups = table.select(groups, |group| row(group, None, &LagLookup::default()));
+    }
+    let offsets = fetch_group_offsets(&mut ctx.client, &groups).await;
+    let lags = LagLookup::fetch(&mut ctx.client, offsets.values(), i64::MAX).await;
+    let full_row = |group: &GroupListing| row(group, offsets.get(&group.id), &lags);
+    if needs_all {
+        groups = table.select(groups, full_row);
+    }
+    table.render(groups.iter().map(full_row))
+}
+
+fn row(group: &GroupListing, offsets: Option<&GroupOffsets>, lags: &LagLookup) -> Vec<Html> {
+    let lag = offsets.map(|it| lags.total(it)).unwrap_or_default();
+    vec![
+        html! { a href=(path(&["groups", &group.id])) { (group.id) } },
+        html! { (group.group_type) },
+        state_badge(&group.state),
+        html! { (offsets.map_or("–".into(), |it| format_count(it.topics.len() as i64))) },
+        html! { (lag) },
+        lag.time_lag_cell(),
+    ]
 }

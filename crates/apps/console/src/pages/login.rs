@@ -8,7 +8,7 @@ use milena_registry::service::{Credentials, Login};
 use milena_web::{Pairs, Request, Response};
 
 use crate::page_error::PageError;
-use crate::parts::{Layout, error_banner};
+use crate::parts::error_banner;
 use crate::session::Session;
 use crate::site::{self, Site};
 
@@ -93,13 +93,7 @@ fn login_page(site: &Site, user: &str, error: Option<&PageError>) -> Response {
             button { "Log in" }
         }
     };
-    let layout = Layout {
-        session: None,
-        page: None,
-        title: "Log in",
-        notice: None,
-    };
-    site::html(error.map_or(200, |error| error.status), layout.wrap(&body))
+    site::html(error.map_or(200, |error| error.status), site.layout(None).wrap("Log in", &body))
 }
 
 fn user_fields(user: &str) -> Html {

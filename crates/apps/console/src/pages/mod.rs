@@ -1,5 +1,7 @@
 //! The pages, one per file.
 
+mod access_check;
+mod acl_removal;
 mod acls;
 mod balance;
 mod broker;
@@ -7,17 +9,21 @@ mod broker_damage;
 mod brokers;
 mod clients;
 mod dashboard;
+mod finding_links;
 mod group;
+mod group_deletion;
 mod group_next_record;
 mod group_offsets;
 mod groups;
 pub mod login;
 mod mirror_marks;
+mod names;
 mod new_topic;
 mod queue;
 mod queues;
 mod quotas;
 mod reassignments;
+mod reassignment_cancel;
 mod rebalances;
 mod records;
 mod schemas;
@@ -26,8 +32,12 @@ mod topic_configuration;
 mod topic_deletion;
 mod topic_emptying;
 mod topic_groups;
+mod topic_partitions;
 mod topic_policy;
+mod topic_retention;
 mod topics;
+mod user;
+mod user_deletion;
 mod users;
 
 use crate::page::Page;
@@ -45,24 +55,32 @@ pub const PAGES: &[&Page] = &[
     &records::file::PAGE,
     &records::produce::PAGE,
     &topic_configuration::PAGE,
+    &topic_partitions::PAGE,
     &topic_emptying::PAGE,
     &topic_deletion::PAGE,
     &schemas::LIST_PAGE,
     &schemas::SUBJECT_PAGE,
     &schemas::register::NEW_SUBJECT_PAGE,
     &schemas::register::NEW_VERSION_PAGE,
+    &schemas::deletion::PAGE,
     &groups::PAGE,
     &group::PAGE,
     &group_next_record::PAGE,
     &group_offsets::PAGE,
+    &group_deletion::PAGE,
     &queues::PAGE,
     &queue::PAGE,
     &clients::PAGE,
     &users::PAGE,
+    &user::PAGE,
+    &user_deletion::PAGE,
     &acls::PAGE,
+    &acl_removal::PAGE,
     &quotas::PAGE,
     &balance::PAGE,
     &reassignments::PAGE,
+    &reassignment_cancel::PAGE,
+    &names::PAGE,
 ];
 
 /// The page at a path, and the segments that match its braces.

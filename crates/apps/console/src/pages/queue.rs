@@ -1,15 +1,19 @@
-//! One share group: its backlog in each partition, and the age of the oldest record.
+//! One share group: its members, its backlog in each partition, and the age of the oldest record.
 
 use maud::{Html, html};
-use milena_client::batches::only;
-use milena_client::now_millis;
-use milena_client::share::{Backlog, BacklogRecords};
-use milena_web::path;
+use milena_base::ErrorCode;
+use milena_client::batches::{Batched, Parsed, Recipient, Route, call_one, only};
+use milena_client::{Connection, Error, now_millis};
+use milena_protocol::share_group_describe_response::{DescribedGroup, Member};
+use milena_protocol::{ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str, TopicPartition};
+use milena_client::share::{Backlog, BacklogRecords, Backlogs};
+use milena_web::{Pairs, path};
 
+use super::queues::BACKLOG_HEADINGS;
 use crate::lag;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{empty_state, format_count, format_duration, number_column, table, text_column};
+use crate::parts::{empty_state, format_count, format_duration, number_column, pluralize, state_badge, table, text_column};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",
@@ -19,24 +23,14 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
+    let group = call_one(&mut ctx.client, &DescribeQueue, Str::copy(&id)).await.map_err(|error| match error.code() {
+        Some(ErrorCode::GroupIdNotFound) => PageError::not_found(format!("The queue {id} does not exist.")),
+        _ => error.into(),
+    })?;
     let backlogs = only(lag::backlogs(&mut ctx.client, &[&id], None).await)?;
-    let rebalances = super::rebalances::section(&mut ctx.client, &id).await;
-    let rows = backlogs.iter().map(|((topic, partition), backlog)| {
-        let mut cells = vec![
-            html! { a href=(path(&["topics", topic])) { (topic) } },
-            html! { (partition) },
-        ];
-        cells.extend(backlog_cells(backlog.as_ref()));
-        cells
-    });
-    let columns = [
-        text_column("Topic"),
-        number_column("Partition"),
-        number_column("Ready"),
-        number_column("Locked"),
-        number_column("Delayed"),
-        number_column("Dead"),
-    ];
+    let rebalances = super::rebalances::section(&mut ctx.client, &ctx.query, &id).await;
+    let is_leaderless = |(topic, index): &&TopicPartition| ctx.client.leader(topic, *index).is_err();
+    let leaderless = backlogs.keys().filter(is_leaderless).count();
     let line = ctx.commands.line(
         "kafka-share-groups",
         "--describe --backlog --group {group}",
@@ -50,11 +44,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         id.clone(),
         html! {
             div id="now" data-fresh="5" {
+                p { (state_badge(&group.group_state)) " " (pluralize(group.members.len(), "member")) }
+                @if leaderless > 0 { p.caution { "The backlog is unknown in " (pluralize(leaderless, "partition")) " without a leader." } }
                 @if backlogs.is_empty() { (empty_state("This group has not read any partition yet. Start a consumer:", consume)) }
-                @else { (table(&columns, rows)) }
+                @else { (backlogs_table(&ctx.query, &backlogs)) }
                 p.soft {
                     "Ready records are available for delivery, and locked records are acquired by a member. Delayed records are not due yet. Dead records were rejected or reached the delivery limit."
                 }
+                @if !group.members.is_empty() { h2 { "Members" } (members_table(&ctx.query, &group.members)) }
                 (rebalances)
             }
             (line)
@@ -62,9 +59,57 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
+struct DescribeQueue;
+
+impl Batched for DescribeQueue {
+    type Key = Str;
+    type Output = DescribedGroup;
+    type Request = ShareGroupDescribeRequest;
+    const CALL: &'static str = "describeShareGroups";
+
+    fn route(&self, id: &Str) -> Route {
+        Route::Group(id.clone())
+    }
+
+    fn request(&self, ids: &[Str], _: &Connection) -> ShareGroupDescribeRequest {
+        ShareGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() }
+    }
+
+    fn parse(&self, _: &[Str], response: ShareGroupDescribeResponse, _: &Recipient) -> Parsed<Str, DescribedGroup> {
+        let check = |group: DescribedGroup| {
+            let checked = Error::check(group.error_code, group.error_message.as_deref());
+            (group.group_id.clone(), checked.map(|()| group))
+        };
+        Ok(response.groups.into_iter().map(check).collect())
+    }
+}
+
+fn members_table(query: &Pairs, members: &[Member]) -> Html {
+    let row = |member: &&Member| {
+        let partitions = html! {
+            @for topic in &member.assignment.topic_partitions {
+                div { (topic.topic_name) " " span.soft { (Vec::from_iter(topic.partitions.iter().map(i32::to_string)).join(", ")) } }
+            }
+        };
+        vec![html! { (member.client_id) }, html! { (member.client_host) }, partitions, html! { span.soft { (member.member_id) } }]
+    };
+    table(query, &["Client", "Host", "Partitions", "Member id"].map(text_column), members, row)
+}
+
+fn backlogs_table(query: &Pairs, backlogs: &Backlogs) -> Html {
+    let row = |&((topic, partition), backlog): &(&TopicPartition, &Option<Backlog>)| {
+        let mut cells = vec![html! { a href=(path(&["topics", topic])) { (topic) } }, html! { (partition) }];
+        cells.extend(backlog_cells(backlog.as_ref()));
+        cells
+    };
+    let mut columns = vec![text_column("Topic"), number_column("Partition")];
+    columns.extend(BACKLOG_HEADINGS.map(number_column));
+    table(query, &columns, backlogs, row)
+}
+
 fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Html> {
     let Some(backlog) = backlog else {
-        // An Apache Kafka broker leads the partition.
+        // The partition has no leader, or an Apache Kafka broker leads it.
         return vec![html! { "–" }; 4];
     };
     let cell = |bucket: BacklogRecords| {
@@ -73,7 +118,7 @@ fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Html> {
             .map(|timestamp| format_duration(now_millis().saturating_sub(timestamp)));
         html! {
             (format_count(bucket.records))
-            @if let Some(age) = age.filter(|_| bucket.records > 0) { div.soft { "oldest: " (age) } }
+            @if let Some(age) = age.filter(|_| bucket.records > 0) { " " div.soft { "oldest: " (age) } }
         }
     };
     [backlog.ready, backlog.locked, backlog.delayed, backlog.dead]

@@ -4,20 +4,22 @@ use maud::{Html, html};
 use milena_client::{Client, Error, Target};
 use milena_protocol::list_groups_response::Rebalance;
 use milena_protocol::{ListGroupsRequest, Str};
+use milena_web::Pairs;
 
+use crate::page_error::explain;
 use crate::parts::{format_duration, number_column, table, text_column};
 
 const ROWS_MAX: usize = 10;
 
 /// The section is empty if the coordinator does not report rebalances, as Apache Kafka does not.
-pub async fn section(client: &mut Client, id: &str) -> Html {
+pub async fn section(client: &mut Client, query: &Pairs, id: &str) -> Html {
     let body = match fetch(client, id).await {
         Ok(None) => return html! {},
         Ok(Some(all)) if all.is_empty() => {
             html! { p.soft { "The coordinator has no record of a recent rebalance." } }
         }
-        Ok(Some(all)) => latest_table(&all),
-        Err(error) => html! { p.soft { "They could not be read: " (error) } },
+        Ok(Some(all)) => latest_table(query, &all),
+        Err(error) => html! { p.soft { "They could not be read: " (explain(&error)) } },
     };
     html! { h2 { "Latest rebalances" } (body) }
 }
@@ -36,7 +38,7 @@ async fn fetch(client: &mut Client, id: &str) -> Result<Option<Vec<Rebalance>>, 
     Ok(group.and_then(|group| group.rebalances))
 }
 
-fn latest_table(rebalances: &[Rebalance]) -> Html {
+fn latest_table(query: &Pairs, rebalances: &[Rebalance]) -> Html {
     let columns = [
         text_column("When"),
         number_column("Epoch"),
@@ -44,7 +46,7 @@ fn latest_table(rebalances: &[Rebalance]) -> Html {
         text_column("Reason"),
         text_column("Setting"),
     ];
-    table(&columns, rebalances.iter().rev().take(ROWS_MAX).map(row))
+    table(query, &columns, rebalances.iter().rev().take(ROWS_MAX), |it| row(it))
 }
 
 fn row(it: &Rebalance) -> Vec<Html> {

@@ -1,25 +1,24 @@
-//! One topic: its throughput, its groups, its partitions with their offsets and sizes, and a form that adds partitions.
+//! One topic: its throughput, its groups, its partitions with their offsets and sizes.
 
 use std::collections::BTreeMap;
 
 use maud::{Html, html};
+use milena_admin::configs::Configs;
+use milena_config::topic_policy::is_internal_topic;
 use milena_base::BrokerId;
-use milena_client::{Client, topics};
+use milena_client::Client;
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use milena_protocol::{Str, TopicPartition};
-use milena_web::path;
+use milena_web::{Pairs, path};
 
 use super::mirror_marks::Mirrors;
 use super::topic_policy::PolicyMarks;
 use super::topics::format_rate;
-use super::{brokers, clients, topic_groups};
+use super::{brokers, clients, topic_groups, topic_retention};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{
-    self, Button, field, form, format_bytes, format_count, hidden_field, number_column, table,
-    text_column, tiles,
-};
+use crate::parts::{self, format_bytes, format_count, number_column, table, text_column, tiles};
 use crate::queries::{self, OffsetSpec, PartitionSize};
 
 pub const PAGE: Page = Page {
@@ -29,13 +28,11 @@ pub const PAGE: Page = Page {
 };
 
 /// The pages of a topic, by the last part of their path.
-const TABS: [(&str, &str); 6] = [
-    ("", "Overview"),
-    ("records", "Records"),
-    ("new-record", "Produce"),
-    ("configuration", "Configuration"),
-    ("emptying", "Empty"),
-    ("deletion", "Delete"),
+const TABS: [(&str, &str, Option<&str>); 4] = [
+    ("", "Overview", None),
+    ("records", "Records", Some("read")),
+    ("new-record", "Produce", Some("write")),
+    ("configuration", "Configuration", Some("describe-configs")),
 ];
 
 /// Links to all pages of a topic.
@@ -55,9 +52,6 @@ struct PartitionDetails {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
-    if ctx.form.is_some() {
-        return add_partitions(&mut ctx, &name).await;
-    }
     let mut topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     topic
         .partitions
@@ -70,8 +64,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         let mut client = new_client(&ctx.session);
         let mut second_client = new_client(&ctx.session);
         let (groups, producers) = tokio::join!(
-            topic_groups::section(&mut client, &ctx.commands, &name),
-            clients::producers_section(&mut second_client, &name),
+            topic_groups::section(&mut client, &ctx.query, &ctx.commands, &name),
+            async { if ctx.permissions.may_describe_cluster() { clients::producers_section(&mut second_client, &ctx.query, &name).await } else { html! {} } },
         );
         (
             html! { (groups) (producers) },
@@ -84,43 +78,43 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers = ctx.client.node_ids();
     let load = LoadHistory::fetch(&mut ctx.client, &brokers, Some(&name)).await;
-    let partition_count = topic.partitions.len().to_string();
-    let partition_count = ctx.entered("partitions", &partition_count);
-    let fields = html! {
-        (hidden_field("topic", &name))
-        (field("Total partitions", "partitions", partition_count, "a number"))
-    };
-    let line = ctx.commands.line(
-        "kafka-topics",
-        "--alter --topic {topic} --partitions {partitions}",
-        &[("topic", &name), ("partitions", partition_count)],
-    );
+    let configs = queries::topic_configs(&mut ctx.client, &name).await;
     PageResponse::page(
         name.clone(),
         html! {
             (tabs(&name, ""))
             (mirrors.notice(&name)) (mirrors.failure_notice()) (policy.notices(&name))
             div id="now" data-fresh=(SAMPLE_INTERVAL_SECONDS) data-from="?refresh=1" {
-                (summary_tiles(&topic, &details))
+                (summary_tiles(&topic, &details, configs.as_ref().ok()))
                 (parts::throughput_chart(&load))
                 @for omission in load.omission_notices() { p.soft { (omission) } }
             }
             (clients)
             h2 { "Partitions" }
-            (partitions_table(&topic, &details))
-            h2 { "Add partitions" }
-            @if mirrors.contains(&name) {
-                p.soft { "Add partitions in the source. The mirror then adds them here." }
-            } @else {
-                p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
-                (form(&ctx, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
-            }
+            (partitions_table(&ctx.query, &topic, &details))
+            @if mirrors.contains(&name) { p.soft { "Add partitions in the source. The mirror then adds them here." } }
+            @else if !is_internal(&topic) { p data-needs="alter" { a.button href=(path(&["topics", &name, "partitions"])) { "Add partitions" } } }
+            @if !is_internal(&topic) && !policy.is_protected(&name) { (deletion_section(&name)) }
         },
     )
 }
 
+/// Whether the brokers or the schema registry keep their state in a topic.
+pub fn is_internal(topic: &MetadataResponseTopic) -> bool {
+    topic.is_internal || topic.name.as_deref().is_some_and(is_internal_topic)
+}
+
+fn deletion_section(name: &str) -> Html {
+    html! {
+        section.danger data-needs="delete" {
+            h2 { "Empty or delete" }
+            p.action { a.button href=(path(&["topics", name, "emptying"])) { "Empty" } "Deletes the records, and keeps the topic with its configs." }
+            p.action { a.button href=(path(&["topics", name, "deletion"])) { "Delete" } "Deletes the topic with its records and configs." }
+        }
+    }
+}
+
 async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> PartitionDetails {
-    let name = topic.name.clone().unwrap_or_default();
     let directories = queries::describe_log_dirs(client, Some(topic)).await;
     let sizes = queries::partition_sizes(&directories);
     let mut details = PartitionDetails {
@@ -131,8 +125,7 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Pa
             .collect(),
         ..PartitionDetails::default()
     };
-    let indexes = topic.partitions.iter().map(|it| it.partition_index);
-    let all: Vec<TopicPartition> = indexes.map(|index| (name.clone(), index)).collect();
+    let all = queries::partitions_of(topic);
     // Values that the user may not read are left blank.
     details.start_offsets = queries::offsets(client, &all, OffsetSpec::Beginning)
         .await
@@ -144,7 +137,7 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Pa
     details
 }
 
-fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
+fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails, configs: Option<&Configs>) -> Html {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete = details.start_offsets.len() == partitions.len()
@@ -152,7 +145,7 @@ fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> H
     let offsets =
         details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
-    tiles(&[
+    let mut figures = vec![
         (
             "Partitions",
             html! { (format_count(partitions.len() as i64)) },
@@ -168,20 +161,22 @@ fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails) -> H
             html! { @if is_complete { (format_count(offsets)) } @else { "–" } },
         ),
         ("Records/s", html! { (format_rate(rate)) }),
-    ])
+    ];
+    figures.extend(configs.into_iter().flat_map(topic_retention::figures));
+    tiles(&figures)
 }
 
-fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
+fn partitions_table(query: &Pairs, topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
     const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| format_count(*n))) };
     let is_tiered = details.sizes.values().any(|size| size.remote.is_some());
-    let row = |partition: &MetadataResponsePartition| {
+    let row = |partition: &&MetadataResponsePartition| {
         let key = (name.clone(), partition.partition_index);
         let size = details.sizes.get(&partition.partition_index);
         let mut cells = vec![
             html! { (partition.partition_index) },
-            html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(BrokerId(partition.leader_id))) } },
+            html! { @if partition.leader_id < 0 { span.badge.bad { "none" } } @else { (brokers::link(BrokerId(partition.leader_id))) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
             html! { (size.map_or("–".into(), |size| format_bytes(size.local))) },
             number(details.start_offsets.get(&key)),
@@ -210,24 +205,10 @@ fn partitions_table(topic: &MetadataResponseTopic, details: &PartitionDetails) -
         columns[SIZE_COLUMN] = number_column("Local size");
         columns.insert(SIZE_COLUMN + 1, number_column("Remote size"));
     }
-    table(&columns, topic.partitions.iter().map(row))
+    table(query, &columns, &topic.partitions, row)
 }
 
 fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Html {
     let in_sync = partition.isr_nodes.contains(&replica);
     html! { @if in_sync { (replica) } @else { span.bad { (replica) " (not in sync)" } } }
-}
-
-async fn add_partitions(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
-    let requested = ctx.field("partitions");
-    let count: i32 = requested.parse().map_err(|_| {
-        PageError::bad_request(format!("{requested} is not a valid number of partitions."))
-    })?;
-    let added = [topics::new_partitions(name, count)];
-    let timeout_ms = ctx.client.request_timeout_ms();
-    topics::add_partitions(&mut ctx.client, &added, timeout_ms).await?;
-    ctx.redirect(
-        format!("The topic {name} now has {count} partitions."),
-        &path(&["topics", name]),
-    )
 }

@@ -5,50 +5,74 @@ use std::collections::BTreeMap;
 use maud::{Html, html};
 use milena_admin::configs::Configs;
 use milena_base::BrokerId;
-use milena_client::configs::{self, Detail, TOPIC};
 use milena_client::offsets::delete_records;
 use milena_client::{Client, Error, Target};
 use milena_config::MirrorMark;
-use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
 use serde_json::json;
 
 use super::records::filter::parse_partition_offsets;
-use super::topic::tabs;
+use super::topic::{is_internal, tabs};
 use super::topic_policy::PolicyMarks;
+use crate::plan::{self, Plan};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    Button, check_confirmed, confirm_field, empty_state, form, hidden_field, pluralize,
-};
+use crate::parts::{empty_state, pluralize};
 use crate::queries::{self, OffsetSpec};
 
-const TAB: &str = "emptying";
+const SEGMENT: &str = "emptying";
 pub const PAGE: Page = Page {
     path: "/topics/{}/emptying",
     name: None,
     show: |ctx| Box::pin(show(ctx)),
 };
 
-type Offsets = BTreeMap<TopicPartition, i64>;
+type Offsets = BTreeMap<i32, i64>;
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
     let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     let checked = check_may_empty(&mut ctx, &name, &topic).await;
-    if ctx.form.is_some() {
-        checked?;
-        return empty(&mut ctx, &name, &topic).await;
-    }
-    let body = match checked {
-        Ok(configs) => preview(&mut ctx, &name, &topic, &configs).await?,
+    let with_tabs = |body: Html| PageResponse::page(name.clone(), html! { (tabs(&name, SEGMENT)) (body) });
+    let configs = match checked {
+        Ok(configs) => configs,
+        Err(reason) if ctx.form.is_some() => return Err(reason),
         // After a rejected form, the banner above has the same sentence.
-        Err(_) if ctx.rejected_form.is_some() => html! {},
-        Err(reason) => html! { p.caution { (reason.message) } },
+        Err(_) if ctx.rejected_form.is_some() => return with_tabs(html! {}),
+        Err(reason) => return with_tabs(html! { p.caution { (reason.message) } }),
     };
-    PageResponse::page(name.clone(), html! { (tabs(&name, TAB)) (body) })
+    // Records that have arrived since the preview are kept.
+    let (end_offsets, records) = if plan::is_confirmation(&ctx) {
+        (parse_partition_offsets(ctx.field("previewed"))?, 0)
+    } else {
+        current_records(&mut ctx.client, &topic).await?
+    };
+    if end_offsets.is_empty() {
+        let link = html! { a.button href=(path(&["topics", &name, "new-record"])) { "Produce a record" } };
+        return with_tabs(empty_state("This topic is already empty.", link));
+    }
+
+    let pairs = Vec::from_iter(end_offsets.iter().map(|(index, end)| format!("{index}:{end}")));
+    let plan = Plan {
+        question: format!("Empty the topic {name}?"),
+        identity: plan::identity((topic.topic_id, &end_offsets)),
+        consequence: html! {
+            p.lead { "Up to " (pluralize(records as usize, "record")) " in " (pluralize(end_offsets.len(), "partition")) " will be permanently deleted." }
+            (consequences(&configs))
+        },
+        action: path(&["topics", &name, SEGMENT]),
+        fields: vec![("previewed", pairs.join(","))],
+        typed_name: Some(name.clone()),
+        button: "Empty topic",
+        command: command(&ctx, &name, &end_offsets),
+        back: path(&["topics", &name]),
+    };
+    match plan.review(&ctx)? {
+        Some(preview) => Ok(preview),
+        None => empty(&mut ctx, &name, &end_offsets).await,
+    }
 }
 
 /// Returns the topic's configs, or the reason why it cannot be emptied. Brokers check the permission, but they would
@@ -62,8 +86,7 @@ async fn check_may_empty(
         let message = format!("This topic cannot be emptied, because {reason}");
         Err(PageError::new(409, message))
     };
-    // Without any rules, exactly the topics of the brokers and of the schema registry are exempt.
-    if topic.is_internal || is_internal_topic(name) {
+    if is_internal(topic) {
         return refuse("it is internal: the cluster keeps its own state in it.");
     }
     if !ctx.is_deletion_enabled {
@@ -97,8 +120,8 @@ async fn check_may_empty(
 }
 
 async fn describe_configs(client: &mut Client, name: &str) -> Result<Configs, PageError> {
-    match configs::describe(client, Target::Any, TOPIC, name, Detail::Value).await {
-        Ok(configs) => Ok(configs.into_iter().collect()),
+    match queries::topic_configs(client, name).await {
+        Ok(configs) => Ok(configs),
         Err(error) => {
             let cause = PageError::from(error);
             let message = format!(
@@ -109,43 +132,15 @@ async fn describe_configs(client: &mut Client, name: &str) -> Result<Configs, Pa
     }
 }
 
-async fn preview(
-    ctx: &mut PageContext,
-    name: &str,
-    topic: &MetadataResponseTopic,
-    configs: &Configs,
-) -> Result<Html, PageError> {
-    let indexes = topic.partitions.iter().map(|it| it.partition_index);
-    let partitions = Vec::from_iter(indexes.map(|index| (Str::copy(name), index)));
-    let start_offsets =
-        queries::offsets(&mut ctx.client, &partitions, OffsetSpec::Beginning).await?;
-    let mut end_offsets = queries::offsets(&mut ctx.client, &partitions, OffsetSpec::End).await?;
+/// The end offsets of the partitions that have records, and an upper bound for the number of those.
+async fn current_records(client: &mut Client, topic: &MetadataResponseTopic) -> Result<(Offsets, i64), PageError> {
+    let partitions = queries::partitions_of(topic);
+    let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
+    let mut end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let records = end_offsets.values().sum::<i64>() - start_offsets.values().sum::<i64>();
     end_offsets.retain(|partition, end| start_offsets.get(partition) != Some(end));
-    if end_offsets.is_empty() {
-        let link =
-            html! { a.button href=(path(&["topics", name, "new-record"])) { "Produce a record" } };
-        return Ok(empty_state("This topic is already empty.", link));
-    }
-    let pairs = Vec::from_iter(
-        end_offsets
-            .iter()
-            .map(|((_, index), end)| format!("{index}:{end}")),
-    );
-    let fields = html! {
-        (hidden_field("topic-id", &topic.topic_id.to_string()))
-        (hidden_field("previewed", &pairs.join(",")))
-        (confirm_field(name))
-    };
-    let action = path(&["topics", name, TAB]);
-    Ok(html! {
-        p.lead {
-            "Up to " (pluralize(records as usize, "record")) " in " (pluralize(end_offsets.len(), "partition"))
-            " will be permanently deleted."
-        }
-        (consequences(configs))
-        (form(ctx, &action, Button::Destructive("Empty topic"), fields, command(ctx, &end_offsets)))
-    })
+    let by_index = end_offsets.into_iter().map(|((_, index), end)| (index, end));
+    Ok((by_index.collect(), records))
 }
 
 fn consequences(configs: &Configs) -> Html {
@@ -167,33 +162,16 @@ fn consequences(configs: &Configs) -> Html {
     }
 }
 
-fn command(ctx: &PageContext, end_offsets: &Offsets) -> Html {
-    let partitions = end_offsets.iter().map(|((topic, partition), offset)| {
-        json!({ "topic": topic.as_str(), "partition": partition, "offset": offset })
-    });
+fn command(ctx: &PageContext, topic: &str, end_offsets: &Offsets) -> String {
+    let partitions = end_offsets.iter().map(|(partition, offset)| json!({ "topic": topic, "partition": partition, "offset": offset }));
     let file = json!({ "version": 1, "partitions": Vec::from_iter(partitions) }).to_string();
     let arguments = "--offset-json-file /dev/stdin <<< {file}";
-    let line = ctx
-        .commands
-        .text("kafka-delete-records", arguments, &[("file", &file)]);
-    html! { div.line { code { (line) } } }
+    ctx.commands.text("kafka-delete-records", arguments, &[("file", &file)])
 }
 
-/// Deletes only what the preview counted, so a form that is sent again deletes nothing more.
-async fn empty(
-    ctx: &mut PageContext,
-    name: &str,
-    topic: &MetadataResponseTopic,
-) -> Result<PageResponse, PageError> {
-    check_confirmed(ctx, name)?;
-    if ctx.field("topic-id") != topic.topic_id.to_string() {
-        let reason =
-            "Nothing was deleted, because the topic was recreated after the page was loaded.";
-        return Err(PageError::new(409, reason));
-    }
-    let end_offsets = parse_partition_offsets(ctx.field("previewed"))?;
+async fn empty(ctx: &mut PageContext, name: &str, end_offsets: &Offsets) -> Result<PageResponse, PageError> {
     let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, i64)>> = BTreeMap::new();
-    for (index, end) in &end_offsets {
+    for (index, end) in end_offsets {
         let leader = ctx.client.leader(name, *index)?.node;
         // For brokers, −1 means the current end.
         let entry = ((Str::copy(name), *index), (*end).max(0));

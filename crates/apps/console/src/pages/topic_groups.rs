@@ -6,13 +6,14 @@ use maud::{Html, html};
 use milena_client::groups::{self, GroupListing};
 use milena_client::share::Backlogs;
 use milena_client::{Client, Error};
-use milena_web::path;
+use milena_web::{Pairs, path};
 use tokio::time::{Instant, timeout_at};
 
 use super::groups::fetch_group_offsets;
+use crate::page_error::explain;
 use crate::lag::{Lag, LagLookup, backlogs};
 use crate::parts::{
-    CommandLines, empty_state, format_count, number_column, pluralize, table, text_column,
+    CommandLines, empty_state, format_count, number_column, pluralize, state_badge, table, text_column,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,14 +35,14 @@ struct ConsumingGroups {
     unchecked: usize,
 }
 
-pub async fn section(client: &mut Client, commands: &CommandLines, topic: &str) -> Html {
+pub async fn section(client: &mut Client, query: &Pairs, commands: &CommandLines, topic: &str) -> Html {
     let readers = find_consuming_groups(client, topic).await;
     html! {
         h2 { "Groups" }
         @match readers {
-            Err(error) => p.soft { "The groups that read this topic are unknown: " (error) },
+            Err(error) => p.soft { "The groups that read this topic are unknown: " (explain(&error)) },
             Ok(ConsumingGroups { found, unchecked }) => {
-                @if !found.is_empty() { (groups_table(&found)) }
+                @if !found.is_empty() { (groups_table(query, &found)) }
                 @else if unchecked == 0 {
                     @let arguments = "--topic {topic} --group my-group --from-beginning";
                     (empty_state(
@@ -126,12 +127,12 @@ fn share_group(group: GroupListing, backlogs: &Backlogs) -> ConsumingGroup {
     }
 }
 
-fn groups_table(readers: &[ConsumingGroup]) -> Html {
+fn groups_table(query: &Pairs, readers: &[ConsumingGroup]) -> Html {
     let row = |ConsumingGroup {
                    group,
                    partitions,
                    lag,
-               }: &ConsumingGroup| {
+               }: &&ConsumingGroup| {
         let list = if group.group_type == "Share" {
             "queues"
         } else {
@@ -140,7 +141,7 @@ fn groups_table(readers: &[ConsumingGroup]) -> Html {
         vec![
             html! { a href=(path(&[list, &group.id])) { (group.id) } },
             html! { (group.group_type) },
-            html! { (group.state) },
+            state_badge(&group.state),
             html! { (format_count(*partitions as i64)) },
             html! { (lag) },
             lag.time_lag_cell(),
@@ -154,5 +155,5 @@ fn groups_table(readers: &[ConsumingGroup]) -> Html {
         number_column("Lag"),
         text_column("Time lag"),
     ];
-    table(&columns, readers.iter().map(row))
+    table(query, &columns, readers, row)
 }

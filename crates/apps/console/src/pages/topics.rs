@@ -1,7 +1,7 @@
 //! Lists and searches topics, with their size, record count and record rate.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use maud::{Html, html};
 use milena_client::Client;
@@ -9,15 +9,13 @@ use milena_client::configs::{self, Detail};
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
+use tokio::time::timeout;
 
 use super::mirror_marks::Mirrors;
 use super::topic_policy::PolicyMarks;
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{
-    ROWS_PER_PAGE, checkbox, dropdown, empty_state, field, format_bytes, format_count, no_matches,
-    number_column, pagination, pluralize, search_form, table, text_column,
-};
+use crate::parts::{Column, Table, checkbox, empty_state, field, format_bytes, format_count, no_matches, number_column, pluralize, search_form, text_column};
 use crate::queries::{self, PartitionSize};
 use crate::record_counts;
 
@@ -27,11 +25,11 @@ pub const PAGE: Page = Page {
     show: |ctx| Box::pin(show(ctx)),
 };
 
-const SORT_OPTIONS: [(&str, &str); 3] = [
-    ("name", "Name"),
-    ("size", "Size"),
-    ("partitions", "Partitions"),
-];
+/// The columns that need further requests.
+const COUNT_HEADING: &str = "Records (at most)";
+const RATE_HEADING: &str = "Records/s";
+/// The time for the rates of all topics, if the table is sorted by them.
+const ALL_RATES_TIMEOUT: Duration = Duration::from_secs(4);
 
 struct TopicRow {
     name: Str,
@@ -57,9 +55,7 @@ struct Details {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let filter = ctx.field("find").to_lowercase();
-    let sort = ctx.field("sort").to_owned();
     let includes_internal = !ctx.field("internal").is_empty();
-    let start: usize = ctx.field("from").parse().unwrap_or(0);
     let all = ctx.client.metadata("listTopics", None).await?.topics;
     let directories = queries::describe_log_dirs(&mut ctx.client, None).await;
     let sizes = queries::partition_sizes(&directories);
@@ -72,17 +68,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .filter(matches)
         .map(|topic| to_topic_row(topic, &sizes))
         .collect();
-    match sort.as_str() {
-        "size" => topics.sort_by_key(|topic| Reverse(topic.bytes)),
-        "partitions" => topics.sort_by_key(|topic| Reverse(topic.partitions)),
-        _ => topics.sort_by(|a, b| a.name.cmp(&b.name)),
-    }
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     let match_count = topics.len();
-    let shown: Vec<TopicRow> = topics.into_iter().skip(start).take(ROWS_PER_PAGE).collect();
-    let details = fetch_details(&mut ctx, &shown, &all).await;
+    let list = topics_table(&mut ctx, topics, &all).await;
     let fields = html! {
         (field("Name", "find", ctx.field("find"), "contains"))
-        (dropdown("Sort by", "sort", &SORT_OPTIONS, &sort))
         (checkbox("Include internal topics", "internal", includes_internal))
     };
     PageResponse::page(
@@ -93,10 +83,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 span.soft { (pluralize(match_count, "topic")) }
                 a.button href="/new-topic" { "Create a topic" }
             }
-            @if match_count > 0 {
-                (topics_table(&shown, &details))
-                p.soft { "Records are counted by their offsets, which include compacted and aborted records and transaction markers." }
-            }
+            @if match_count > 0 { (list) }
             @else if !filter.is_empty() { (no_matches("topic", PAGE.path)) }
             @else {
                 (empty_state(
@@ -104,11 +91,46 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                     html! { a.button href="/new-topic" { "Create the first topic" } },
                 ))
             }
-            (details.mirrors.failure_notice())
-            @if let Some(omission) = queries::missing_brokers_notice(&directories) { p.soft { (omission) } }
-            (pagination(&ctx.query, PAGE.path, start, match_count))
+            @if let Some(omission) = queries::missing_brokers_notice(&directories).filter(|_| ctx.permissions.may_describe_cluster()) { p.soft { (omission) } }
         },
     )
+}
+
+async fn topics_table(ctx: &mut PageContext, topics: Vec<TopicRow>, all: &[MetadataResponseTopic]) -> Html {
+    let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
+    let columns = columns(is_tiered);
+    let query = ctx.query.clone();
+    let mut table = Table::new(&query, &columns);
+    let mut sorted = Details::default();
+    match table.sorted_by() {
+        Some(COUNT_HEADING) => sorted.counts = record_counts::fetch(&mut ctx.client, &names(&topics)).await,
+        Some(RATE_HEADING) => {
+            let partitions = partitions(&topics);
+            let rates = queries::look_up_rates(&mut ctx.client, &partitions);
+            sorted.rates = timeout(ALL_RATES_TIMEOUT, rates).await.unwrap_or_default();
+        }
+        _ => {}
+    }
+    let shown = table.select(topics, |topic| row(topic, &sorted, is_tiered));
+
+    // The sorted column shows the values that decided the order.
+    let mut details = fetch_details(ctx, &shown, all).await;
+    details.counts.append(&mut sorted.counts);
+    details.rates.append(&mut sorted.rates);
+    html! {
+        (table.render(shown.iter().map(|topic| row(topic, &details, is_tiered))))
+        p.soft { "Records are counted by their offsets, which include compacted and aborted records and transaction markers." }
+        (details.mirrors.failure_notice())
+    }
+}
+
+fn names(topics: &[TopicRow]) -> Vec<Str> {
+    topics.iter().map(|topic| topic.name.clone()).collect()
+}
+
+fn partitions(topics: &[TopicRow]) -> Vec<TopicPartition> {
+    let of_each = topics.iter().map(|topic| (0..topic.partitions as i32).map(|index| (topic.name.clone(), index)));
+    of_each.flatten().collect()
 }
 
 async fn fetch_details(
@@ -116,10 +138,7 @@ async fn fetch_details(
     shown: &[TopicRow],
     all: &[MetadataResponseTopic],
 ) -> Details {
-    let names = Vec::from_iter(shown.iter().map(|topic| topic.name.clone()));
-    let partitions = shown
-        .iter()
-        .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
+    let names = names(shown);
     let is_shown =
         |topic: &&MetadataResponseTopic| topic.name.as_ref().is_some_and(|it| names.contains(it));
     let topics = Vec::from_iter(all.iter().filter(is_shown));
@@ -128,7 +147,7 @@ async fn fetch_details(
     let others = async {
         Details {
             counts: BTreeMap::new(),
-            rates: queries::record_rates(client, partitions.collect()).await,
+            rates: queries::record_rates(client, partitions(shown)).await,
             compacted: compacted_topics(client, &names).await,
             mirrors: Mirrors::fetch(client, names.clone()).await,
             policy: PolicyMarks::fetch(client, &topics).await,
@@ -185,55 +204,40 @@ fn to_topic_row(
     }
 }
 
-fn topics_table(topics: &[TopicRow], details: &Details) -> Html {
-    const SIZE_COLUMN: usize = 3;
-    let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
-    let row = |topic: &TopicRow| {
-        let first = (topic.name.clone(), 0);
-        let topic_rates = details
-            .rates
-            .range(first..)
-            .take_while(|((name, _), _)| *name == topic.name);
-        let rate: Option<f64> = topic_rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
-        let mut cells = vec![
-            html! {
-                a href=(path(&["topics", &topic.name])) { (topic.name) }
-                @if details.compacted.contains(&topic.name) { " " span.badge { "compacted" } }
-                (details.mirrors.badge(&topic.name)) (details.policy.badges(&topic.name))
-            },
-            html! { (format_count(topic.partitions as i64)) },
-            html! { (topic.replicas) },
-            html! { (topic.bytes.map_or("–".into(), format_bytes)) },
-            html! { (details.counts.get(&topic.name).map_or("–".into(), |count| format_count(*count))) },
-            html! { (format_rate(rate)) },
-            html! {
-                @if topic.leaderless > 0 { span.bad { (pluralize(topic.leaderless, "partition")) " without a leader" } }
-                @else if topic.under_replicated > 0 { span.warn { (pluralize(topic.under_replicated, "partition")) " with replicas not in sync" } }
-                @else { span.good { "in sync" } }
-            },
-        ];
-        if is_tiered {
-            cells.insert(
-                SIZE_COLUMN + 1,
-                html! { (topic.remote_bytes.map_or("–".into(), format_bytes)) },
-            );
-        }
-        cells
-    };
-    let mut columns = vec![
-        text_column("Topic"),
-        number_column("Partitions"),
-        number_column("Replicas"),
-        number_column("Size"),
-        number_column("Records (at most)"),
-        number_column("Records/s"),
-        text_column("State"),
+fn row(topic: &TopicRow, details: &Details, is_tiered: bool) -> Vec<Html> {
+    let rates = details.rates.range((topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX));
+    let rate = rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
+    let size = |bytes: Option<i64>| html! { (bytes.map_or("–".into(), format_bytes)) };
+    let mut cells = vec![
+        html! {
+            a href=(path(&["topics", &topic.name])) { (topic.name) }
+            @if details.compacted.contains(&topic.name) { " " span.badge { "compacted" } }
+            (details.mirrors.badge(&topic.name)) (details.policy.badges(&topic.name))
+        },
+        html! { (format_count(topic.partitions as i64)) },
+        html! { (topic.replicas) },
+        size(topic.bytes),
     ];
-    if is_tiered {
-        columns[SIZE_COLUMN] = number_column("Local size");
-        columns.insert(SIZE_COLUMN + 1, number_column("Remote size"));
-    }
-    table(&columns, topics.iter().map(row))
+    cells.extend(is_tiered.then(|| size(topic.remote_bytes)));
+    cells.extend([
+        html! { (details.counts.get(&topic.name).map_or("–".into(), |count| format_count(*count))) },
+        html! { (format_rate(rate)) },
+        html! {
+            @if topic.leaderless > 0 { span.badge.bad { (pluralize(topic.leaderless, "partition")) " without a leader" } }
+            @else if topic.under_replicated > 0 { span.badge.warn { (pluralize(topic.under_replicated, "partition")) " with replicas not in sync" } }
+            @else { span.badge.good { "in sync" } }
+        },
+    ]);
+    cells
+}
+
+fn columns(is_tiered: bool) -> Vec<Column> {
+    let sizes: &[&str] = if is_tiered { &["Local size", "Remote size"] } else { &["Size"] };
+    let numbers = [&["Partitions", "Replicas"], sizes, &[COUNT_HEADING, RATE_HEADING]].concat();
+    let mut columns = vec![text_column("Topic")];
+    columns.extend(numbers.into_iter().map(number_column));
+    columns.push(text_column("State"));
+    columns
 }
 
 /// Formats a rate over the last minute.
@@ -279,14 +283,10 @@ mod tests {
             partitions: vec![MetadataResponsePartition::default()],
             ..Default::default()
         };
-        topics_table(
-            &[to_topic_row(
-                &topic,
-                &queries::partition_sizes(&directories),
-            )],
-            &Details::default(),
-        )
-        .into_string()
+        let topic = to_topic_row(&topic, &queries::partition_sizes(&directories));
+        let is_tiered = topic.remote_bytes.is_some();
+        let cells = |topic: &TopicRow| row(topic, &Details::default(), is_tiered);
+        crate::parts::table(&Default::default(), &columns(is_tiered), [topic], cells).into_string()
     }
 
     #[test]

@@ -32,6 +32,15 @@ pub fn format_count(number: i64) -> String {
     text
 }
 
+/// `about 1.2 million records`.
+pub fn format_approximate(number: i64, singular: &str) -> String {
+    let units = [(1e9, "billion"), (1e6, "million")];
+    match units.iter().find(|(size, _)| number as f64 >= *size) {
+        Some((size, name)) => format!("about {:.1} {name} {singular}s", number as f64 / size),
+        None => format!("about {}", pluralize(number as usize, singular)),
+    }
+}
+
 /// `1, 2, 3`.
 pub fn format_ids(ids: &[BrokerId]) -> String {
     Vec::from_iter(ids.iter().map(BrokerId::to_string)).join(", ")
@@ -97,6 +106,7 @@ mod tests {
             (pluralize(1, "topic"), pluralize(0, "topic")),
             ("1 topic".into(), "0 topics".into())
         );
+        assert_eq!(format_approximate(1_234_567, "record"), "about 1.2 million records");
         assert_eq!(
             [0, 59_999, 60_000, 90_000_000].map(format_duration),
             ["less than a second", "59 seconds", "1 minute", "1 day"]

@@ -19,6 +19,7 @@ pub fn last_hour_chart(title: &str, values: &[(i16, i64)], format: fn(i64) -> St
     html! {
         figure.chart {
             figcaption { (summary) }
+            (value_axis(Some(peak), format))
             svg viewBox={ "0 0 " (CHART_MINUTES + 1) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(summary) {
                 @for &(ago, value) in values {
                     rect x=(CHART_MINUTES.saturating_sub(ago)) y=(HEIGHT - height(value)) width="0.8" height=(height(value)) {
@@ -26,7 +27,22 @@ pub fn last_hour_chart(title: &str, values: &[(i16, i64)], format: fn(i64) -> St
                     }
                 }
             }
-            div.soft { span { "60 min ago" } span { "now" } }
+            (time_axis(CHART_MINUTES.into()))
         }
     }
+}
+
+/// The labels of a chart's top, middle and bottom. The middle has none if rounding would make it wrong.
+pub fn value_axis(peak: Option<i64>, format: fn(i64) -> String) -> Html {
+    let top = peak.filter(|peak| *peak > 0);
+    let middle = top.filter(|top| top % 2 == 0 || *top >= 100).map(|top| top / 2);
+    html! {
+        div.axis.soft aria-hidden="true" {
+            @for value in [top, middle, peak.map(|_| 0)] { span { (value.map(format).unwrap_or_default()) } }
+        }
+    }
+}
+
+pub fn time_axis(minutes: i32) -> Html {
+    html! { div.times.soft { span { (minutes) " min ago" } span { (f64::from(minutes) / 2.0) " min ago" } span { "now" } } }
 }

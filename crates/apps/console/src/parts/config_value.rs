@@ -2,7 +2,8 @@
 
 use maud::{Html, html};
 
-use super::{format_byte_rate, format_bytes, pluralize};
+use super::{Quantity, format_byte_rate, format_bytes, parse_amount, pluralize};
+use crate::page_error::PageError;
 
 const UNLIMITED: &str = "unlimited";
 /// `Long.MAX_VALUE` and `Double.MAX_VALUE`, which Kafka uses for the absence of a limit.
@@ -32,18 +33,51 @@ pub fn config_meaning(key: &str, value: &str) -> Option<String> {
     if number < 0 {
         return special_meaning(key, number);
     }
-    let words = Vec::from_iter(key.split(['.', '_']));
-    match words[..] {
-        [.., "bytes", "per", "second"] | [.., "byte", "rate"] | [.., "throttled", "rate"] => {
-            (number >= 1024).then(|| format_byte_rate(number))
-        }
-        [.., "ms"] | [.., "ms", "min" | "max"] => duration(number, 1),
-        [.., "seconds" | "secs"] => duration(number, 1000),
-        [.., "minutes"] => duration(number, 60_000),
-        [.., "hours"] => duration(number, 3_600_000),
-        [.., "buffer" | "receive", "size"] => (number >= 1024).then(|| format_bytes(number)),
-        _ => (words.contains(&"bytes") && number >= 1024).then(|| format_bytes(number)),
+    match quantity_of(key)? {
+        Quantity::BytesPerSecond => (number >= 1024).then(|| format_byte_rate(number)),
+        Quantity::Bytes => (number >= 1024).then(|| format_bytes(number)),
+        Quantity::Duration(unit_ms) => duration(number, unit_ms),
     }
+}
+
+/// The unit of a key, by its name.
+pub fn quantity_of(key: &str) -> Option<Quantity> {
+    let words = Vec::from_iter(key.split(['.', '_']));
+    Some(match words[..] {
+        [.., "bytes", "per", "second"] | [.., "byte", "rate"] | [.., "throttled", "rate"] => Quantity::BytesPerSecond,
+        [.., "ms"] | [.., "ms", "min" | "max"] => Quantity::Duration(1),
+        [.., "seconds" | "secs"] => Quantity::Duration(1000),
+        [.., "minutes"] => Quantity::Duration(60_000),
+        [.., "hours"] => Quantity::Duration(3_600_000),
+        [.., "buffer" | "receive", "size"] => Quantity::Bytes,
+        _ if words.contains(&"bytes") => Quantity::Bytes,
+        _ => return None,
+    })
+}
+
+/// Converts what the user has entered, such as `7 days`, to the value of a key.
+pub fn parse_config_value(key: &str, text: &str) -> Result<String, PageError> {
+    let means = |value: &str, meaning: &str| config_meaning(key, value).is_some_and(|it| it == meaning);
+    // A value can be copied together with its meaning.
+    let copied = text.split_once(' ').map(|(value, meaning)| (value.replace(',', ""), meaning));
+    if let Some((value, _)) = copied.filter(|(value, meaning)| means(value, meaning)) {
+        return Ok(value);
+    }
+    let Some(quantity) = quantity_of(key).filter(|_| text.parse::<i64>().is_err()) else {
+        return Ok(text.to_owned());
+    };
+    if let Some(special) = ["-1", "-2", LARGEST_VALUES[0]].into_iter().find(|value| means(value, text)) {
+        return Ok(special.to_owned());
+    }
+    let amount = parse_amount(text.trim_start_matches("about "), quantity);
+    amount.map(|amount| amount.to_string()).ok_or_else(|| {
+        PageError::bad_request(format!("{text:?} is not a valid value of {key}. Enter a number or an amount, such as {}.", quantity.examples()))
+    })
+}
+
+/// `7 ms` or `1 day 12 hours`.
+pub fn format_exact_duration(millis: i64) -> String {
+    duration(millis, 1).unwrap_or_else(|| format!("{millis} ms"))
 }
 
 /// What a negative value means differs between keys. For some it selects a default.
@@ -102,6 +136,11 @@ mod tests {
         ] {
             let found = config_meaning(key, value).unwrap_or_default();
             assert_eq!(found, meaning, "{key}={value}");
+            let copied = parse_config_value(key, format!("{value} {meaning}").trim());
+            assert_eq!(copied.as_deref(), Ok(value));
+            if quantity_of(key).is_some() && !meaning.is_empty() && !meaning.starts_with("about") {
+                assert_eq!(parse_config_value(key, meaning).as_deref(), Ok(value));
+            }
         }
     }
 }

@@ -1,11 +1,10 @@
-//! Forms. Each carries the session's token, which prevents cross-site request forgery.
+//! Forms. Each carries the session's token, which prevents cross-site request forgery, and a number, which
+//! identifies a repetition.
 
 use maud::{Html, html};
 
 use crate::page::PageContext;
-use crate::page_error::PageError;
-
-const CONFIRM_FIELD: &str = "confirm";
+use crate::submissions::FORM_NUMBER_FIELD;
 
 /// The label of a form's button.
 pub enum Button {
@@ -21,9 +20,11 @@ pub fn form(ctx: &PageContext, path: &str, button: Button, fields: Html, line: H
         Button::Normal(label) => (None, label),
         Button::Destructive(label) => (Some("destroys"), label),
     };
+    let number = ctx.session.submissions().next_form_number();
     html! {
         form method="post" action=(path) class=[class] {
             input type="hidden" name="form-token" value=(ctx.session.form_token);
+            input type="hidden" name=(FORM_NUMBER_FIELD) value=(number);
             (fields)
             button { (label) }
             (line)
@@ -72,18 +73,21 @@ pub fn checkbox(label: &str, name: &str, is_on: bool) -> Html {
     html! { label.switch { input type="checkbox" name=(name) checked[is_on]; (label) } }
 }
 
-/// A field in which the user must type the name of the object to delete.
-pub fn confirm_field(name: &str) -> Html {
-    html! { label { span { "Type " b { (name) } " to confirm" } input name=(CONFIRM_FIELD) required autocomplete="off" autocapitalize="none" spellcheck="false"; } }
+/// A field that suggests existing names. `kind` is `topics`, `groups`, `users`, `principals`, or `resources`
+/// for those of the resource type in the form's field `kind`.
+pub fn name_field(label: &str, name: &str, value: &str, hint: &str, kind: &str) -> Html {
+    html! { label { (label) input name=(name) value=(value) placeholder=(hint) data-names=(kind) autocomplete="off" autocapitalize="none" spellcheck="false"; } }
 }
 
-/// Fails unless the user typed the name.
-pub fn check_confirmed(ctx: &PageContext, name: &str) -> Result<(), PageError> {
-    if ctx.field(CONFIRM_FIELD) == name.trim() {
-        Ok(())
-    } else {
-        Err(PageError::bad_request(format!(
-            "Nothing was deleted. Type {name} to confirm."
-        )))
+/// A field for an age or a date. The page's script copies the date that is picked into it.
+pub fn time_field(label: &str, name: &str, value: &str, hint: &str) -> Html {
+    html! {
+        (field(label, name, value, hint))
+        label.picker { "Or pick a date" input type="datetime-local" step="1" data-fills=(name); }
     }
+}
+
+/// A command line that the page at `path` returns for the form's current fields, if its query has `command`.
+pub fn served_line(path: &str, command: &str) -> Html {
+    html! { div.line { code data-from={ (path) "?command=yes" } { (command) } } }
 }

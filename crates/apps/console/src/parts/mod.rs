@@ -1,6 +1,7 @@
 //! The components that pages are built from. All of them escape their input.
 
 mod amounts;
+mod badge;
 mod chart;
 mod command_line;
 mod config_value;
@@ -12,21 +13,24 @@ mod table;
 mod tabs;
 mod tiles;
 mod timeline;
+mod units;
 
 pub use amounts::{
-    format_bytes, format_count, format_duration, format_ids, format_utc, pluralize, time_element,
+    format_approximate, format_bytes, format_count, format_duration, format_ids, format_utc, pluralize, time_element,
 };
+pub use badge::state_badge;
+pub use units::{Quantity, parse_amount};
 pub use chart::last_hour_chart;
 pub use command_line::{CommandLines, following_line, shell_quoted};
-pub use config_value::{config_meaning, config_value};
+pub use config_value::{config_meaning, config_value, format_exact_duration, parse_config_value, quantity_of};
 pub use empty::{empty_state, no_matches};
 pub use form::{
-    Button, check_confirmed, checkbox, confirm_field, dropdown, field, form, hidden_field,
+    Button, checkbox, name_field, served_line, time_field, dropdown, field, form, hidden_field,
     multiline_field, search_form, secondary_button,
 };
 pub use frame::{Layout, error_banner};
 pub use json::{colored_json, foldable_json};
-pub use table::{ROWS_PER_PAGE, number_column, pagination, table, text_column};
+pub use table::{Column, Table, number_column, table, text_column};
 pub use tabs::tabs;
 pub use tiles::tiles;
 pub use timeline::{

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use maud::{Html, html};
 
+use super::chart::{time_axis, value_axis};
 use super::format_bytes;
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
 
@@ -35,12 +36,13 @@ pub fn timeline(title: &str, all: &[Series<'_>], format: fn(i64) -> String) -> H
     html! {
         figure.chart.timeline {
             figcaption { b { (title) } span.soft { (peak_label) } }
+            (value_axis(peak, format))
             svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ": " (peak_label) } {
                 @for (index, series) in all.iter().enumerate() {
                     path class={ "series" (index) } d=(svg_path(series, minutes * 60, peak.unwrap_or(0))) {}
                 }
             }
-            div.soft { span { (minutes) " min ago" } span { "now" } }
+            (time_axis(minutes))
             ul.legend {
                 @for (index, series) in all.iter().enumerate() {
                     @let current = series.points.first().filter(|(ago, _)| *ago <= series.step_seconds);

@@ -2,7 +2,7 @@
 
 use crate::browser::Browser;
 use crate::node::Node;
-use crate::start_sasl_node_with;
+use crate::{admin_and_alice, allow_alice, start_sasl_node_with};
 
 const PROXY_HEADERS: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
 const NODE_LOGIN_FORM: &str = "user=node&password=node-pw";
@@ -134,4 +134,24 @@ fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
     };
     assert_eq!(login_results(&keys[..3]), [true, false]);
     assert_eq!(login_results(&keys), [false, true]);
+}
+
+// Sees: console.cluster.name
+#[test]
+fn the_frame_names_the_cluster_and_only_the_pages_that_a_user_may_open() {
+    let node = start_sasl_node_with(&[("console.cluster.name", "Shop EU")]);
+    Browser::new(&node.console_url()).get("/login").assert_contains(">Shop EU<");
+    let (admin, alice) = admin_and_alice(&node);
+    admin.submit_with_token("/new-topic", &[("topic", "t")]);
+    allow_alice(&admin, "READ", "t");
+    for path in ["/", "/topics", "/topics/t", "/groups", "/queues", "/brokers"] {
+        let page = alice.get(path);
+        page.assert_contains(">Shop EU<");
+        for text in ["href=\"/users\"", "href=\"/quotas\"", "class=\"advice\"", "role=\"alert\"", "uthorized"] {
+            assert!(!page.text.contains(text), "{text} is in {}", page.text);
+        }
+    }
+    alice.get("/topics/t").assert_contains("data-denied=\"write alter delete describe-configs alter-configs\"");
+    let page = admin.get("/topics/t").text;
+    assert!(page.contains("href=\"/users\"") && !page.contains("data-denied"), "{page}");
 }

@@ -177,6 +177,26 @@ impl Browser {
         self.submit_with_token(path, &fields)
     }
 
+    /// Confirms a preview. `name` is what the user types, if the preview asks for a name.
+    #[track_caller]
+    pub fn confirm(&self, preview: &Response, name: &str) -> Response {
+        preview.assert_contains("name=\"plan\"");
+        let forms = preview.text.rsplit_once("<form method=\"post\" action=\"");
+        let (action, _) = forms.and_then(|(_, rest)| rest.split_once('"')).expect("a form");
+        self.submit_page(&action.replace("&amp;", "&"), preview, &[("confirm", name)])
+    }
+
+    /// Submits a form, and confirms its preview if it has one.
+    pub fn submit_and_confirm(&self, path: &str, fields: &[(&str, &str)]) -> Response {
+        let response = self.submit_with_token(path, fields);
+        if response.text.contains("name=\"plan\"") { self.confirm(&response, "") } else { response }
+    }
+
+    /// Opens the preview of a deletion, and confirms it with the name.
+    pub fn delete(&self, list: &str, name: &str) -> Response {
+        self.confirm(&self.get(&format!("/{list}/{name}/deletion")), name)
+    }
+
     /// Like `submit`, with the session's form token.
     pub fn submit_with_token(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let token = self.form_token();

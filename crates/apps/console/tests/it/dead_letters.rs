@@ -63,7 +63,7 @@ fn the_latest_headers_of_each_framework_link_to_the_original() {
     }
     browser
         .get(FIRST)
-        .assert_contains("This dead letter has no key or value.");
+        .assert_contains("This dead letter has no value");
     for (position, status) in [("0/7", 404), ("0/-1", 404), ("1/0", 404), ("0/x", 400)] {
         let page = browser.get(&format!("/topics/dead/records/{position}"));
         assert_eq!(page.status, status, "{position}");
@@ -109,11 +109,12 @@ fn only_the_shown_record_is_sent_and_only_with_the_users_permissions() {
     allow_alice(&admin, "READ", "dead");
     assert_eq!(send(&alice, "closed").status, 403);
     send(&alice, "open").assert_contains("A copy was written to open, at offset 1 of partition 0.");
-    send(&alice, "open").assert_contains("This form was already submitted.");
+    send(&alice, "open").assert_contains("at offset 1 of partition 0. The form was sent again");
     let another = alice.submit_page(FIRST, &alice.get(FIRST), &[("target", "open")]);
-    another.assert_contains("A copy was written to open, at offset 2 of partition 0.");
+    another.assert_contains("This record was already sent to open");
+    alice.confirm(&another, "").assert_contains("A copy was written to open, at offset 2 of partition 0.");
 
-    send(&admin, "_schemas").assert_contains("the topic is internal");
+    send(&admin, "_schemas").assert_contains("The topic _schemas is internal");
     send(&admin, "").assert_contains("no topic was entered");
     send(&admin, "opne").assert_contains("value=\"opne\"");
     assert_eq!(admin.get("/topics/opne").status, 404);
@@ -121,7 +122,31 @@ fn only_the_shown_record_is_sent_and_only_with_the_users_permissions() {
     admin.submit_with_token("/topics/closed/configuration", &limit);
     send(&admin, "closed").assert_contains("max.message.bytes, even after compression");
 
-    admin.submit_with_token("/topics/dead/deletion", &[("confirm", "dead")]);
+    admin.delete("topics", "dead");
     create("dead");
     send(&admin, "open").assert_contains("now has another record");
+}
+
+#[test]
+fn a_typed_target_is_checked_as_in_a_replay() {
+    let (node, browser) = node_with(Vec::new());
+    browser.submit_with_token("/new-topic", &[("topic", "orders")]);
+    browser.submit_with_token("/new-topic", &[("topic", "state"), ("cleanup", "compact")]);
+    browser.submit_with_token("/topics/orders/new-record", &[("key", "k"), ("value", "v")]);
+    let letter = |offset: &[u8]| Record {
+        topic: "dead".into(),
+        key: Some("k".into()),
+        value: Some("v".into()),
+        headers: origin("__connect.errors.", [b"orders", b"0", offset]),
+        ..Record::default()
+    };
+    produce(&node, vec![letter(b"0"), letter(b"99")]);
+    let send = |path: &str, target| browser.submit_page(path, &browser.get(path), &[("target", target)]);
+
+    send(FIRST, "dead").assert_contains("is the dead-letter topic itself");
+    send("/topics/dead/records/0/1", "orders").assert_contains("Send anyway");
+    let preview = send(FIRST, "state");
+    preview.assert_contains("state is compacted");
+    browser.confirm(&preview, "").assert_contains("written to state, at offset 0 ");
+    send(FIRST, "orders").assert_contains("written to orders, at offset 1 ");
 }

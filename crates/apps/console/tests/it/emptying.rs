@@ -39,19 +39,20 @@ fn only_the_previewed_records_are_deleted_and_only_after_a_confirmation() {
     let node = Node::start(&[]);
     let browser = Browser::new(&node.console_url());
     let preview = create_and_preview(&browser);
+    let other_tabs = [browser.get(PAGE), browser.get(PAGE)];
     confirm(&browser, &preview, "u").assert_contains("Nothing was deleted");
     assert_eq!(record_count(&browser), 2);
     confirm(&browser, &preview, "t").assert_contains("The topic t was emptied.");
     browser.get(PAGE).assert_contains("already empty");
 
     produce(&browser, "0");
-    confirm(&browser, &preview, "t");
+    confirm(&browser, &other_tabs[0], "t");
     assert_eq!(record_count(&browser), 1);
     assert_eq!(browser.get("/topics").row("t")[4], "1");
 
-    browser.submit_with_token("/topics/t/deletion", &[("confirm", "t")]);
+    browser.delete("topics", "t");
     create_and_preview(&browser);
-    confirm(&browser, &preview, "t").assert_contains("the topic was recreated");
+    confirm(&browser, &other_tabs[1], "t").assert_contains("changed or recreated");
     assert_eq!(record_count(&browser), 2);
 }
 
@@ -84,7 +85,7 @@ fn a_topic_that_became_compacted_or_a_mirror_after_the_preview_is_kept() {
         ),
     ] {
         let set =
-            browser.submit_with_token("/topics/t/configuration", &[("key", key), ("value", value)]);
+            browser.submit_and_confirm("/topics/t/configuration", &[("key", key), ("value", value)]);
         assert_eq!(set.status, 200, "{}", set.text);
         for page in [browser.get(PAGE), confirm(&browser, &preview, "t")] {
             page.assert_contains(reason);

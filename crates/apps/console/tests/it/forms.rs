@@ -40,7 +40,7 @@ fn rejected_forms_return_with_their_input_except_passwords() {
                 ("retention", "-1"),
             ],
         ),
-        ("/topics/t", &[("partitions", "many")]),
+        ("/topics/t/partitions", &[("partitions", "many")]),
         ("/topics/t/new-record", &[("key", "k"), ("partition", "7")]),
         (
             "/topics/gone/new-record",
@@ -170,9 +170,6 @@ fn deleting_a_name_with_a_trailing_space_keeps_the_name_without_it() {
         ("mechanism", "SCRAM-SHA-256"),
     ];
     admin.submit_with_token("/users", &user);
-    admin.submit_with_token(
-        "/users",
-        &[("user", "bob "), ("delete", "yes"), ("confirm", "bob")],
-    );
+    assert_eq!(admin.submit_with_token("/users/bob%20/deletion", &[]).status, 404);
     admin.get("/users").assert_contains("1 user with");
 }

@@ -1,7 +1,9 @@
 //! The console of a real node over HTTP: logins, ACLs, cross-site requests, and records that contain markup.
 
 mod access;
+mod answers;
 mod browser;
+mod changes;
 mod dashboard;
 mod dead_letters;
 mod emptying;
@@ -13,6 +15,7 @@ mod paging;
 mod schemas;
 mod search;
 mod stuck_groups;
+mod tables;
 mod values;
 
 use std::collections::BTreeMap;
@@ -113,7 +116,7 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     duplicate.assert_contains("already exists");
 
     let alter = [("key", "retention.ms"), ("value", "86400000")];
-    let altered = browser.submit_with_token("/topics/orders/configuration", &alter);
+    let altered = browser.submit_and_confirm("/topics/orders/configuration", &alter);
     altered.assert_contains("retention.ms was set to 86400000 (1 day).");
     assert!(altered.text.contains("<b>this topic</b>"));
     let reset = browser.submit_with_token(
@@ -121,12 +124,12 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
         &[("key", "retention.ms"), ("reset", "yes")],
     );
     assert!(!reset.text.contains("<b>this topic</b>"), "{}", reset.text);
-    let expanded = browser.submit_with_token("/topics/orders", &[("partitions", "4")]);
+    let expanded = browser.submit_and_confirm("/topics/orders/partitions", &[("partitions", "4")]);
     expanded.assert_contains("now has 4 partitions");
 
-    let unconfirmed = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "order")]);
+    let unconfirmed = browser.confirm(&browser.get("/topics/orders/deletion"), "order");
     unconfirmed.assert_contains("Nothing was deleted");
-    let deleted = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "orders")]);
+    let deleted = browser.delete("topics", "orders");
     deleted.assert_contains("The topic orders was deleted.");
     assert_eq!(browser.get("/topics/orders").status, 404);
     assert_eq!(browser.get("/nowhere").status, 404);
@@ -140,8 +143,7 @@ fn records_are_text_and_never_markup() {
     let markup = "<script>alert(1)</script>\"'&amp;";
     for number in 0..60 {
         let value = format!("{markup} {number}");
-        let headers = "from:<b>test</b>";
-        let fields = [("key", "k"), ("value", &value), ("headers", headers)];
+        let fields = [("key", "k"), ("value", &value), ("header-name", "from"), ("header-value", "<b>test</b>")];
         let sent = browser.submit_with_token("/topics/t/new-record", &fields);
         assert!(
             sent.text.contains(&format!(
@@ -212,7 +214,7 @@ fn a_groups_offsets_are_reset_after_a_preview() {
     assert!(!browser.get("/groups").text.contains("readers"));
 
     let offset = [("topic", "t"), ("to", "offset"), ("at", "2")];
-    let set = browser.submit_with_token("/groups/readers/offsets", &offset);
+    let set = browser.submit_and_confirm("/groups/readers/offsets", &offset);
     let lag = "Lag: 3 records (";
     set.assert_contains(lag);
     let listed = browser.get("/groups?find=READ").text;
@@ -227,11 +229,11 @@ fn a_groups_offsets_are_reset_after_a_preview() {
 
     // A shift is clamped to the end offset.
     let shift =
-        browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
+        browser.submit_and_confirm("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
     shift.assert_contains("Lag: 0 records.");
     let invalid = browser.get("/groups/readers/offsets?to=time&at=soon");
     assert_eq!(invalid.status, 400);
-    let deleted = browser.submit_with_token("/groups/readers", &[("confirm", "readers")]);
+    let deleted = browser.delete("groups", "readers");
     deleted.assert_contains("The group readers was deleted.");
 }
 
@@ -249,13 +251,15 @@ fn a_queue_shows_its_locked_records() {
     }));
     let queues = browser.get("/queues").text;
     assert!(queues.contains("href=\"/queues/workers\""), "{queues}");
-    let queue = browser.get("/queues/workers").text;
-    assert!(queue.contains("oldest: "), "{queue}");
+    let queue = browser.get("/queues/workers");
+    queue.assert_contains("oldest: ");
+    assert_eq!(queue.row("worker")[2], "jobs 0");
+    assert_eq!(browser.get("/queues/nobody").status, 404);
 }
 
 /// A worker acquires a record and disappears, so the record stays locked.
 async fn acquire_one_record(address: &str, produce: impl Fn()) {
-    let properties = [("bootstrap.servers", address), ("group.id", "workers")];
+    let properties = [("bootstrap.servers", address), ("group.id", "workers"), ("client.id", "worker")];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let properties = BTreeMap::from(properties);
     let config = ShareConfig::new(&properties).expect("a good configuration");
@@ -324,7 +328,7 @@ fn each_user_is_limited_by_their_acls() {
     assert_eq!(log_in(&browser, "alice", "a\"lice\\pw").0, 200);
     let denied = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert_eq!(denied.status, 403, "{}", denied.text);
-    assert!(browser.get("/").text.contains("Not checked: quorum"));
+    browser.get("/").assert_contains("need DESCRIBE on the cluster");
 
     let other = Browser::new(&node.console_url());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
@@ -380,16 +384,12 @@ fn users_get_passwords_acls_and_quotas() {
     added.assert_contains("The ACL was added.");
     let allowed = browser.get(check_path).text;
     assert!(
-        allowed.contains("<b>Allowed</b>") && allowed.contains("resourceName=ord,"),
+        allowed.contains("<b>Allowed</b>") && allowed.contains("User:bob is allowed READ on each topic that begins with ord, from any host."),
         "{allowed}"
     );
-    let removal = [
-        ("remove", "2 4 3 3"),
-        ("principal", "User:bob"),
-        ("name", "ord"),
-        ("host", "*"),
-    ];
-    browser.submit_with_token("/rights", &removal);
+    let preview = browser.get(&browser::link_target(&allowed, "Remove").unwrap());
+    browser.get(check_path).assert_contains("<b>Allowed</b>");
+    browser.confirm(&preview, "");
     assert!(browser.get(check_path).text.contains("<b>Denied</b>"));
 
     let quota = [
@@ -409,10 +409,9 @@ fn users_get_passwords_acls_and_quotas() {
             .contains("No reassignment is in progress.")
     );
 
-    let unconfirmed = browser.submit_with_token("/users", &[("user", "bob"), ("delete", "yes")]);
+    let unconfirmed = browser.confirm(&browser.get("/users/bob/deletion"), "");
     assert_eq!(unconfirmed.status, 400, "without a confirmation");
-    let confirmed = [("user", "bob"), ("delete", "yes"), ("confirm", "bob")];
-    let deleted = browser.submit_with_token("/users", &confirmed);
+    let deleted = browser.delete("users", "bob");
     deleted.assert_contains("0 users with");
 }
 

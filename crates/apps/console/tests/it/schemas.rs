@@ -59,12 +59,10 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     assert!(test_compatibility(string_schema).contains("The schema is not compatible."));
     let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
-    assert_eq!(
-        admin
-            .submit_with_token(NEW_VERSION_PATH, &[string_schema])
-            .status,
-        409
-    );
+    let refused = admin.submit_with_token(NEW_VERSION_PATH, &[string_schema]);
+    assert!(refused.status == 409 && !refused.text.contains("errorType"), "{}", refused.text);
+    let invalid = admin.submit_with_token(NEW_VERSION_PATH, &[("schema", "\"lung\"")]);
+    invalid.assert_contains("The schema is invalid: ");
 
     allow_alice(&admin, "WRITE", "orders");
     for expected in ["was registered with id 2.", "already has this schema"] {
@@ -87,6 +85,38 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     admin.get("/topics/orders/records").assert_contains(&flag);
     let form = admin.get("/topics/orders/new-record");
     form.assert_contains(&format!("{flag} --logical-types "));
+
+    let deletion = admin.get("/schemas/orders-value/deletion");
+    deletion.assert_contains("with 2 versions");
+    assert_eq!(alice.confirm(&deletion, "orders-value").status, 403);
+    assert_eq!(admin.confirm(&deletion, "orders-value").rows()[1..].concat()[0], "secret-value");
+}
+
+#[test]
+fn produce_starts_from_a_sample_that_the_schema_accepts() {
+    let mut node = start_sasl_node();
+    let registry = start_registry(&node);
+    node.restart_console(SchemaSource::new(&registry));
+    let (admin, _) = admin_and_alice(&node);
+    let avro = r#"{"type": "record", "name": "Order", "fields": [
+        {"name": "id", "type": {"type": "string", "logicalType": "uuid"}},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+        {"name": "prices", "type": {"type": "map", "values": {"type": "bytes", "logicalType": "decimal", "precision": 5, "scale": 2}}},
+        {"name": "parent", "type": ["null", "Order"]}, {"name": "weight", "type": "double"}]}"#;
+    let protobuf = r#"syntax = "proto3"; message Order { Order parent = 1; repeated string tags = 2; double weight = 3; }"#;
+    let json = r##"{"properties": {"weight": {"$ref": "#/$defs/kg"}}, "required": ["weight"], "$defs": {"kg": {"type": "number", "minimum": 1}}}"##;
+    for (format, schema) in [("AVRO", avro), ("PROTOBUF", protobuf), ("JSON", json)] {
+        let subject = format!("{format}-value");
+        admin.submit_with_token("/new-topic", &[("topic", format)]);
+        admin.submit_with_token("/new-schema", &[("subject", &subject), ("type", format), ("schema", schema)]);
+        let path = format!("/topics/{format}/new-record");
+        let form = admin.get(&path).text;
+        let (_, sample) = form.split_once("</textarea>").unwrap().0.rsplit_once('>').unwrap();
+        let sample = sample.replace("&quot;", "\"");
+        assert!(sample.contains("\"weight\": "), "{format}: {sample}");
+        let sent = admin.submit_with_token(&path, &[("value", &sample), ("value-subject", &subject)]);
+        sent.assert_contains("The record was written");
+    }
 }
 
 #[test]

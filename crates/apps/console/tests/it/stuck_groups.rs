@@ -68,7 +68,7 @@ fn a_reset_can_be_limited_to_one_partition() {
     for partition in ["0", "1"] {
         browser.submit_with_token("/topics/t/new-record", &[("partition", partition)]);
     }
-    browser.submit_with_token("/groups/g/offsets", &[("topic", "t"), ("to", "earliest")]);
+    browser.submit_and_confirm("/groups/g/offsets", &[("topic", "t"), ("to", "earliest")]);
     let shift = |scope: &str| browser.get(&format!("/groups/g/offsets?to=shift&at=1&{scope}"));
     shift("partition=1").assert_contains("Enter the topic of the partition.");
     shift("topic=t&partition=2").assert_contains("has no partition 2.");

@@ -99,6 +99,14 @@ impl StandardAuthorizer {
             _ => "DefaultDeny".into(),
         }
     }
+
+    /// The id of the ACL that decides a request, unless its principal is a super user.
+    pub fn deciding_acl(&self, request: &AccessRequest<'_>) -> Option<milena_base::Uuid> {
+        match self.rule(request) {
+            Rule::Allowed(id) | Rule::Denied(id) => Some(id),
+            _ => None,
+        }
+    }
 }
 
 impl Authorizer for StandardAuthorizer {

@@ -1,21 +1,23 @@
 //! Produces one record.
 
-use bytes::Bytes;
 use maud::{Html, html};
 use milena_client::producer::Record;
 use milena_protocol::Str;
-use milena_web::{Response, path};
+use milena_web::path;
 
 use super::super::topic::tabs;
 use super::filter::parse_partition;
 use super::produce_command::{self, Draft};
+use super::render::pretty_json_within;
 use super::writer;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, checkbox, dropdown, error_banner, field, form, multiline_field};
+use crate::parts::{Button, checkbox, dropdown, field, form, multiline_field, served_line};
 use crate::queries;
 use crate::schemas;
 
+/// The form starts empty if the example is larger.
+const SAMPLE_BYTES_MAX: usize = 32 * 1024;
 const TAB: &str = "new-record";
 pub const PAGE: Page = Page {
     path: "/topics/{}/new-record",
@@ -27,29 +29,54 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
     // The page's script requests this whenever the form changes.
     if ctx.query.get("command").is_some() {
-        let command = equivalent_command(&ctx, &name).await;
-        let response = Response::new(200, "text/plain; charset=utf-8", Bytes::from(command));
-        return Ok(PageResponse::Raw(response));
+        return PageResponse::text(equivalent_command(&ctx, &name).await);
     }
     let topic = queries::topic_metadata(&mut ctx.client, &name).await;
     let partition_count = topic.as_ref().map_or(0, |topic| topic.partitions.len());
-    if ctx.form.is_none() {
+    // A rejected form also returns if the topic cannot be described, so that a long value is not lost.
+    if ctx.rejected_form.is_none() {
         topic?;
-        let body = produce_form(&ctx, &name, partition_count, html! {}).await;
-        return PageResponse::page(name, body);
     }
-    // The form also returns if the topic cannot be described, so that a long value is not lost.
-    let result = match topic {
-        Ok(_) => produce(&ctx, &name).await,
-        Err(error) => Err(error),
-    };
-    match result {
-        Err(error) => {
-            let body = produce_form(&ctx, &name, partition_count, error_banner(&error)).await;
-            Ok(PageResponse::Rejected(error.status, name, body))
+    if ctx.form.is_some() {
+        return produce(&ctx, &name).await;
+    }
+    let body = produce_form(&ctx, &name, partition_count).await;
+    PageResponse::page(name, body)
+}
+
+/// A field of the form that was sent, with its spaces.
+fn sent<'a>(ctx: &'a PageContext, name: &str) -> &'a str {
+    ctx.sent_form().and_then(|form| form.get(name)).unwrap_or_default()
+}
+
+/// The rows of name and value that are not empty.
+fn headers(ctx: &PageContext) -> Vec<(&str, &str)> {
+    let rows = ctx.sent_form().into_iter().flat_map(|form| form.all("header-name").zip(form.all("header-value")));
+    rows.filter(|row| *row != ("", "")).collect()
+}
+
+fn header_fields(headers: &[(&str, &str)]) -> Html {
+    html! {
+        fieldset {
+            legend { "Headers" }
+            @for (name, value) in headers.iter().chain(&[("", "")]) {
+                div.pair {
+                    input name="header-name" value=(name) placeholder="name" aria-label="Name of the header" autocomplete="off" autocapitalize="none" spellcheck="false";
+                    input name="header-value" value=(value) placeholder="value" aria-label="Value of the header" autocomplete="off" autocapitalize="none" spellcheck="false";
+                }
+            }
+            button.second type="button" data-adds="row" { "Add a header" }
         }
-        result => result,
     }
+}
+
+/// The value that was sent or, in a new form, an example for the topic's schema.
+async fn value_text(ctx: &PageContext, subject: &str) -> String {
+    if ctx.sent_form().is_some() || subject.is_empty() {
+        return ctx.text_area("value");
+    }
+    let sample = schemas::sample(&ctx.session, subject).await.unwrap_or_default();
+    pretty_json_within(sample.as_bytes(), SAMPLE_BYTES_MAX).unwrap_or_default()
 }
 
 fn partition_field(partition_count: usize, chosen: &str) -> Html {
@@ -70,50 +97,45 @@ async fn produce_form(
     ctx: &PageContext,
     topic: &str,
     partition_count: usize,
-    message: Html,
 ) -> Html {
     let registry = schemas::url(&ctx.session);
     let key_subject = schema_subject(ctx, topic, "key").await;
     let value_subject = schema_subject(ctx, topic, "value").await;
-    let value = ctx.text_area("value");
+    let value = value_text(ctx, &value_subject).await;
     let fields = html! {
-        (field("Key", "key", ctx.field("key"), "none"))
-        (field("Headers", "headers", ctx.field("headers"), "source:console,try:1"))
-        (partition_field(partition_count, ctx.field("partition")))
+        (field("Key", "key", sent(ctx, "key"), "none"))
+        (partition_field(partition_count, sent(ctx, "partition")))
         (multiline_field("Value", "value", &value, ""))
+        (header_fields(&headers(ctx)))
         @if !registry.is_empty() {
             (field("Subject of the key's schema", "key-subject", &key_subject, "none: the key is text"))
             (field("Subject of the value's schema", "value-subject", &value_subject, "none: the value is text"))
-            (field("Protobuf message of the value", "value-message", ctx.field("value-message"), "the first one"))
+            (field("Protobuf message of the value", "value-message", sent(ctx, "value-message"), "the first one"))
         }
-        (checkbox("Null value (a tombstone)", "null", !ctx.field("null").is_empty()))
+        (checkbox("Null value (a tombstone)", "null", !sent(ctx, "null").is_empty()))
     };
     let page = path(&["topics", topic, TAB]);
     let command = equivalent_command(ctx, topic).await;
-    let line = html! { div.line { code data-from={ (page) "?command=yes" } { (command) } } };
+    let line = served_line(&page, &command);
     html! {
         (tabs(topic, TAB))
-        (message)
-        div.once { (form(ctx, &page, Button::Normal("Send"), fields, line)) }
+        (form(ctx, &page, Button::Normal("Send"), fields, line))
     }
 }
 
 async fn equivalent_command(ctx: &PageContext, topic: &str) -> String {
-    let headers = match split_headers(ctx.field("headers")) {
-        Ok(headers) => headers,
-        Err(error) => return format!("# {error}"),
-    };
-    let value = ctx.text_area("value");
+    let value_subject = schema_subject(ctx, topic, "value").await;
+    let value = value_text(ctx, &value_subject).await;
     let draft = Draft {
         topic,
-        has_partition: !ctx.field("partition").is_empty(),
-        headers,
-        key: ctx.field("key"),
-        value: ctx.field("null").is_empty().then_some(&value),
+        has_partition: !sent(ctx, "partition").is_empty(),
+        headers: headers(ctx),
+        key: sent(ctx, "key"),
+        value: sent(ctx, "null").is_empty().then_some(&value),
         registry: schemas::url(&ctx.session),
         key_subject: &schema_subject(ctx, topic, "key").await,
-        value_subject: &schema_subject(ctx, topic, "value").await,
-        value_message: ctx.field("value-message"),
+        value_subject: &value_subject,
+        value_message: sent(ctx, "value-message"),
         has_default_key_subject: default_subject(ctx, topic, "key").await.is_some(),
     };
     produce_command::command(&ctx.commands, &draft)
@@ -121,8 +143,8 @@ async fn equivalent_command(ctx: &PageContext, topic: &str) -> String {
 
 /// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
 async fn schema_subject(ctx: &PageContext, topic: &str, part: &str) -> String {
-    if ctx.form.is_some() {
-        return ctx.field(&format!("{part}-subject")).to_owned();
+    if ctx.sent_form().is_some() {
+        return sent(ctx, &format!("{part}-subject")).trim().to_owned();
     }
     default_subject(ctx, topic, part).await.unwrap_or_default()
 }
@@ -145,13 +167,17 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         encoded.await.map(Some)
     };
     let value = ctx.text_area("value");
-    let headers = split_headers(ctx.field("headers"))?.into_iter();
+    let headers = headers(ctx);
+    if headers.iter().any(|(name, _)| name.is_empty()) {
+        return Err(PageError::bad_request("Each header needs a name."));
+    }
+    let headers = headers.into_iter();
     let headers = headers.map(|(name, value)| (Str::copy(name), Some(value.to_owned().into())));
     let record = Record {
         topic: Str::copy(topic),
-        partition: parse_partition(ctx.field("partition"))?,
-        key: encode("key", Some(ctx.field("key")).filter(|key| !key.is_empty())).await?,
-        value: encode("value", ctx.field("null").is_empty().then_some(&value)).await?,
+        partition: parse_partition(sent(ctx, "partition"))?,
+        key: encode("key", Some(sent(ctx, "key")).filter(|key| !key.is_empty())).await?,
+        value: encode("value", sent(ctx, "null").is_empty().then_some(&value)).await?,
         headers: headers.collect(),
         ..Record::default()
     };
@@ -160,15 +186,4 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         format!("The record was written at offset {offset} of partition {partition}."),
         &path(&["topics", topic, "records"]),
     )
-}
-
-/// `name:value,name:value`.
-fn split_headers(text: &str) -> Result<Vec<(&str, &str)>, PageError> {
-    let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
-    let pairs = pairs.map(|pair| pair.split_once(':'));
-    let headers = pairs.map(|pair| pair.map(|(name, value)| (name.trim(), value.trim())));
-    let headers: Option<Vec<_>> = headers.collect();
-    headers.ok_or_else(|| {
-        PageError::bad_request("Headers must have the form name:value, separated by commas.")
-    })
 }

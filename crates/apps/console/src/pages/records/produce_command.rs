@@ -6,6 +6,7 @@ const TEMPLATE: &str = "--topic {topic}[?value-subject  --schema-registry {regis
     [ --reader-property value.subject={value-subject}]\
     [ --reader-property value.message={value-message}][ --reader-property key.subject={key-subject}]\
     [?headers  --reader-property parse.headers=true --reader-property headers.delimiter={separator}]\
+    [!between=,  --reader-property headers.separator={between}][!within=:  --reader-property headers.key.separator={within}]\
     [?key  --reader-property parse.key=true --reader-property key.separator={separator}]\
     [ --reader-property null.marker={null}] <<< [?line {line}][!line '']";
 const LINE_BREAKS: [char; 2] = ['\n', '\r'];
@@ -46,11 +47,10 @@ fn try_command(commands: &CommandLines, draft: &Draft) -> Result<String, &'stati
     if has_text_key && has_value_schema && draft.has_default_key_subject {
         return Err("a key without the topic's key schema");
     }
-    let pairs = draft.headers.iter();
-    let pairs: Vec<String> = pairs
-        .map(|(name, value)| format!("{name}:{value}"))
-        .collect();
-    let headers = pairs.join(",");
+    let within = separator_for(":", &Vec::from_iter(draft.headers.iter().map(|(name, _)| *name)));
+    let pairs = Vec::from_iter(draft.headers.iter().map(|(name, value)| format!("{name}{within}{value}")));
+    let between = separator_for(",", &pairs);
+    let headers = pairs.join(&between);
     let null = draft.value.is_none().then(|| {
         let is_unused = |marker: &String| !headers.contains(marker) && draft.key != marker;
         first_numbered("NULL", "", is_unused)
@@ -63,10 +63,7 @@ fn try_command(commands: &CommandLines, draft: &Draft) -> Result<String, &'stati
     };
     let prefixes = [&*headers, draft.key].into_iter();
     let prefixes: Vec<&str> = prefixes.filter(|text| !text.is_empty()).collect();
-    let delimits = |text: &str, end: &str| format!("{text}{end}").find(end) == Some(text.len());
-    let separator = first_numbered("|", "#", |it| {
-        prefixes.iter().all(|text| delimits(text, it))
-    });
+    let separator = separator_for("|", &prefixes);
     let line = [&prefixes[..], &[&*value]].concat().join(&separator);
     if line.contains(LINE_BREAKS) {
         return Err("a line break, because it starts a new record there");
@@ -84,10 +81,18 @@ fn try_command(commands: &CommandLines, draft: &Draft) -> Result<String, &'stati
         ("headers", &headers),
         ("key", draft.key),
         ("separator", &separator),
+        ("between", &between),
+        ("within", &within),
         ("null", &null),
         ("line", &line),
     ];
     Ok(commands.text("kafka-console-producer", TEMPLATE, &values))
+}
+
+/// A separator, `usual` if possible, whose first occurrence after each of the texts is at its end.
+fn separator_for(usual: &str, texts: &[impl AsRef<str>]) -> String {
+    let delimits = |text: &str, end: &str| format!("{text}{end}").find(end) == Some(text.len());
+    first_numbered(usual, "#", |it| texts.iter().all(|text| delimits(text.as_ref(), it)))
 }
 
 /// The first suitable text among `prefix`, `{prefix}1{suffix}`, `{prefix}2{suffix}` and so on. The form's text is finite,

@@ -39,18 +39,22 @@ pub async fn write(session: &Session, record: Record) -> Result<(i32, i64), Page
     Ok((written.partition, written.base_offset))
 }
 
+pub fn producer_config(codec: Codec) -> Result<ProducerConfig, Error> {
+    let properties = PRODUCER_PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    Ok(ProducerConfig {
+        codec,
+        request_bytes_max: REQUEST_BYTES_MAX,
+        buffer_bytes_max: REQUEST_BYTES_MAX,
+        ..ProducerConfig::new(&BTreeMap::from(properties))?
+    })
+}
+
 async fn write_with(
     session: &Session,
     record: Record,
     codec: Codec,
 ) -> Result<Option<WrittenBatch>, Error> {
-    let properties = PRODUCER_PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let config = ProducerConfig {
-        codec,
-        request_bytes_max: REQUEST_BYTES_MAX,
-        buffer_bytes_max: REQUEST_BYTES_MAX,
-        ..ProducerConfig::new(&BTreeMap::from(properties))?
-    };
+    let config = producer_config(codec)?;
     let mut producer = Producer::new(new_client(session), config).with_receipts();
     producer.append(record).await?;
     producer.flush().await?;

@@ -1,20 +1,18 @@
 //! The subjects of the schema registry, their versions, and the difference between two versions.
 
 mod compatibility;
+pub mod deletion;
 pub mod register;
 
 use maud::{Html, html};
 use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_search::display::pretty_json_within;
-use milena_web::path;
+use milena_web::{Pairs, path};
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{
-    self, ROWS_PER_PAGE, dropdown, empty_state, field, foldable_json, no_matches, number_column,
-    pagination, pluralize, search_form, table, text_column, tiles,
-};
+use crate::parts::{self, Table, dropdown, empty_state, field, foldable_json, no_matches, number_column, pluralize, search_form, text_column, tiles};
 use crate::schemas::RegistryApi;
 
 pub const LIST_PAGE: Page = Page {
@@ -35,7 +33,7 @@ const INDENTED_BYTES_MAX: usize = 256 * 1024;
 const DIFF_LINE_PAIRS_MAX: usize = 1 << 20;
 
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
-const TABS: [(&str, &str); 2] = [("", "Versions"), (register::TAB, "New version")];
+const TABS: [(&str, &str, Option<&str>); 2] = [("", "Versions", None), (register::TAB, "New version", None)];
 
 fn tabs(subject: &str, active: &str) -> Html {
     parts::tabs("This subject", &["schemas", subject], &TABS, active)
@@ -58,25 +56,13 @@ async fn show_list(ctx: PageContext) -> Result<PageResponse, PageError> {
     let names: Vec<&str> = names
         .filter(|it| it.to_lowercase().contains(&filter))
         .collect();
-    let start = ctx.field("from").parse().unwrap_or(0);
-    let mut rows = Vec::new();
-    for name in names.iter().skip(start).take(ROWS_PER_PAGE) {
-        rows.push(subject_row(&api, name).await);
-    }
-    let columns = [
-        text_column("Subject"),
-        text_column("Type"),
-        number_column("Latest version"),
-        number_column("Id"),
-        text_column("Compatibility"),
-    ];
     let body = html! {
         div.toolbar {
             (search_form(LIST_PAGE.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
             span.soft { (pluralize(names.len(), "subject")) }
             a.button href=(register::NEW_SUBJECT_PAGE.path) { "Register a schema" }
         }
-        @if !names.is_empty() { (table(&columns, rows)) }
+        @if !names.is_empty() { (subjects_table(&ctx.query, &api, names).await) }
         @else if !filter.is_empty() { (no_matches("subject", LIST_PAGE.path)) }
         @else {
             (empty_state(
@@ -84,7 +70,6 @@ async fn show_list(ctx: PageContext) -> Result<PageResponse, PageError> {
                 html! { a.button href=(register::NEW_SUBJECT_PAGE.path) { "Register the first schema" } },
             ))
         }
-        (pagination(&ctx.query, LIST_PAGE.path, start, names.len()))
         @if let Ok(level) = compatibility::fetch_level(&api, None).await {
             h2 { "Default compatibility" }
             p.soft { "This level applies to subjects that have none of their own." }
@@ -92,6 +77,29 @@ async fn show_list(ctx: PageContext) -> Result<PageResponse, PageError> {
         }
     };
     PageResponse::page("Schemas", body)
+}
+
+async fn subjects_table(query: &Pairs, api: &RegistryApi, mut names: Vec<&str>) -> Html {
+    let columns = [
+        text_column("Subject"),
+        text_column("Type"),
+        number_column("Latest version"),
+        number_column("Id"),
+        text_column("Compatibility"),
+    ];
+    let mut table = Table::new(query, &columns);
+    let needs_all = table.sorted_by().is_some_and(|it| it != "Subject");
+    if !needs_all {
+        names = table.select(names, |name| vec![html! { (name) }]);
+    }
+    let mut rows = Vec::new();
+    for name in names {
+        rows.push(subject_row(api, name).await);
+    }
+    if needs_all {
+        rows = table.select(rows, Vec::clone);
+    }
+    table.render(rows.into_iter())
 }
 
 async fn subject_row(api: &RegistryApi, subject: &str) -> Vec<Html> {
@@ -146,6 +154,7 @@ async fn show_subject(ctx: PageContext) -> Result<PageResponse, PageError> {
         div.schema { (text) }
         h2 { "Compatibility" }
         (compatibility::level_form(&ctx, &api, Some(name), &level, &page))
+        section.danger { p.action { a.button href=(path(&["schemas", name, "deletion"])) { "Delete" } "Deletes the subject with all its versions." } }
     };
     PageResponse::page(name, body)
 }

@@ -112,7 +112,7 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
             Ok(notice) => return ctx.redirect(notice, &path(&["schemas", &draft.subject])),
             Err(error) => Err(error),
         },
-        (Some(_), _) => test_compatibility(&api, &draft).await,
+        (Some(_), _) => incompatibilities(&api, &draft).await.map(verdict),
     };
     let title = ctx.params.first().map_or("New schema", String::as_str);
     let body = |message: Html| {
@@ -123,12 +123,19 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
         }
     };
     match result {
-        Ok(verdict) => PageResponse::page(title, body(verdict)),
-        Err(error) => Ok(PageResponse::Rejected(
-            error.status,
-            title.into(),
-            body(error_banner(&error)),
-        )),
+        Ok(message) => PageResponse::page(title, body(message)),
+        Err(error) => Ok(PageResponse::Rejected(error.status, title.into(), body(refusal(&api, &draft, &error).await))),
+    }
+}
+
+/// The registry's message repeats the schema and lists the reasons in Java's notation.
+async fn refusal(api: &RegistryApi, draft: &SchemaDraft, error: &PageError) -> Html {
+    if error.status == 409 && let Ok(reasons @ Some(_)) = incompatibilities(api, draft).await {
+        return verdict(reasons);
+    }
+    match error.message.rsplit_once("details: ").filter(|_| error.status == 422) {
+        Some((_, reason)) => error_banner(&PageError::new(422, format!("The schema is invalid: {}.", reason.trim_end_matches('.')))),
+        None => error_banner(error),
     }
 }
 
@@ -163,24 +170,27 @@ async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, Page
     })
 }
 
-/// Checks against the versions that the subject's level requires, as a registration does.
-async fn test_compatibility(api: &RegistryApi, draft: &SchemaDraft) -> Result<Html, PageError> {
+/// Checks against the versions that the subject's level requires, as a registration does. Returns `None` if the
+/// schema is compatible.
+async fn incompatibilities(api: &RegistryApi, draft: &SchemaDraft) -> Result<Option<Vec<String>>, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)
     );
     let verdict = api.send("POST", &target, Some(draft.to_request()?)).await?;
     let messages = verdict.get("messages").map(Json::items).unwrap_or_default();
-    Ok(html! {
-        @if verdict.get("is_compatible") == Some(&true.into()) {
-            p.notice role="status" { "The schema is compatible. It was not registered." }
+    let reasons = messages.iter().filter_map(Json::as_str).filter_map(extract_reason);
+    Ok((verdict.get("is_compatible") != Some(&true.into())).then(|| reasons.collect()))
+}
+
+fn verdict(incompatibilities: Option<Vec<String>>) -> Html {
+    html! {
+        @if let Some(reasons) = incompatibilities {
+            div."trouble" role="alert" { b { "The schema is not compatible." } ul { @for reason in reasons { li { (reason) } } } }
         } @else {
-            div."trouble" role="alert" {
-                b { "The schema is not compatible." }
-                ul { @for message in messages.iter().filter_map(Json::as_str).filter_map(extract_reason) { li { (message) } } }
-            }
+            p.notice role="status" { "The schema is compatible. It was not registered." }
         }
-    })
+    }
 }
 
 /// Extracts the sentence from a message in Confluent's format, and omits the messages that only repeat the request.
