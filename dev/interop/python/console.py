@@ -143,9 +143,11 @@ def topics(browser):
     browser.sees("The topic orders was created.")
     browser.click("Configuration")
     browser.click("retention.ms")
-    browser.type("value", "86400000")
+    browser.type("value", "1 day")
     browser.sees("--add-config retention.ms=86400000")
     browser.click("Set")
+    browser.sees("once they are older than 1 day")
+    browser.click("Change it")
     browser.sees("retention.ms was set to 86400000 (1 day).")
     browser.picture("configuration")
     browser.check()
@@ -155,7 +157,8 @@ def records(browser):
     for number in range(3):
         browser.open("/topics/orders/new-record")
         browser.type("key", f"customer {number}")
-        browser.type("headers", "source:console")
+        browser.type("header-name", "source")
+        browser.type("header-value", "console")
         browser.type("value", MARKUP if number == 1 else json.dumps({"order": number, "items": ["tea", "cup"]}))
         browser.picture("new-record")
         browser.click("Send")
@@ -228,13 +231,35 @@ def times(browser):
     cut_off = "const cell = document.querySelector('.records time').parentNode; return cell.scrollWidth - cell.clientWidth"
     assert browser.run(cut_off) == 0, "the column is too narrow for the zone"
     for entered in (shown, shown.removesuffix(" +05:30")):
-        browser.open("/groups/replay/offsets?topic=orders&to=time&at=1h")
+        browser.open("/groups/replay/offsets?topic=orders&to=time&at=1h&edit=yes")
         browser.type("at", entered)
         browser.click("Preview")
         browser.sees(f"at or after {shown}.")
         browser.sees(f"orders\t{partition}\t–\t{offset}\t")
     rows = [line.split() for line in execute(browser, "--reset-offsets").splitlines()]
     assert ["replay", "orders", partition, offset] in rows, rows
+
+
+def inputs(browser):
+    """Names are suggested, a picked date is used, rows can be added, and a double click writes one record."""
+    browser.open("/groups/replay/offsets")
+    browser.type("topic", "ord")
+    browser.until(lambda: browser.run("return document.querySelector('[name=topic]').list?.options[0]?.value") == "orders")
+    browser.type("topic", "orders")
+    browser.run("""const picker = document.querySelector('[type=datetime-local]');
+        picker.value = '2031-02-03T04:05';
+        picker.dispatchEvent(new Event('input', {bubbles: true}))""")
+    browser.click("Preview")
+    browser.sees("at or after 2031-02-03 04:05:00.000 +05:30")
+    browser.open("/new-topic")
+    browser.type("topic", "clicks")
+    browser.click("Create")
+    browser.click("Produce")
+    browser.click("Add a header")
+    assert browser.run("return document.getElementsByName('header-name').length") == 2
+    browser.run("const form = document.querySelector('main form'); form.requestSubmit(); setTimeout(() => form.requestSubmit(), 5)")
+    browser.sees("The record was written at offset 0 ")
+    browser.sees("1 record found")
 
 
 def looks(browser):
@@ -290,7 +315,7 @@ def main():
     what, url, pictures = sys.argv[1:]
     browser = Chromium(url, pictures)
     try:
-        steps = {"pages": (topics, records, live, commands, times, looks, emptying, deletion), "many": (many,)}
+        steps = {"pages": (topics, records, live, commands, times, inputs, looks, emptying, deletion), "many": (many,)}
         for step in steps[what]:
             step(browser)
     finally:

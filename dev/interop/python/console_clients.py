@@ -33,9 +33,11 @@ def clients(cluster: Cluster, browser: Chromium, screenshot: Screenshot) -> None
     screenshot(browser, "clients-producers")
     browser.click("All clients of this topic")
     browser.sees("2 clients")
+    browser.click("Bytes in")
+    browser.element("[aria-sort=descending]")
     found = rows(browser)
     assert list(found) == [WRITER, READER], found
-    assert found[WRITER][3:5] + found[WRITER][6::2] == ["legacy/0.9", "2", "1.5 MiB", "receipts"], found
+    assert found[WRITER][3:5] + found[WRITER][6:9:2] == ["legacy/0.9", "2", "1.5 MiB", "receipts"], found
     assert found[READER][9] == "receipts", found
     browser.check()
 

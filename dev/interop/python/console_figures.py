@@ -340,6 +340,8 @@ def moves(cluster, browser):
     expect(f"whether {page.rows[0]} is among {possible}", page.rows[0][2] in possible, True)
     page.has_row("archive-0", "broker 2")
     page.has_row("archive", "0", "2", "1")
+    browser.click("Cancel")
+    browser.sees("The copy on broker 2 will be deleted.")
 
 
 def many_topics(cluster, browser, count):

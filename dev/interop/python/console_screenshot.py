@@ -56,7 +56,7 @@ def main():
             browser.open("/")
             browser.run("document.documentElement.style.overflow = 'hidden'")
             # Without the version, the picture stays valid for later releases.
-            browser.run("document.querySelector('.brand span').remove()")
+            browser.run("document.querySelector('.brand .soft').remove()")
             browser.picture("console")
         finally:
             browser.end()

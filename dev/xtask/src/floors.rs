@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "client",
-        &["producer share", "groups", "consumer", "batches"],
+        &["replay", "producer share", "groups", "consumer", "batches"],
     ),
     ("console", &["pages", "parts"]),
     ("container", &["kubernetes strimzi"]),

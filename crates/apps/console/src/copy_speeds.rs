@@ -28,7 +28,11 @@ pub struct CopySpeeds(Mutex<BTreeMap<ReplicaCopy, Sizes>>);
 
 impl CopySpeeds {
     /// Adds the current sizes, and returns the bytes per second of the copies that were observed for long enough.
-    pub fn observe<'a>(&self, now: Instant, copies: impl Iterator<Item = (&'a ReplicaCopy, i64)>) -> BTreeMap<&'a ReplicaCopy, f64> {
+    pub fn observe<'a>(
+        &self,
+        now: Instant,
+        copies: impl Iterator<Item = (&'a ReplicaCopy, i64)>,
+    ) -> BTreeMap<&'a ReplicaCopy, f64> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, sizes| {
             sizes.retain(|(at, _)| now - *at <= SPAN_MAX);
@@ -40,10 +44,15 @@ impl CopySpeeds {
             if all.len() >= COPIES_MAX && !all.contains_key(copy) {
                 continue;
             }
-            let sizes = all.entry((*broker, (topic.detached(), *index), *is_dir_move)).or_default();
+            let sizes = all
+                .entry((*broker, (topic.detached(), *index), *is_dir_move))
+                .or_default();
             // A smaller size belongs to a new copy.
             sizes.retain(|(_, earlier)| *earlier <= bytes);
-            if sizes.back().is_none_or(|(at, last)| *last < bytes && now - *at >= SAMPLE_INTERVAL_MIN) {
+            if sizes
+                .back()
+                .is_none_or(|(at, last)| *last < bytes && now - *at >= SAMPLE_INTERVAL_MIN)
+            {
                 sizes.push_back((now, bytes));
             }
             speeds.extend(speed(sizes, now).map(|speed| (copy, speed)));
@@ -71,7 +80,10 @@ mod tests {
         let start = Instant::now();
         let copy: ReplicaCopy = (BrokerId(1), ("t".into(), 0), false);
         let observe = |seconds: u64, bytes: u64| {
-            let found = speeds.observe(start + Duration::from_secs(seconds), [(&copy, bytes as i64)].into_iter());
+            let found = speeds.observe(
+                start + Duration::from_secs(seconds),
+                [(&copy, bytes as i64)].into_iter(),
+            );
             found.get(&copy).copied()
         };
         for seconds in (10..120).step_by(5) {

@@ -301,12 +301,19 @@ impl LagLookup {
     }
 
     /// The lag of a group in some partitions, such as those of one member.
-    pub fn sum<'a>(&self, group: &GroupOffsets, partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Lag {
+    pub fn sum<'a>(
+        &self,
+        group: &GroupOffsets,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> Lag {
         let lag = |partition| match group.committed.get(partition) {
             Some(offset) => self.for_partition(partition, *offset),
             None => self.for_uncommitted_partition(partition),
         };
-        partitions.into_iter().map(lag).fold(Lag::default(), Lag::plus)
+        partitions
+            .into_iter()
+            .map(lag)
+            .fold(Lag::default(), Lag::plus)
     }
 
     /// The lag in all partitions of the group's topics.

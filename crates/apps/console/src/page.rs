@@ -11,9 +11,9 @@ use milena_client::Client;
 use milena_web::{ChunkSender, Pairs, Response};
 
 use crate::copy_speeds::CopySpeeds;
-use crate::permissions::Permissions;
 use crate::page_error::PageError;
 use crate::parts::CommandLines;
+use crate::permissions::Permissions;
 use crate::random;
 use crate::session::Session;
 use crate::shared_snapshots::SharedSnapshots;
@@ -86,7 +86,10 @@ impl PageContext {
         notice: impl Into<String>,
         path: &str,
     ) -> Result<PageResponse, PageError> {
-        Ok(PageResponse::Done { notice: notice.into(), path: path.to_owned() })
+        Ok(PageResponse::Done {
+            notice: notice.into(),
+            path: path.to_owned(),
+        })
     }
 
     /// Like [`PageContext::redirect`], and appends a warning to the notice if there is one.
@@ -127,7 +130,11 @@ pub enum PageResponse {
 impl PageResponse {
     /// Plain text for the page's script.
     pub fn text(text: String) -> Result<PageResponse, PageError> {
-        Ok(PageResponse::Raw(Response::new(200, "text/plain; charset=utf-8", text)))
+        Ok(PageResponse::Raw(Response::new(
+            200,
+            "text/plain; charset=utf-8",
+            text,
+        )))
     }
 
     pub fn page(title: impl Into<String>, body: Html) -> Result<PageResponse, PageError> {

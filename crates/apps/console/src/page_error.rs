@@ -54,7 +54,9 @@ impl From<Error> for PageError {
             ) => 403,
             Some(E::UnknownTopicOrPartition | E::GroupIdNotFound | E::UnknownTopicId) => 404,
             // The cluster may have made the change.
-            Some(E::RequestTimedOut | E::NotEnoughReplicasAfterAppend | E::UnknownServerError) => 502,
+            Some(E::RequestTimedOut | E::NotEnoughReplicasAfterAppend | E::UnknownServerError) => {
+                502
+            }
             Some(_) => 400,
             None if matches!(error, Error::Login { .. }) => LOGIN_REJECTED,
             None => 502,
@@ -76,12 +78,19 @@ impl From<Failure> for PageError {
 pub fn explain(error: &Error) -> String {
     let seconds = |after: &Duration| format_duration(after.as_millis() as i64);
     let text = match error {
-        Error::Login { reason, .. } => format!("The cluster no longer accepts your login. Your password may have changed. The reason was: {reason}"),
+        Error::Login { reason, .. } => format!(
+            "The cluster no longer accepts your login. Your password may have changed. The reason was: {reason}"
+        ),
         Error::TimedOut { after, last, .. } => {
             let cause = last.as_deref().map(explain).unwrap_or_default();
-            format!("The cluster did not complete the request within {}. {cause}", seconds(after))
+            format!(
+                "The cluster did not complete the request within {}. {cause}",
+                seconds(after)
+            )
         }
-        Error::NoResponse { peer, after, .. } => format!("The {peer} did not respond within {}", seconds(after)),
+        Error::NoResponse { peer, after, .. } => {
+            format!("The {peer} did not respond within {}", seconds(after))
+        }
         Error::Refused { code, message } => {
             let message = message.as_deref().filter(|it| !it.trim().is_empty());
             let subject = match code {
@@ -90,9 +99,14 @@ pub fn explain(error: &Error) -> String {
                 ErrorCode::ClusterAuthorizationFailed => Some("the cluster"),
                 _ => None,
             };
-            let is_generic = message.is_none_or(|it| it.to_lowercase().ends_with("authorization failed.") || it.starts_with("Not authorized"));
+            let is_generic = message.is_none_or(|it| {
+                it.to_lowercase().ends_with("authorization failed.")
+                    || it.starts_with("Not authorized")
+            });
             match subject {
-                Some(subject) if is_generic => format!("You are not authorized: your ACLs on {subject} do not allow this"),
+                Some(subject) if is_generic => {
+                    format!("You are not authorized: your ACLs on {subject} do not allow this")
+                }
                 _ => Error::refused(*code, message).to_string(),
             }
         }
@@ -107,8 +121,15 @@ mod tests {
 
     #[test]
     fn errors_become_sentences() {
-        let last = Some(Box::new(Error::refused(ErrorCode::LeaderNotAvailable, Some(""))));
-        let error = Error::TimedOut { call: "listOffsets", after: Duration::from_secs(15), last };
+        let last = Some(Box::new(Error::refused(
+            ErrorCode::LeaderNotAvailable,
+            Some(""),
+        )));
+        let error = Error::TimedOut {
+            call: "listOffsets",
+            after: Duration::from_secs(15),
+            last,
+        };
         assert_eq!(
             explain(&error),
             "The cluster did not complete the request within 15 seconds. There is currently no leader for this topic-partition."

@@ -44,19 +44,31 @@ impl Permissions {
         if session.user.is_none() {
             return permissions;
         }
-        if session.cluster_operations().is_none_or(|(at, _)| at.elapsed() > CACHE_TIME) {
-            permissions.cluster = timeout(TIMEOUT, cluster_operations(client)).await.ok().flatten();
+        if session
+            .cluster_operations()
+            .is_none_or(|(at, _)| at.elapsed() > CACHE_TIME)
+        {
+            permissions.cluster = timeout(TIMEOUT, cluster_operations(client))
+                .await
+                .ok()
+                .flatten();
             *session.cluster_operations() = Some((Instant::now(), permissions.cluster));
         }
         if let Some(topic) = topic {
-            permissions.topic = timeout(TIMEOUT, topic_operations(client, topic)).await.ok().flatten();
+            permissions.topic = timeout(TIMEOUT, topic_operations(client, topic))
+                .await
+                .ok()
+                .flatten();
         }
         permissions
     }
 
     pub fn cached(session: &Session) -> Permissions {
         let cluster = session.cluster_operations().and_then(|(_, bits)| bits);
-        Permissions { cluster, topic: None }
+        Permissions {
+            cluster,
+            topic: None,
+        }
     }
 
     pub fn may_describe_cluster(self) -> bool {
@@ -70,7 +82,9 @@ impl Permissions {
 
     /// The operations that are denied on the topic, separated by spaces.
     pub fn denied_on_topic(self) -> Option<String> {
-        let denied = TOPIC_OPERATIONS.iter().filter(|(_, it)| !allows(self.topic, *it));
+        let denied = TOPIC_OPERATIONS
+            .iter()
+            .filter(|(_, it)| !allows(self.topic, *it));
         let names = Vec::from_iter(denied.map(|(name, _)| *name));
         (!names.is_empty()).then(|| names.join(" "))
     }
@@ -82,7 +96,10 @@ fn allows(bits: Option<i32>, operation: AclOperation) -> bool {
 }
 
 async fn cluster_operations(client: &mut Client) -> Option<i32> {
-    let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
     let response = client.call_once(Target::Any, &request).await.ok()?;
     (response.error_code == 0).then_some(response.cluster_authorized_operations)
 }
@@ -93,6 +110,11 @@ async fn topic_operations(client: &mut Client, topic: &str) -> Option<i32> {
         allow_auto_topic_creation: false,
         ..metadata_request(Some(&[Str::copy(topic)]))
     };
-    let topic = client.call_once(Target::Any, &request).await.ok()?.topics.pop()?;
+    let topic = client
+        .call_once(Target::Any, &request)
+        .await
+        .ok()?
+        .topics
+        .pop()?;
     (topic.error_code == 0).then_some(topic.topic_authorized_operations)
 }

@@ -42,7 +42,9 @@ pub fn identity(facts: impl Hash) -> u64 {
 
 /// Whether the submitted form confirms a preview.
 pub fn is_confirmation(ctx: &PageContext) -> bool {
-    ctx.form.as_ref().is_some_and(|form| form.get(PLAN_FIELD).is_some())
+    ctx.form
+        .as_ref()
+        .is_some_and(|form| form.get(PLAN_FIELD).is_some())
 }
 
 impl Plan {
@@ -53,10 +55,15 @@ impl Plan {
             return Ok(Some(PageResponse::Page(self.question, body)));
         }
         if ctx.field(PLAN_FIELD) != self.identity.to_string() {
-            return Err(PageError::new(409, "Nothing was done, because the preview is outdated: its subject was changed or recreated since. Check it again."));
+            return Err(PageError::new(
+                409,
+                "Nothing was done, because the preview is outdated: its subject was changed or recreated since. Check it again.",
+            ));
         }
         match &self.typed_name {
-            Some(name) if ctx.field(NAME_FIELD) != name.trim() => Err(PageError::bad_request(format!("Nothing was deleted. Type {name} to confirm."))),
+            Some(name) if ctx.field(NAME_FIELD) != name.trim() => Err(PageError::bad_request(
+                format!("Nothing was deleted. Type {name} to confirm."),
+            )),
             _ => Ok(None),
         }
     }

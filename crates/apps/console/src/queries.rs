@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{BrokerId, ErrorCode};
-use milena_client::consumer::list_offsets;
 use milena_admin::configs::Configs;
+use milena_base::{BrokerId, ErrorCode};
 use milena_client::configs::{self, Detail};
+use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error, Target, now_millis};
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -228,23 +228,37 @@ pub async fn topic_metadata(
 /// The partitions of a topic.
 pub fn partitions_of(topic: &MetadataResponseTopic) -> Vec<TopicPartition> {
     let name = topic.name.clone().unwrap_or_default();
-    topic.partitions.iter().map(|it| (name.clone(), it.partition_index)).collect()
+    topic
+        .partitions
+        .iter()
+        .map(|it| (name.clone(), it.partition_index))
+        .collect()
 }
 
 /// The offsets between the start of each partition and `end`. `None` if that is unknown for one of them.
-pub async fn records_before(client: &mut Client, topic: &MetadataResponseTopic, end: OffsetSpec) -> Option<i64> {
+pub async fn records_before(
+    client: &mut Client,
+    topic: &MetadataResponseTopic,
+    end: OffsetSpec,
+) -> Option<i64> {
     let partitions = partitions_of(topic);
-    let starts = offsets(client, &partitions, OffsetSpec::Beginning).await.ok()?;
+    let starts = offsets(client, &partitions, OffsetSpec::Beginning)
+        .await
+        .ok()?;
     let mut ends = offsets(client, &partitions, OffsetSpec::End).await.ok()?;
     if matches!(end, OffsetSpec::AtTimestamp(_)) {
         let found = offsets(client, &partitions, end).await.ok()?;
         ends.extend(found.into_iter().filter(|(_, offset)| *offset >= 0));
     }
-    partitions.iter().map(|it| Some((ends.get(it)? - starts.get(it)?).max(0))).sum()
+    partitions
+        .iter()
+        .map(|it| Some((ends.get(it)? - starts.get(it)?).max(0)))
+        .sum()
 }
 
 /// The configs of a topic.
 pub async fn topic_configs(client: &mut Client, name: &str) -> Result<Configs, Error> {
-    let described = configs::describe(client, Target::Any, configs::TOPIC, name, Detail::Synonyms).await?;
+    let described =
+        configs::describe(client, Target::Any, configs::TOPIC, name, Detail::Synonyms).await?;
     Ok(described.into_iter().collect())
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use maud::Html;
 use milena_auth::AuthorizerOptions;
 use milena_client::Client;
-use tokio::task::spawn_local;
 use milena_config::{NodeConfig, keys};
 use milena_registry::service::Login;
 use milena_web::{Body, Pairs, Request, Response, ResponseFuture};
+use tokio::task::spawn_local;
 
 use crate::connector::Connector;
 use crate::copy_speeds::CopySpeeds;
-use crate::permissions::Permissions;
 use crate::memory::ConsoleMemory;
 use crate::page::{Page, PageContext, PageResponse, StreamBody, new_client};
 use crate::page_error::{LOGIN_REJECTED, PageError};
 use crate::pages::{self, PAGES, login};
 use crate::parts::{CommandLines, Layout, error_banner};
+use crate::permissions::Permissions;
 use crate::proxy::Proxies;
 use crate::random;
 use crate::schemas::SchemaSource;
@@ -231,8 +231,11 @@ impl Site {
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
         let mut client = new_client(&session);
-        let topic = params.first().filter(|_| page.path.starts_with("/topics/") && query.get("command").is_none());
-        let permissions = Permissions::fetch(&session, &mut client, topic.map(String::as_str)).await;
+        let topic = params
+            .first()
+            .filter(|_| page.path.starts_with("/topics/") && query.get("command").is_none());
+        let permissions =
+            Permissions::fetch(&session, &mut client, topic.map(String::as_str)).await;
         let context = |client: Client, form, rejected_form| PageContext {
             client,
             params: params.clone(),
@@ -247,10 +250,13 @@ impl Site {
             snapshots: self.snapshots.clone(),
             copy_speeds: self.copy_speeds.clone(),
         };
-        let result = match show_once(page, request.path(), context(client, form.clone(), None)).await {
-            Err(error) if form.is_some() => show_again(page, context(new_client(&session), None, form), error).await,
-            result => result,
-        };
+        let result =
+            match show_once(page, request.path(), context(client, form.clone(), None)).await {
+                Err(error) if form.is_some() => {
+                    show_again(page, context(new_client(&session), None, form), error).await
+                }
+                result => result,
+            };
         let layout = Layout {
             page: Some(page),
             notice: notice.as_deref(),
@@ -262,24 +268,42 @@ impl Site {
             Err(_) if session.is_closed() => login::redirect(request),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
-                html(error.status, layout.wrap(title, &error_body(&error, Some(page))))
+                html(
+                    error.status,
+                    layout.wrap(title, &error_body(&error, Some(page))),
+                )
             }
         }
     }
 
-    fn respond(&self, request: &Request, session: &Session, layout: &Layout, response: PageResponse) -> Response {
+    fn respond(
+        &self,
+        request: &Request,
+        session: &Session,
+        layout: &Layout,
+        response: PageResponse,
+    ) -> Response {
         match response {
-            PageResponse::Page(title, body) if request.method() != "POST" => self.counted_page(session, layout.wrap(&title, &body)),
+            PageResponse::Page(title, body) if request.method() != "POST" => {
+                self.counted_page(session, layout.wrap(&title, &body))
+            }
             PageResponse::Page(title, body) => html(200, layout.wrap(&title, &body)),
             PageResponse::Rejected(status, title, body) => html(status, layout.wrap(&title, &body)),
             PageResponse::Streamed(title, stream) => {
                 // A random marker cannot occur in the page by accident.
                 let marker = random::token().unwrap_or_default();
-                streamed_response(layout.wrap(&title, &maud::html! { (marker) }), &marker, stream)
+                streamed_response(
+                    layout.wrap(&title, &maud::html! { (marker) }),
+                    &marker,
+                    stream,
+                )
             }
             PageResponse::Done { notice, path } => {
                 let separator = if path.contains('?') { '&' } else { '?' };
-                Response::see_other(&format!("{path}{separator}done={}", session.add_notice(notice)))
+                Response::see_other(&format!(
+                    "{path}{separator}done={}",
+                    session.add_notice(notice)
+                ))
             }
             PageResponse::Raw(response) => with_security_headers(response),
         }
@@ -291,7 +315,10 @@ impl Site {
             session,
             page: None,
             notice: None,
-            cluster_name: self.cluster_name.clone().unwrap_or_else(|| self.connector.bootstrap_server()),
+            cluster_name: self
+                .cluster_name
+                .clone()
+                .unwrap_or_else(|| self.connector.bootstrap_server()),
             permissions: session.map(Permissions::cached).unwrap_or_default(),
         }
     }
@@ -308,12 +335,20 @@ impl Site {
     }
 
     fn error_page(&self, session: Option<&Session>, error: &PageError) -> Response {
-        html(error.status, self.layout(session).wrap(ERROR_TITLE, &error_body(error, None)))
+        html(
+            error.status,
+            self.layout(session)
+                .wrap(ERROR_TITLE, &error_body(error, None)),
+        )
     }
 }
 
 /// Runs a page, unless its form has already taken effect.
-async fn show_once(page: &'static Page, path: &str, ctx: PageContext) -> Result<PageResponse, PageError> {
+async fn show_once(
+    page: &'static Page,
+    path: &str,
+    ctx: PageContext,
+) -> Result<PageResponse, PageError> {
     let Some(form) = &ctx.form else {
         return (page.show)(ctx).await;
     };
@@ -324,7 +359,12 @@ async fn show_once(page: &'static Page, path: &str, ctx: PageContext) -> Result<
     let submission = ctx.session.submissions().find(path, form)?;
     // A double click closes the first connection. Its task must finish nevertheless, so that the second finds the result.
     let task = spawn_local(async move { submission.once((page.show)(ctx)).await });
-    task.await.map_err(|_| PageError::new(500, "The request failed unexpectedly. Check the node's log."))?
+    task.await.map_err(|_| {
+        PageError::new(
+            500,
+            "The request failed unexpectedly. Check the node's log.",
+        )
+    })?
 }
 
 /// Shows the page of a rejected form below the error, so that the user can correct the input.

@@ -20,7 +20,10 @@ const SUBMISSIONS_MAX: usize = 100;
 const RESULT_CHARS_MAX: usize = 500;
 
 enum Outcome {
-    Done { notice: String, path: String },
+    Done {
+        notice: String,
+        path: String,
+    },
     /// The request failed, but the cluster may have executed it.
     Unknown(String),
 }
@@ -31,7 +34,10 @@ pub struct Submission(Mutex<Option<Outcome>>);
 
 impl Submission {
     /// Runs `apply`, unless an earlier call has, or may have, changed something.
-    pub async fn once(&self, apply: impl Future<Output = Result<PageResponse, PageError>>) -> Result<PageResponse, PageError> {
+    pub async fn once(
+        &self,
+        apply: impl Future<Output = Result<PageResponse, PageError>>,
+    ) -> Result<PageResponse, PageError> {
         let mut outcome = self.0.lock().await;
         match &*outcome {
             Some(Outcome::Done { notice, path }) => Ok(PageResponse::Done {
@@ -40,14 +46,21 @@ impl Submission {
             }),
             Some(Outcome::Unknown(reason)) => Err(PageError::new(
                 409,
-                format!("This form was already sent, and may have taken effect. Check that before you send it again. The error was: {reason}"),
+                format!(
+                    "This form was already sent, and may have taken effect. Check that before you send it again. The error was: {reason}"
+                ),
             )),
             None => {
                 let result = apply.await;
                 let shorten = |text: &str| text.chars().take(RESULT_CHARS_MAX).collect();
                 *outcome = match &result {
-                    Ok(PageResponse::Done { notice, path }) => Some(Outcome::Done { notice: shorten(notice), path: path.clone() }),
-                    Err(error) if error.status >= 500 => Some(Outcome::Unknown(shorten(&error.message))),
+                    Ok(PageResponse::Done { notice, path }) => Some(Outcome::Done {
+                        notice: shorten(notice),
+                        path: path.clone(),
+                    }),
+                    Err(error) if error.status >= 500 => {
+                        Some(Outcome::Unknown(shorten(&error.message)))
+                    }
                     _ => None,
                 };
                 result
@@ -84,15 +97,21 @@ impl Submissions {
         let mut hasher = DefaultHasher::new();
         (path, &form.0).hash(&mut hasher);
         let key = (number, hasher.finish());
-        self.latest.retain(|(_, it)| Arc::strong_count(it) > 1 || it.has_outcome());
+        self.latest
+            .retain(|(_, it)| Arc::strong_count(it) > 1 || it.has_outcome());
         if let Some((_, known)) = self.latest.iter().find(|(other, _)| *other == key) {
             return Ok(known.clone());
         }
         if number <= self.forgotten_number_max {
-            return Err(PageError::new(409, "This form is too old to tell whether it was already sent. Check that, and send it again if it was not."));
+            return Err(PageError::new(
+                409,
+                "This form is too old to tell whether it was already sent. Check that, and send it again if it was not.",
+            ));
         }
 
-        if self.latest.len() >= SUBMISSIONS_MAX && let Some(((oldest, _), _)) = self.latest.pop_front() {
+        if self.latest.len() >= SUBMISSIONS_MAX
+            && let Some(((oldest, _), _)) = self.latest.pop_front()
+        {
             self.forgotten_number_max = self.forgotten_number_max.max(oldest.min(self.last_number));
         }
         let submission = Arc::<Submission>::default();
@@ -109,7 +128,9 @@ mod tests {
     fn send(all: &mut Submissions, number: u64) -> Option<u16> {
         let form = Pairs(vec![(FORM_NUMBER_FIELD.into(), number.to_string())]);
         let apply = async { Err(PageError::new(502, "timeout")) };
-        let result = all.find("/", &form).and_then(|it| milena_client::run(it.once(apply)));
+        let result = all
+            .find("/", &form)
+            .and_then(|it| milena_client::run(it.once(apply)));
         result.err().map(|error| error.status)
     }
 
@@ -118,7 +139,10 @@ mod tests {
         let mut all = Submissions::default();
         for _ in 0..=SUBMISSIONS_MAX {
             let number = all.next_form_number();
-            assert_eq!([send(&mut all, number), send(&mut all, number)], [Some(502), Some(409)]);
+            assert_eq!(
+                [send(&mut all, number), send(&mut all, number)],
+                [Some(502), Some(409)]
+            );
         }
         assert_eq!(all.latest.len(), SUBMISSIONS_MAX);
         assert_eq!(send(&mut all, 1), Some(409));

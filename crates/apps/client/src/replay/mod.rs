@@ -44,9 +44,8 @@ pub enum Defect {
 
 impl Defect {
     pub fn in_contents(record: &ConsumerRecord, sends_tombstones: bool) -> Option<Defect> {
-        let may_lack_value = sends_tombstones
-            && record.key.is_some()
-            && dead_letter::may_be_from_connect(record);
+        let may_lack_value =
+            sends_tombstones && record.key.is_some() && dead_letter::may_be_from_connect(record);
         if record.value.is_none() && !may_lack_value {
             return Some(Defect::NoValue);
         }
@@ -59,9 +58,12 @@ impl Defect {
             .then_some(Defect::InvalidHeader)
     }
 
-
     /// Why the copy must not be written, or would be rejected. `original` is the outcome of the record's original.
-    pub fn in_copy(copy: &Record, original: Outcome, rules: &Result<Rules, Error>) -> Option<Defect> {
+    pub fn in_copy(
+        copy: &Record,
+        original: Outcome,
+        rules: &Result<Rules, Error>,
+    ) -> Option<Defect> {
         if original == Outcome::Aborted {
             return Some(Defect::Aborted);
         }
@@ -93,11 +95,18 @@ impl Risk {
     ];
 
     /// The risks that follow from the target and from the original. Unknown rules may include compaction.
-    pub fn of_copy(copy: &Record, original: Outcome, replacement: &Replacement, rules: &Result<Rules, Error>) -> Vec<Risk> {
+    pub fn of_copy(
+        copy: &Record,
+        original: Outcome,
+        replacement: &Replacement,
+        rules: &Result<Rules, Error>,
+    ) -> Vec<Risk> {
         let may_be_compacted = !rules.as_ref().is_ok_and(|it| !it.is_compacted);
         let of_target = (may_be_compacted && copy.key.is_some()).then_some(Risk::CompactedTarget);
         let of_original = match original {
-            Outcome::Committed | Outcome::Missing if replacement.is_detected() => Some(Risk::ReplacedOrigin),
+            Outcome::Committed | Outcome::Missing if replacement.is_detected() => {
+                Some(Risk::ReplacedOrigin)
+            }
             Outcome::Committed | Outcome::Aborted => None,
             Outcome::Undecided => Some(Risk::UndecidedOriginal),
             Outcome::Unreadable => Some(Risk::UnreadableOriginal),

@@ -63,4 +63,3 @@ impl Replacement {
         if is_other { Outcome::Missing } else { outcome }
     }
 }
-

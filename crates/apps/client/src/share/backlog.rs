@@ -52,12 +52,23 @@ pub async fn backlogs(
 }
 
 /// Like [`backlogs`], but a partition without a leader has the backlog `None` instead of failing its group.
-pub async fn available_backlogs(client: &mut Client, ids: &[impl AsRef<str>], topic: Option<&str>) -> ByGroup<Backlogs> {
+pub async fn available_backlogs(
+    client: &mut Client,
+    ids: &[impl AsRef<str>],
+    topic: Option<&str>,
+) -> ByGroup<Backlogs> {
     let (mut groups, mut keys) = share_partitions(client, ids, topic).await;
     let topics = BTreeSet::from_iter(keys.iter().map(|(_, (topic, _))| topic.clone()));
     let topics = Vec::from_iter(topics);
-    if !topics.is_empty() && client.metadata("describeTopics", Some(&topics)).await.is_ok() {
-        for (id, partition) in keys.extract_if(.., |(_, (topic, index))| client.leader(topic, *index).is_err()) {
+    if !topics.is_empty()
+        && client
+            .metadata("describeTopics", Some(&topics))
+            .await
+            .is_ok()
+    {
+        for (id, partition) in keys.extract_if(.., |(_, (topic, index))| {
+            client.leader(topic, *index).is_err()
+        }) {
             if let Some(Ok(backlogs)) = groups.get_mut(&id) {
                 backlogs.insert(partition, None);
             }
@@ -68,7 +79,11 @@ pub async fn available_backlogs(client: &mut Client, ids: &[impl AsRef<str>], to
 }
 
 /// The groups without their backlogs, and the partitions that they read.
-async fn share_partitions(client: &mut Client, ids: &[impl AsRef<str>], topic: Option<&str>) -> (ByGroup<Backlogs>, Vec<SharePartition>) {
+async fn share_partitions(
+    client: &mut Client,
+    ids: &[impl AsRef<str>],
+    topic: Option<&str>,
+) -> (ByGroup<Backlogs>, Vec<SharePartition>) {
     let mut groups = ByGroup::new();
     let mut keys = Vec::new();
     for (id, offsets) in offsets_of_each(client, ids).await {
@@ -80,7 +95,11 @@ async fn share_partitions(client: &mut Client, ids: &[impl AsRef<str>], topic: O
     (groups, keys)
 }
 
-async fn add_backlogs(client: &mut Client, groups: &mut ByGroup<Backlogs>, keys: Vec<SharePartition>) {
+async fn add_backlogs(
+    client: &mut Client,
+    groups: &mut ByGroup<Backlogs>,
+    keys: Vec<SharePartition>,
+) {
     for ((id, partition), result) in call_each(client, &DescribeBacklog, keys).await {
         let group = groups.get_mut(&id).expect("it was requested");
         match (group.as_mut(), result) {

@@ -30,7 +30,11 @@ pub fn question_form(ctx: &PageContext) -> Html {
 
 fn checked_principal(ctx: &PageContext) -> Result<Principal, PageError> {
     let user = ctx.field("who");
-    let mut principal = if user.contains(':') { acls::parse_principal(user)? } else { Principal::user(user) };
+    let mut principal = if user.contains(':') {
+        acls::parse_principal(user)?
+    } else {
+        Principal::user(user)
+    };
     let groups = ctx.field("groups").split(',').map(str::trim);
     principal.groups = Groups::new(groups.filter(|name| !name.is_empty()))
         .map_err(|error| PageError::bad_request(format!("A user cannot have {error}.")))?;
@@ -41,7 +45,9 @@ fn checked_resource(ctx: &PageContext) -> Result<Resource<'_>, PageError> {
     let name = ctx.field("name");
     Ok(match ResourceType::from_name(ctx.field("kind")) {
         Some(ResourceType::Cluster) => Resource::Cluster,
-        _ if name.is_empty() => return Err(PageError::bad_request("Enter the name of the resource.")),
+        _ if name.is_empty() => {
+            return Err(PageError::bad_request("Enter the name of the resource."));
+        }
         Some(ResourceType::Topic) => Resource::Topic(name),
         Some(ResourceType::Group) => Resource::Group(name),
         Some(ResourceType::TransactionalId) => Resource::TransactionalId(name),
@@ -71,21 +77,38 @@ fn to_record((index, acl): (usize, &Acl)) -> (Uuid, Arc<AccessControlEntryRecord
 
 pub fn verdict(ctx: &PageContext, all: &[Acl]) -> Result<Html, PageError> {
     let principal = checked_principal(ctx)?;
-    let operation = OPERATIONS.into_iter().find(|it| operation_name(*it as i8) == ctx.field("operation"));
+    let operation = OPERATIONS
+        .into_iter()
+        .find(|it| operation_name(*it as i8) == ctx.field("operation"));
     let operation = operation.ok_or_else(|| PageError::bad_request("The operation is unknown."))?;
-    let host = Some(ctx.field("host")).filter(|it| !it.is_empty()).unwrap_or(DEFAULT_HOST);
-    let host = host.parse().map_err(|_| PageError::bad_request(format!("{host} is not an IP address.")))?;
+    let host = Some(ctx.field("host"))
+        .filter(|it| !it.is_empty())
+        .unwrap_or(DEFAULT_HOST);
+    let host = host
+        .parse()
+        .map_err(|_| PageError::bad_request(format!("{host} is not an IP address.")))?;
     let resource = checked_resource(ctx)?;
 
     let authorizer = StandardAuthorizer::new((*ctx.authorizer_options).clone());
     authorizer.publish(&all.iter().enumerate().map(to_record).collect());
     let is_allowed = authorizer.allows(&principal, host, operation, resource);
-    let request = AccessRequest { principal: &principal, host, operation, resource, api: ApiKey::DescribeAcls, now: Instant::ZERO };
+    let request = AccessRequest {
+        principal: &principal,
+        host,
+        operation,
+        resource,
+        api: ApiKey::DescribeAcls,
+        now: Instant::ZERO,
+    };
     let deciding = authorizer.deciding_acl(&request);
     let reason = match (0..all.len()).find(|index| Some(acl_id(*index)) == deciding) {
-        _ if authorizer.is_super_user(&principal) => format!("{} is in super.users", principal.as_str()),
+        _ if authorizer.is_super_user(&principal) => {
+            format!("{} is in super.users", principal.as_str())
+        }
         Some(index) => acls::describe(&all[index]),
-        None if is_allowed => "the resource has no ACL, and allow.everyone.if.no.acl.found is true".into(),
+        None if is_allowed => {
+            "the resource has no ACL, and allow.everyone.if.no.acl.found is true".into()
+        }
         None => "no ACL allows it".into(),
     };
     Ok(html! {

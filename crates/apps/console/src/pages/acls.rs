@@ -13,7 +13,10 @@ use milena_web::{Pairs, path};
 use super::{access_check, acl_removal};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, dropdown, empty_state, error_banner, field, form, name_field, no_matches, pluralize, search_form, table, text_column};
+use crate::parts::{
+    Button, dropdown, empty_state, error_banner, field, form, name_field, no_matches, pluralize,
+    search_form, table, text_column,
+};
 use crate::queries;
 
 pub const PAGE: Page = Page {
@@ -104,7 +107,9 @@ pub fn resource_type_options() -> [(&'static str, &'static str); 6] {
 }
 
 pub fn operation_options() -> [(&'static str, &'static str); 13] {
-    OPERATIONS.map(|operation| operation_name(operation as i8)).map(|name| (name, name))
+    OPERATIONS
+        .map(|operation| operation_name(operation as i8))
+        .map(|name| (name, name))
 }
 
 /// `User:bob is allowed READ on each topic that begins with ord, from any host`.
@@ -113,13 +118,27 @@ pub fn describe(acl: &Acl) -> String {
     let kind = kind.to_lowercase().replace('_', " ");
     let resource = match acl.resource_name.as_str() {
         _ if acl.resource_type == ResourceType::Cluster.code() => "the cluster".into(),
-        name if acl.pattern_type == PatternType::Prefixed.code() => format!("each {kind} that begins with {name}"),
+        name if acl.pattern_type == PatternType::Prefixed.code() => {
+            format!("each {kind} that begins with {name}")
+        }
         WILDCARD => format!("each {kind}"),
         name => format!("the {kind} {name}"),
     };
-    let verb = if acl.permission_type == Permission::Allow.code() { "allowed" } else { "denied" };
-    let host = if acl.host == WILDCARD { "any host" } else { acl.host.as_str() };
-    format!("{} is {verb} {} on {resource}, from {host}", acl.principal, operation_name(acl.operation))
+    let verb = if acl.permission_type == Permission::Allow.code() {
+        "allowed"
+    } else {
+        "denied"
+    };
+    let host = if acl.host == WILDCARD {
+        "any host"
+    } else {
+        acl.host.as_str()
+    };
+    format!(
+        "{} is {verb} {} on {resource}, from {host}",
+        acl.principal,
+        operation_name(acl.operation)
+    )
 }
 
 /// `user` is the user whose page shows the table.
@@ -128,7 +147,10 @@ pub fn acls_table(query: &Pairs, acls: Vec<&Acl>, user: Option<&str>) -> Html {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let allows = acl.permission_type == Permission::Allow.code();
         let is_prefix = acl.pattern_type == PatternType::Prefixed.code();
-        let linked_user = acl.principal.strip_prefix("User:").filter(|name| *name != WILDCARD && user.is_none());
+        let linked_user = acl
+            .principal
+            .strip_prefix("User:")
+            .filter(|name| *name != WILDCARD && user.is_none());
         vec![
             html! { @if let Some(name) = linked_user { a href=(path(&["users", name])) { (acl.principal) } } @else { (acl.principal) } },
             html! { @if allows { span.badge.good { "Allow" } } @else { span.badge.bad { "Deny" } } },
@@ -138,7 +160,15 @@ pub fn acls_table(query: &Pairs, acls: Vec<&Acl>, user: Option<&str>) -> Html {
             html! { a.bad href=(acl_removal::link(acl, user)) { "Remove" } },
         ]
     };
-    let columns = ["Principal", "Permission", "Operation", "Resource", "Host", ""].map(text_column);
+    let columns = [
+        "Principal",
+        "Permission",
+        "Operation",
+        "Resource",
+        "Host",
+        "",
+    ]
+    .map(text_column);
     table(query, &columns, acls, row)
 }
 
@@ -203,7 +233,8 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
             Permission::from_name(permission).map(Permission::code),
         )?,
     };
-    let warning = PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
+    let warning =
+        PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
     create(&mut ctx.client, &[creation]).await?;
     ctx.redirect_with_warning("The ACL was added.", warning, PAGE.path)
 }
@@ -218,9 +249,16 @@ pub fn parse_principal(text: &str) -> Result<Principal, PageError> {
 
 /// Fails for an ACL that brokers accept, but that no request can match.
 fn check_can_apply(acl: &Acl) -> Result<(), PageError> {
-    let refuse = |reason: String| Err(PageError::bad_request(format!("This ACL would never apply. {reason}")));
+    let refuse = |reason: String| {
+        Err(PageError::bad_request(format!(
+            "This ACL would never apply. {reason}"
+        )))
+    };
     if AclHost::parse(&acl.host) == AclHost::Invalid {
-        return refuse(format!("The host {:?} is not an IP address, a CIDR range or *.", acl.host.as_str()));
+        return refuse(format!(
+            "The host {:?} is not an IP address, a CIDR range or *.",
+            acl.host.as_str()
+        ));
     }
     let name = acl.resource_name.as_str();
     let pattern = PatternType::from_code(acl.pattern_type).unwrap_or(PatternType::Literal);
@@ -229,7 +267,11 @@ fn check_can_apply(acl: &Acl) -> Result<(), PageError> {
         _ => name == WILDCARD || check_topic_name(name).is_ok(),
     };
     if acl.resource_type == ResourceType::Topic.code() && !is_valid {
-        let invalid = || format!("No topic can be named {name:?}. Enter one name of letters, digits, '.', '_' and '-'.");
+        let invalid = || {
+            format!(
+                "No topic can be named {name:?}. Enter one name of letters, digits, '.', '_' and '-'."
+            )
+        };
         return refuse(pattern_warning(pattern, name).unwrap_or_else(invalid));
     }
     Ok(())
@@ -245,11 +287,21 @@ pub async fn create(client: &mut Client, new: &[Acl]) -> Result<(), PageError> {
 
 /// Deletes exactly these ACLs, and waits until the next page no longer lists them.
 pub async fn delete(client: &mut Client, old: &[Acl]) -> Result<(), Error> {
-    acls::delete(client, Target::Controller, old.iter().map(Acl::filter).collect()).await?;
+    acls::delete(
+        client,
+        Target::Controller,
+        old.iter().map(Acl::filter).collect(),
+    )
+    .await?;
     wait_until(client, |all| !old.iter().any(|acl| all.contains(acl))).await;
     Ok(())
 }
 
 async fn wait_until(client: &mut Client, holds: impl Fn(&[Acl]) -> bool) {
-    queries::wait_until_visible(async || acls::describe(client, acls::any()).await.is_ok_and(|all| holds(&all))).await;
+    queries::wait_until_visible(async || {
+        acls::describe(client, acls::any())
+            .await
+            .is_ok_and(|all| holds(&all))
+    })
+    .await;
 }

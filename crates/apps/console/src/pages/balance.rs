@@ -14,8 +14,8 @@ use milena_web::Pairs;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    dropdown, format_bytes, format_duration, format_ids, number_column, pluralize,
-    search_form, table, text_column,
+    dropdown, format_bytes, format_duration, format_ids, number_column, pluralize, search_form,
+    table, text_column,
 };
 
 pub const PAGE: Page = Page {

@@ -15,7 +15,10 @@ use super::topic_configuration::{DEFAULT_CONFIG_SOURCE, display_value, source_la
 use crate::load::LoadHistory;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::{PageError, explain};
-use crate::parts::{Table, config_value, format_bytes, format_count, number_column, pluralize, produce_latency_chart, table, text_column, throughput_chart, tiles};
+use crate::parts::{
+    Table, config_value, format_bytes, format_count, number_column, pluralize,
+    produce_latency_chart, table, text_column, throughput_chart, tiles,
+};
 
 pub const PAGE: Page = Page {
     path: "/brokers/{}",
@@ -144,8 +147,7 @@ fn configs_table<'a>(query: &Pairs, configs: impl Iterator<Item = &'a Config>) -
     }
 }
 
-fn partitions_table(query: &Pairs, broker: &Broker, hosted: Vec<HostedPartition<'_>>
-) -> Html {
+fn partitions_table(query: &Pairs, broker: &Broker, hosted: Vec<HostedPartition<'_>>) -> Html {
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {

@@ -27,10 +27,12 @@ fn partition_link(partition: &TopicPartition) -> Html {
 
 fn files_table(query: &Pairs, damage: &DamageReport) -> Html {
     let replicas = damage.replicas.iter();
-    let rows = replicas
-        .flat_map(|(partition, files)| files.iter().map(move |file| (partition, file)));
+    let rows =
+        replicas.flat_map(|(partition, files)| files.iter().map(move |file| (partition, file)));
     let columns = ["Partition", "File", "Offsets", "Damage"].map(text_column);
-    table(query, &columns, rows, |(partition, file)| file_row(partition, file))
+    table(query, &columns, rows, |(partition, file)| {
+        file_row(partition, file)
+    })
 }
 
 fn file_row(partition: &TopicPartition, file: &DamagedFile) -> Vec<Html> {

@@ -7,12 +7,15 @@ use std::time::Duration;
 use maud::{Html, html};
 use milena_admin::clients::{CLOSED_NOT_SHOWN, ClientList, Filter, Identity, Usage};
 use milena_client::{Client, Error, now_millis};
-use tokio::time::{Instant, sleep};
 use milena_web::{Pairs, path};
+use tokio::time::{Instant, sleep};
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::{PageError, explain};
-use crate::parts::{checkbox, field, following_line, format_byte_rate, format_bytes, format_count, format_duration, name_field, number_column, pluralize, search_form, table, text_column};
+use crate::parts::{
+    checkbox, field, following_line, format_byte_rate, format_bytes, format_count, format_duration,
+    name_field, number_column, pluralize, search_form, table, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/clients",
@@ -76,7 +79,10 @@ async fn measure(client: &mut Client, filter: &Filter) -> Result<(ClientList, Ra
     let total = |usage: &Usage| usage.bytes_in + usage.bytes_out;
     let first = ClientList::fetch(client, filter, BROKER_TIMEOUT).await?;
     let start = Instant::now();
-    let totals = first.busiest_first().into_iter().map(|(identity, usage)| (identity.clone(), total(usage)));
+    let totals = first
+        .busiest_first()
+        .into_iter()
+        .map(|(identity, usage)| (identity.clone(), total(usage)));
     let before = BTreeMap::from_iter(totals);
     drop(first);
 
@@ -86,9 +92,15 @@ async fn measure(client: &mut Client, filter: &Filter) -> Result<(ClientList, Ra
     let seconds = start.elapsed().as_secs_f64();
     let rate = |(identity, usage): (&Identity, &Usage)| {
         // An older client is missing from the first list if its broker did not respond.
-        let earlier = before.get(identity).copied().or((usage.connected_since >= start_ms).then_some(0));
+        let earlier = before
+            .get(identity)
+            .copied()
+            .or((usage.connected_since >= start_ms).then_some(0));
         let bytes = earlier.map(|earlier| (total(usage) - earlier).max(0));
-        (identity.clone(), bytes.map(|bytes| (bytes as f64 / seconds) as i64))
+        (
+            identity.clone(),
+            bytes.map(|bytes| (bytes as f64 / seconds) as i64),
+        )
     };
     let rates = list.busiest_first().into_iter().map(rate).collect();
     Ok((list, rates))
@@ -141,7 +153,9 @@ fn clients_table(query: &Pairs, clients: &[(&Identity, &Usage)], rates: Option<&
             topics_cell(usage, &usage.written_topics),
             topics_cell(usage, &usage.read_topics),
         ]);
-        cells.extend(rates.map(|rates| html! { (rates[*identity].map_or("–".into(), format_byte_rate)) }));
+        cells.extend(
+            rates.map(|rates| html! { (rates[*identity].map_or("–".into(), format_byte_rate)) }),
+        );
         cells
     };
     let mut columns = vec![

@@ -9,8 +9,8 @@ use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::BrokerId;
 use milena_client::{Client, Error, groups};
-use tokio::time::{Instant, timeout};
 use milena_web::Pairs;
+use tokio::time::{Instant, timeout};
 
 use super::brokers::{SNAPSHOT_TIMEOUT, brokers_table};
 use super::finding_links::Names;
@@ -70,12 +70,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             );
             let live: Vec<BrokerId> = snapshot.live_brokers().map(|broker| broker.id).collect();
             let load = LoadHistory::fetch(&mut ctx.client, &live, None).await;
-            details_section(
-                &ctx,
-                snapshot,
-                &load,
-                &lags,
-            )
+            details_section(&ctx, snapshot, &load, &lags)
         }
         Err(error) => {
             report.problem(
@@ -87,7 +82,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         }
     };
     let groups = lags.iter().flat_map(|lags| &lags.group_ids);
-    let names = Names { snapshot: snapshot.as_deref().ok(), groups: groups.map(String::as_str).collect() };
+    let names = Names {
+        snapshot: snapshot.as_deref().ok(),
+        groups: groups.map(String::as_str).collect(),
+    };
     let findings = findings_section(&report, &names, ctx.permissions.may_describe_cluster());
     PageResponse::page(
         "Dashboard",
@@ -112,8 +110,7 @@ async fn check_groups(client: &mut Client, lags: &Result<LargestLags, Error>) ->
         Ok(lags) => {
             // It has its own deadline, so that the lags and their problems remain if it is slow.
             let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
-            let found =
-                UnreadDeletions::find_among(client, &lags.suspects, deadline).await;
+            let found = UnreadDeletions::find_among(client, &lags.suspects, deadline).await;
             found.report(&mut report);
         }
         Err(error) => report.not_checked("consumer lag", explain(error).trim_end_matches('.')),
@@ -217,21 +214,43 @@ fn totals_tiles(snapshot: &Snapshot) -> Html {
     let under_replicated = snapshot.partitions().filter(|(topic, index, partition)| {
         health::under_replicated(snapshot, topic, *index, partition)
     });
-    let (internal, others): (Vec<_>, Vec<_>) = under_replicated.partition(|(topic, ..)| snapshot.topics[*topic].is_internal);
-    let is_complete = snapshot.brokers.values().all(|broker| broker.log_dirs.is_ok());
-    let stored: u64 = snapshot.stored_replicas().map(|(_, _, replica)| replica.bytes).sum();
+    let (internal, others): (Vec<_>, Vec<_>) =
+        under_replicated.partition(|(topic, ..)| snapshot.topics[*topic].is_internal);
+    let is_complete = snapshot
+        .brokers
+        .values()
+        .all(|broker| broker.log_dirs.is_ok());
+    let stored: u64 = snapshot
+        .stored_replicas()
+        .map(|(_, _, replica)| replica.bytes)
+        .sum();
     let topics = snapshot.topics.values().filter(|topic| !topic.is_internal);
     let partitions: usize = topics.clone().map(|topic| topic.partitions.len()).sum();
     // All counts name the internal topics separately, so that they can be compared.
     let count = |number: usize, internal: usize| html! { (format_count(number as i64)) @if internal > 0 { " " small { "+ " (format_count(internal as i64)) " internal" } } };
     let topic_count = topics.count();
     tiles(&[
-        ("Brokers online", html! { (online) " of " (snapshot.brokers.len()) }),
-        ("Topics", count(topic_count, snapshot.topics.len() - topic_count)),
-        ("Partitions", count(partitions, snapshot.partitions().count() - partitions)),
+        (
+            "Brokers online",
+            html! { (online) " of " (snapshot.brokers.len()) },
+        ),
+        (
+            "Topics",
+            count(topic_count, snapshot.topics.len() - topic_count),
+        ),
+        (
+            "Partitions",
+            count(partitions, snapshot.partitions().count() - partitions),
+        ),
         // Without the quorum, the in-sync replicas may be outdated.
-        ("Under-replicated", html! { @if snapshot.quorum.is_ok() { (count(others.len(), internal.len())) } @else { "–" } }),
-        ("Stored", html! { @if is_complete { (format_bytes(stored as i64)) } @else { "–" } }),
+        (
+            "Under-replicated",
+            html! { @if snapshot.quorum.is_ok() { (count(others.len(), internal.len())) } @else { "–" } },
+        ),
+        (
+            "Stored",
+            html! { @if is_complete { (format_bytes(stored as i64)) } @else { "–" } },
+        ),
     ])
 }
 

@@ -21,20 +21,33 @@ impl Names<'_> {
     }
 }
 
-fn with_links(message: &str, is_topic: impl Fn(&str) -> bool, is_group: impl Fn(&str) -> bool) -> Html {
+fn with_links(
+    message: &str,
+    is_topic: impl Fn(&str) -> bool,
+    is_group: impl Fn(&str) -> bool,
+) -> Html {
     let mut pieces = Vec::new();
     let mut expects_name = false;
     let mut is_about_groups = false;
     for word in message.split_inclusive(' ') {
         let rest = word.trim_start_matches('(');
         let name = rest.trim_end_matches([' ', ',', '.', ':', ';', ')']);
-        let (before, after) = (&word[..word.len() - rest.len()], &rest[name.len()..]);
-        let is_distinct = name.contains(char::is_alphabetic) && !name.chars().all(char::is_alphabetic);
-        let partition = name.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok());
-        let topic = [Some(name), partition.map(|(topic, _)| topic)].into_iter().flatten().find(|it| is_topic(it));
+        let before = &word[..word.len() - rest.len()];
+        let after = &rest[name.len()..];
+        let is_distinct =
+            name.contains(char::is_alphabetic) && !name.chars().all(char::is_alphabetic);
+        let partition = name
+            .rsplit_once('-')
+            .filter(|(_, index)| index.parse::<u32>().is_ok());
+        let topic = [Some(name), partition.map(|(topic, _)| topic)]
+            .into_iter()
+            .flatten()
+            .find(|it| is_topic(it));
         let target = match topic {
             _ if !(expects_name || is_distinct || !before.is_empty()) => None,
-            _ if is_group(name) && (is_about_groups || topic.is_none()) => Some(path(&["groups", name])),
+            _ if is_group(name) && (is_about_groups || topic.is_none()) => {
+                Some(path(&["groups", name]))
+            }
             topic => topic.map(|topic| path(&["topics", topic])),
         };
 
@@ -43,7 +56,8 @@ fn with_links(message: &str, is_topic: impl Fn(&str) -> bool, is_group: impl Fn(
         if is_noun {
             is_about_groups = noun.starts_with("group");
         }
-        expects_name = is_noun || after.starts_with(':') || target.is_some() && after.starts_with(',');
+        expects_name =
+            is_noun || after.starts_with(':') || target.is_some() && after.starts_with(',');
         pieces.push(html! { @if let Some(target) = target { (before) a href=(target) { (name) } (after) } @else { (word) } });
     }
     html! { @for piece in pieces { (piece) } }
@@ -56,9 +70,19 @@ mod tests {
     #[test]
     fn names_are_linked_and_ordinary_words_are_not() {
         let is_topic = |name: &str| ["orders", "leader", "billing"].contains(&name);
-        let linked = |message| with_links(message, is_topic, |name| name == "billing").into_string();
-        assert_eq!(linked("1 partition (orders-0) has no leader."), r#"1 partition (<a href="/topics/orders">orders-0</a>) has no leader."#);
-        assert_eq!(linked("Group billing is late."), r#"Group <a href="/groups/billing">billing</a> is late."#);
-        assert_eq!(linked("Topics billing, leader").matches("/topics/").count(), 2);
+        let linked =
+            |message| with_links(message, is_topic, |name| name == "billing").into_string();
+        assert_eq!(
+            linked("1 partition (orders-0) has no leader."),
+            r#"1 partition (<a href="/topics/orders">orders-0</a>) has no leader."#
+        );
+        assert_eq!(
+            linked("Group billing is late."),
+            r#"Group <a href="/groups/billing">billing</a> is late."#
+        );
+        assert_eq!(
+            linked("Topics billing, leader").matches("/topics/").count(),
+            2
+        );
     }
 }

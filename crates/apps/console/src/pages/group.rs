@@ -13,7 +13,10 @@ use super::group_next_record::next_record_path;
 use crate::lag::{CommittedOffsets, GroupOffsets, Lag, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{self, empty_state, format_count, format_duration, last_hour_chart, number_column, pluralize, state_badge, table, text_column};
+use crate::parts::{
+    self, empty_state, format_count, format_duration, last_hour_chart, number_column, pluralize,
+    state_badge, table, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/groups/{}",
@@ -22,7 +25,10 @@ pub const PAGE: Page = Page {
 };
 
 /// The pages of a group, by the last part of their path.
-const TABS: [(&str, &str, Option<&str>); 2] = [("", "Members and lag", None), ("offsets", "Reset offsets", None)];
+const TABS: [(&str, &str, Option<&str>); 2] = [
+    ("", "Members and lag", None),
+    ("offsets", "Reset offsets", None),
+];
 
 pub fn tabs(group: &str, active: &str) -> Html {
     parts::tabs("This group", &["groups", group], &TABS, active)
@@ -97,7 +103,12 @@ fn state_section(group: &Group) -> Html {
     }
 }
 
-fn members_table(query: &Pairs, members: &[Member], offsets: &GroupOffsets, lags: &LagLookup) -> Html {
+fn members_table(
+    query: &Pairs,
+    members: &[Member],
+    offsets: &GroupOffsets,
+    lags: &LagLookup,
+) -> Html {
     let row = |member: &&Member| {
         let lag = lags.sum(offsets, &member.assigned);
         let mut topics: BTreeMap<&str, Vec<String>> = BTreeMap::new();

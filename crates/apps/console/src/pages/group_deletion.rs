@@ -9,13 +9,21 @@ use crate::page_error::PageError;
 use crate::parts::pluralize;
 use crate::plan::{self, Plan};
 
-pub const PAGE: Page = Page { path: "/groups/{}/deletion", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/groups/{}/deletion",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
     let committed = groups::committed_offsets(&mut ctx.client, &id).await?;
     // A group has no id apart from its name. Its offsets show whether it was used since the preview.
-    let offsets = Vec::from_iter(committed.iter().map(|(partition, (offset, _))| (partition, offset)));
+    let offsets = Vec::from_iter(
+        committed
+            .iter()
+            .map(|(partition, (offset, _))| (partition, offset)),
+    );
     let plan = Plan {
         question: format!("Delete the group {id}?"),
         identity: plan::identity((&id, &offsets)),
@@ -27,7 +35,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         fields: Vec::new(),
         typed_name: Some(id.clone()),
         button: "Delete group",
-        command: ctx.commands.text("kafka-consumer-groups", "--delete --group {group}", &[("group", &id)]),
+        command: ctx.commands.text(
+            "kafka-consumer-groups",
+            "--delete --group {group}",
+            &[("group", &id)],
+        ),
         back: path(&["groups", &id]),
     };
     if let Some(preview) = plan.review(&ctx)? {

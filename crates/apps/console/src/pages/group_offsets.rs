@@ -11,10 +11,14 @@ use milena_web::{Pairs, path};
 
 use super::group::tabs;
 use super::records::filter::{parse_partition, parse_time};
-use crate::plan::{self, Plan};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{dropdown, error_banner, field, format_approximate, format_count, name_field, number_column, pluralize, search_form, table, text_column, time_element, time_field};
+use crate::parts::{
+    Quantity, dropdown, error_banner, field, format_approximate, format_count, name_field,
+    number_column, parse_amount, pluralize, search_form, table, text_column, time_element,
+    time_field,
+};
+use crate::plan::{self, Plan};
 use crate::queries::{self, OffsetSpec};
 
 const TAB: &str = "offsets";
@@ -84,7 +88,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .map(|(partition, (offset, _))| (partition, offset))
         .collect();
     let target = ctx.field("to").to_owned();
-    let is_editing = ctx.query.get("edit").is_some() || target.is_empty() && ctx.field("at").is_empty();
+    let is_editing =
+        ctx.query.get("edit").is_some() || target.is_empty() && ctx.field("at").is_empty();
     if is_editing {
         return PageResponse::page(group.clone(), target_form(&ctx, &group, None));
     }
@@ -103,6 +108,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
+/// Also accepts an age as a group's page shows it, such as `2 hours`.
+fn entered_time(text: &str) -> Result<i64, PageError> {
+    let age =
+        parse_amount(text, Quantity::Duration(1)).filter(|_| text.ends_with(char::is_alphabetic));
+    age.map_or_else(
+        || parse_time(text, now_millis()),
+        |age| Ok(now_millis() - age),
+    )
+}
+
 fn target_form(ctx: &PageContext, group: &str, error: Option<&PageError>) -> Html {
     let fields = html! {
         (name_field("Topic", "topic", ctx.field("topic"), "all with offsets", "topics"))
@@ -118,12 +133,21 @@ fn target_form(ctx: &PageContext, group: &str, error: Option<&PageError>) -> Htm
     }
 }
 
+/// A time beside "Earliest" would otherwise move the group to the beginning.
+fn check_value_is_used(target: &str, value: &str) -> Result<(), PageError> {
+    if value.is_empty() || !matches!(target, "earliest" | "latest" | "") {
+        return Ok(());
+    }
+    Err(PageError::bad_request(format!("To use {value}, choose Time, Offset or Shift by. Otherwise, clear that field.")))
+}
+
 async fn plan_reset(
     ctx: &mut PageContext,
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ResetPlan, PageError> {
     let reset_value = ctx.field("at").to_owned();
+    check_value_is_used(target, &reset_value)?;
     let previewed = previewed_offsets(ctx)?;
     let mut partitions = selected_partitions(ctx, committed).await?;
     let client = &mut ctx.client;
@@ -136,16 +160,13 @@ async fn plan_reset(
             .map_err(|_| PageError::bad_request(format!("{reset_value:?} is not a number.")))
     };
     let targets = match target {
-        "earliest" | "latest" | "" if !reset_value.is_empty() => {
-            return Err(PageError::bad_request(format!("To use {reset_value}, choose Time, Offset or Shift by. Otherwise, clear that field.")));
-        }
         "earliest" => start_offsets.clone(),
         "latest" => end_offsets.clone(),
         "time" => {
             let mut found = queries::offsets(
                 client,
                 &partitions,
-                OffsetSpec::AtTimestamp(parse_time(&reset_value, now_millis())?),
+                OffsetSpec::AtTimestamp(entered_time(&reset_value)?),
             )
             .await?;
             // If all records are older, the end offset is used.
@@ -284,14 +305,31 @@ fn command(ctx: &PageContext, group: &str, time: Option<i64>) -> String {
 }
 
 fn to_plan(ctx: &PageContext, group: &str, reset: &ResetPlan) -> Plan {
-    let time = parse_time(ctx.field("at"), now_millis()).ok().filter(|_| ctx.field("to") == "time");
-    let mut fields = Vec::from(["topic", "partition", "to", "at"].map(|name| (name, ctx.field(name).to_owned())));
+    let time = entered_time(ctx.field("at"))
+        .ok()
+        .filter(|_| ctx.field("to") == "time");
+    let mut fields = Vec::from(
+        ["topic", "partition", "to", "at"].map(|name| (name, ctx.field(name).to_owned())),
+    );
     // After an error, the query shows a new preview.
-    let query = Pairs(fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect());
+    let query = Pairs(
+        fields
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .collect(),
+    );
     let action = format!("{}?{}", path(&["groups", group, TAB]), query.encode());
     fields.push(("previewed", reset.encode()));
-    let topic_ids = reset.offsets.keys().map(|(topic, _)| ctx.client.topic(topic).map(|it| it.id));
-    let shifts = || reset.offsets.values().filter_map(|(before, after)| Some(after - (*before)?));
+    let topic_ids = reset
+        .offsets
+        .keys()
+        .map(|(topic, _)| ctx.client.topic(topic).map(|it| it.id));
+    let shifts = || {
+        reset
+            .offsets
+            .values()
+            .filter_map(|(before, after)| Some(after - (*before)?))
+    };
     let repeated: i64 = shifts().map(|shift| (-shift).max(0)).sum();
     let skipped: i64 = shifts().map(|shift| shift.max(0)).sum();
     Plan {

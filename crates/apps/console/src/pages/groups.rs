@@ -10,7 +10,10 @@ use milena_web::path;
 use crate::lag::{GroupOffsets, LagLookup};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Table, empty_state, field, format_count, no_matches, number_column, pluralize, search_form, state_badge, text_column};
+use crate::parts::{
+    Table, empty_state, field, format_count, no_matches, number_column, pluralize, search_form,
+    state_badge, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/groups",

@@ -93,7 +93,10 @@ fn login_page(site: &Site, user: &str, error: Option<&PageError>) -> Response {
             button { "Log in" }
         }
     };
-    site::html(error.map_or(200, |error| error.status), site.layout(None).wrap("Log in", &body))
+    site::html(
+        error.map_or(200, |error| error.status),
+        site.layout(None).wrap("Log in", &body),
+    )
 }
 
 fn user_fields(user: &str) -> Html {

@@ -5,7 +5,11 @@ use milena_client::{groups, users};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 
-pub const PAGE: Page = Page { path: "/names/{}", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/names/{}",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 const NAMES_MAX: usize = 100;
 
@@ -23,10 +27,21 @@ async fn all_names(ctx: &mut PageContext) -> Result<Vec<String>, PageError> {
     let client = &mut ctx.client;
     Ok(match ctx.params[0].as_str() {
         "topics" => {
-            let topics = client.metadata("listTopics", None).await?.topics.into_iter();
-            topics.filter(|it| !it.is_internal).filter_map(|it| Some(it.name?.to_string())).collect()
+            let topics = client
+                .metadata("listTopics", None)
+                .await?
+                .topics
+                .into_iter();
+            topics
+                .filter(|it| !it.is_internal)
+                .filter_map(|it| Some(it.name?.to_string()))
+                .collect()
         }
-        "groups" => groups::list_all(client).await?.into_iter().map(|it| it.id).collect(),
+        "groups" => groups::list_all(client)
+            .await?
+            .into_iter()
+            .map(|it| it.id)
+            .collect(),
         kind @ ("users" | "principals") => {
             let prefix = if kind == "users" { "" } else { "User:" };
             let all = users::credentials(client, &[]).await?.into_iter();

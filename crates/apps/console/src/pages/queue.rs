@@ -3,17 +3,20 @@
 use maud::{Html, html};
 use milena_base::ErrorCode;
 use milena_client::batches::{Batched, Parsed, Recipient, Route, call_one, only};
+use milena_client::share::{Backlog, BacklogRecords, Backlogs};
 use milena_client::{Connection, Error, now_millis};
 use milena_protocol::share_group_describe_response::{DescribedGroup, Member};
 use milena_protocol::{ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str, TopicPartition};
-use milena_client::share::{Backlog, BacklogRecords, Backlogs};
 use milena_web::{Pairs, path};
 
 use super::queues::BACKLOG_HEADINGS;
 use crate::lag;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{empty_state, format_count, format_duration, number_column, pluralize, state_badge, table, text_column};
+use crate::parts::{
+    empty_state, format_count, format_duration, number_column, pluralize, state_badge, table,
+    text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",
@@ -23,13 +26,18 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
-    let group = call_one(&mut ctx.client, &DescribeQueue, Str::copy(&id)).await.map_err(|error| match error.code() {
-        Some(ErrorCode::GroupIdNotFound) => PageError::not_found(format!("The queue {id} does not exist.")),
-        _ => error.into(),
-    })?;
+    let group = call_one(&mut ctx.client, &DescribeQueue, Str::copy(&id))
+        .await
+        .map_err(|error| match error.code() {
+            Some(ErrorCode::GroupIdNotFound) => {
+                PageError::not_found(format!("The queue {id} does not exist."))
+            }
+            _ => error.into(),
+        })?;
     let backlogs = only(lag::backlogs(&mut ctx.client, &[&id], None).await)?;
     let rebalances = super::rebalances::section(&mut ctx.client, &ctx.query, &id).await;
-    let is_leaderless = |(topic, index): &&TopicPartition| ctx.client.leader(topic, *index).is_err();
+    let is_leaderless =
+        |(topic, index): &&TopicPartition| ctx.client.leader(topic, *index).is_err();
     let leaderless = backlogs.keys().filter(is_leaderless).count();
     let line = ctx.commands.line(
         "kafka-share-groups",
@@ -72,10 +80,18 @@ impl Batched for DescribeQueue {
     }
 
     fn request(&self, ids: &[Str], _: &Connection) -> ShareGroupDescribeRequest {
-        ShareGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() }
+        ShareGroupDescribeRequest {
+            group_ids: ids.to_vec(),
+            ..Default::default()
+        }
     }
 
-    fn parse(&self, _: &[Str], response: ShareGroupDescribeResponse, _: &Recipient) -> Parsed<Str, DescribedGroup> {
+    fn parse(
+        &self,
+        _: &[Str],
+        response: ShareGroupDescribeResponse,
+        _: &Recipient,
+    ) -> Parsed<Str, DescribedGroup> {
         let check = |group: DescribedGroup| {
             let checked = Error::check(group.error_code, group.error_message.as_deref());
             (group.group_id.clone(), checked.map(|()| group))
@@ -91,14 +107,27 @@ fn members_table(query: &Pairs, members: &[Member]) -> Html {
                 div { (topic.topic_name) " " span.soft { (Vec::from_iter(topic.partitions.iter().map(i32::to_string)).join(", ")) } }
             }
         };
-        vec![html! { (member.client_id) }, html! { (member.client_host) }, partitions, html! { span.soft { (member.member_id) } }]
+        vec![
+            html! { (member.client_id) },
+            html! { (member.client_host) },
+            partitions,
+            html! { span.soft { (member.member_id) } },
+        ]
     };
-    table(query, &["Client", "Host", "Partitions", "Member id"].map(text_column), members, row)
+    table(
+        query,
+        &["Client", "Host", "Partitions", "Member id"].map(text_column),
+        members,
+        row,
+    )
 }
 
 fn backlogs_table(query: &Pairs, backlogs: &Backlogs) -> Html {
     let row = |&((topic, partition), backlog): &(&TopicPartition, &Option<Backlog>)| {
-        let mut cells = vec![html! { a href=(path(&["topics", topic])) { (topic) } }, html! { (partition) }];
+        let mut cells = vec![
+            html! { a href=(path(&["topics", topic])) { (topic) } },
+            html! { (partition) },
+        ];
         cells.extend(backlog_cells(backlog.as_ref()));
         cells
     };

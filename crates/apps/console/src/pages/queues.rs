@@ -8,7 +8,10 @@ use milena_web::path;
 use crate::lag;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Table, empty_state, field, format_count, no_matches, number_column, pluralize, search_form, state_badge, text_column};
+use crate::parts::{
+    Table, empty_state, field, format_count, no_matches, number_column, pluralize, search_form,
+    state_badge, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/queues",
@@ -48,7 +51,9 @@ async fn queues_table(ctx: &mut PageContext, mut groups: Vec<GroupListing>) -> H
     let mut columns = vec![text_column("Share group"), text_column("State")];
     columns.extend(BACKLOG_HEADINGS.map(number_column));
     let mut table = Table::new(&ctx.query, &columns);
-    let needs_all = table.sorted_by().is_some_and(|it| BACKLOG_HEADINGS.contains(&it));
+    let needs_all = table
+        .sorted_by()
+        .is_some_and(|it| BACKLOG_HEADINGS.contains(&it));
     if !needs_all {
         groups = table.select(groups, |group| row(group, None));
     }

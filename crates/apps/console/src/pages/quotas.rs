@@ -9,7 +9,10 @@ use milena_web::Pairs;
 use super::users::check_user_name;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, Quantity, config_meaning, dropdown, empty_state, field, form, format_count, name_field, number_column, parse_amount, parse_config_value, pluralize, served_line, table, text_column};
+use crate::parts::{
+    Button, Quantity, config_meaning, dropdown, empty_state, field, form, format_count, name_field,
+    number_column, parse_amount, parse_config_value, pluralize, served_line, table, text_column,
+};
 use crate::queries;
 
 pub const PAGE: Page = Page {
@@ -71,8 +74,14 @@ fn command(ctx: &PageContext) -> String {
         let default = format!("{name}={DEFAULT_ENTITY}");
         format!("[?{name} --entity-type {kind} ][?{default} --entity-default ][?{name}&!{default} --entity-name {{{name}}} ]")
     });
-    let arguments = format!("--alter {}[?value --add-config {{key}}={{value}}][!value --delete-config {{key}}]", entities.concat());
-    let (key, _) = *QUOTA_KEYS.iter().find(|(key, _)| *key == entered("key")).unwrap_or(&QUOTA_KEYS[0]);
+    let arguments = format!(
+        "--alter {}[?value --add-config {{key}}={{value}}][!value --delete-config {{key}}]",
+        entities.concat()
+    );
+    let (key, _) = *QUOTA_KEYS
+        .iter()
+        .find(|(key, _)| *key == entered("key"))
+        .unwrap_or(&QUOTA_KEYS[0]);
     let value = match parse_limit(key, entered("value")) {
         Ok(limit) => limit.map(|limit| limit.to_string()).unwrap_or_default(),
         Err(error) => return format!("# {error}"),
@@ -89,15 +98,21 @@ fn parse_limit(key: &str, text: &str) -> Result<Option<f64>, PageError> {
     }
     let value = parse_config_value(key, text)?;
     // The table shows thousands separators.
-    let grouped = || parse_amount(&value, Quantity::Bytes).filter(|_| !value.contains(char::is_alphabetic));
+    let grouped =
+        || parse_amount(&value, Quantity::Bytes).filter(|_| !value.contains(char::is_alphabetic));
     let limit = value.parse().ok().or_else(|| grouped().map(|it| it as f64));
-    limit.map(Some).ok_or_else(|| PageError::bad_request(format!("{text} is not a number.")))
+    limit
+        .map(Some)
+        .ok_or_else(|| PageError::bad_request(format!("{text} is not a number.")))
 }
 
 /// The parts of an entry's entity in the order of the form, as [`users::alter_quotas`] takes them.
 pub fn entity_of(entry: &EntryData) -> Vec<(&'static str, &str)> {
     let part = |(kind, _, _): (&'static str, &str, &str)| {
-        let found = entry.entity.iter().find(|part| *part.entity_type == *kind)?;
+        let found = entry
+            .entity
+            .iter()
+            .find(|part| *part.entity_type == *kind)?;
         Some((kind, found.entity_name.as_deref().unwrap_or_default()))
     };
     ENTITY_TYPES.into_iter().filter_map(part).collect()
@@ -177,9 +192,13 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let limit = parse_limit(&key, ctx.field("value"))?;
     let before = describe_quotas(&mut ctx.client).await?;
     let Some(limit) = limit else {
-        let is_set = |entry: &EntryData| entity_of(entry) == entity && entry.values.iter().any(|it| *it.key == *key);
+        let is_set = |entry: &EntryData| {
+            entity_of(entry) == entity && entry.values.iter().any(|it| *it.key == *key)
+        };
         if !before.iter().any(is_set) {
-            return Err(PageError::not_found(format!("Nothing was removed, because this entity has no quota {key}. To set one, enter a value.")));
+            return Err(PageError::not_found(format!(
+                "Nothing was removed, because this entity has no quota {key}. To set one, enter a value."
+            )));
         }
         users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;
         wait_for_change(&mut ctx.client, &before).await;
@@ -189,7 +208,13 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     users::alter_quotas(&mut ctx.client, &entity, &[(key.clone(), limit)], &[]).await?;
     wait_for_change(&mut ctx.client, &before).await;
     let meaning = config_meaning(&key, &limit.to_string()).map(|it| format!(" ({it})"));
-    ctx.redirect(format!("The quota {key} was set to {limit}{}.", meaning.unwrap_or_default()), PAGE.path)
+    ctx.redirect(
+        format!(
+            "The quota {key} was set to {limit}{}.",
+            meaning.unwrap_or_default()
+        ),
+        PAGE.path,
+    )
 }
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.

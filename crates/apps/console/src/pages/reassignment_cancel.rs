@@ -18,7 +18,11 @@ use crate::page_error::{PageError, explain};
 use crate::parts::{format_ids, pluralize};
 use crate::plan::{self, Plan};
 
-pub const PAGE: Page = Page { path: "/work/{}/{}", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/moves/{}/{}",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 /// What a cancellation ends.
 #[derive(Clone, Copy, Hash)]
@@ -30,22 +34,29 @@ enum Scope {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let key = TopicPartition::new(&ctx.params[0], parse_number(&ctx.params[1], "partition")?);
-    let ongoing = reassignments::list(&mut ctx.client, None).await?.remove(&key);
-    let ongoing = ongoing.ok_or_else(|| PageError::not_found(format!("{key} is not being reassigned.")))?;
+    let ongoing = reassignments::list(&mut ctx.client, None)
+        .await?
+        .remove(&key);
+    let ongoing =
+        ongoing.ok_or_else(|| PageError::not_found(format!("{key} is not being reassigned.")))?;
     let (scope, moves) = find_scope(&mut ctx.client, &key, &ongoing).await?;
     let (question, command) = match scope {
         Scope::Move => (format!("Cancel the move of {key}?"), String::new()),
-        Scope::Balance => ("Cancel the balancing?".into(), ctx.commands.milena_command("balance --cancel")),
+        Scope::Balance => (
+            "Cancel the balancing?".into(),
+            ctx.commands.milena_command("balance --cancel"),
+        ),
         Scope::Decommission(id) => (
             format!("Cancel the decommission of broker {id}?"),
-            ctx.commands.milena_command(&format!("decommission --broker {id} --cancel")),
+            ctx.commands
+                .milena_command(&format!("decommission --broker {id} --cancel")),
         ),
     };
     let plan = Plan {
         question,
         identity: plan::identity((scope, &ongoing.adding, &ongoing.removing)),
         consequence: consequence(scope, &key, &ongoing, moves),
-        action: path(&["work", &ctx.params[0], &ctx.params[1]]),
+        action: path(&["moves", &ctx.params[0], &ctx.params[1]]),
         fields: Vec::new(),
         typed_name: None,
         button: "Cancel it",
@@ -58,7 +69,12 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
     let notice = match scope {
         Scope::Move => {
-            let mut errors = reassignments::alter(&mut ctx.client, &BTreeMap::from([(key.clone(), None)]), true).await?;
+            let mut errors = reassignments::alter(
+                &mut ctx.client,
+                &BTreeMap::from([(key.clone(), None)]),
+                true,
+            )
+            .await?;
             if let Some((_, error)) = errors.pop_first() {
                 return Err(error.into());
             }
@@ -71,17 +87,26 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Returns the operation that a move belongs to, and the number of its moves in progress.
-async fn find_scope(client: &mut Client, key: &TopicPartition, ongoing: &Reassignment) -> Result<(Scope, usize), PageError> {
+async fn find_scope(
+    client: &mut Client,
+    key: &TopicPartition,
+    ongoing: &Reassignment,
+) -> Result<(Scope, usize), PageError> {
     let state = State::fetch(client).await?;
     let ours = Status::from_state(&state).transfers;
     if ours.iter().all(|transfer| transfer.partition != *key) {
         return Ok((Scope::Move, 1));
     }
     let mut sources = ongoing.removing.iter().copied();
-    Ok(match sources.find(|id| state.snapshot.brokers.get(id).is_some_and(is_draining)) {
-        Some(id) => (Scope::Decommission(id), ours.iter().filter(|it| it.removing.contains(&id)).count()),
-        None => (Scope::Balance, ours.len()),
-    })
+    Ok(
+        match sources.find(|id| state.snapshot.brokers.get(id).is_some_and(is_draining)) {
+            Some(id) => (
+                Scope::Decommission(id),
+                ours.iter().filter(|it| it.removing.contains(&id)).count(),
+            ),
+            None => (Scope::Balance, ours.len()),
+        },
+    )
 }
 
 fn consequence(scope: Scope, key: &TopicPartition, ongoing: &Reassignment, moves: usize) -> Html {
@@ -103,10 +128,16 @@ fn consequence(scope: Scope, key: &TopicPartition, ongoing: &Reassignment, moves
 }
 
 fn describe(cancelled: &Cancelled) -> String {
-    let mut sentences = vec![format!("Canceled {}.", pluralize(cancelled.partitions.len(), "move"))];
+    let mut sentences = vec![format!(
+        "Canceled {}.",
+        pluralize(cancelled.partitions.len(), "move")
+    )];
     if let Some((first, error)) = cancelled.refused.first_key_value() {
         let moves = pluralize(cancelled.refused.len(), "move");
-        sentences.push(format!("Warning: {moves} could not be canceled, such as that of {first}: {}", explain(error)));
+        sentences.push(format!(
+            "Warning: {moves} could not be canceled, such as that of {first}: {}",
+            explain(error)
+        ));
     }
     sentences.extend(cancelled.notes.iter().cloned());
     sentences.join(" ")

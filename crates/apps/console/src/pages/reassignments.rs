@@ -13,7 +13,10 @@ use milena_web::{Pairs, path};
 use crate::copy_speeds::ReplicaCopy;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{empty_state, format_bytes, format_duration, format_ids, number_column, pluralize, table, text_column};
+use crate::parts::{
+    empty_state, format_bytes, format_duration, format_ids, number_column, pluralize, table,
+    text_column,
+};
 use crate::queries::{self, LogDirsByBroker};
 
 pub const PAGE: Page = Page {
@@ -103,11 +106,17 @@ fn reported_replicas(
     })
 }
 
-fn copies_table(query: &Pairs, copies: &CopyProgress, speeds: &BTreeMap<&ReplicaCopy, f64>) -> Html {
+fn copies_table(
+    query: &Pairs,
+    copies: &CopyProgress,
+    speeds: &BTreeMap<&ReplicaCopy, f64>,
+) -> Html {
     let row = |&(copy, (copied, total)): &(&ReplicaCopy, &(i64, i64))| {
         let (broker, (topic, partition), is_dir_move) = copy;
         let remaining = (total - copied).max(0);
-        let eta = speeds.get(copy).map(|speed| format_duration((remaining as f64 / speed * 1000.0) as i64));
+        let eta = speeds
+            .get(copy)
+            .map(|speed| format_duration((remaining as f64 / speed * 1000.0) as i64));
         vec![
             html! { (topic) "-" (partition) },
             html! { "broker " (broker) @if *is_dir_move { ", another directory" } },
@@ -133,7 +142,7 @@ fn reassignments_table(query: &Pairs, moves: &Reassignments) -> Html {
             html! { (partition) },
             html! { (format_ids(&reassignment.adding)) },
             html! { (format_ids(&reassignment.removing)) },
-            html! { a.bad href=(path(&["work", topic, &partition.to_string()])) { "Cancel" } },
+            html! { a.bad href=(path(&["moves", topic, &partition.to_string()])) { "Cancel" } },
         ]
     };
     let columns = [

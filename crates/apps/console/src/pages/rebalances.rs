@@ -46,7 +46,12 @@ fn latest_table(query: &Pairs, rebalances: &[Rebalance]) -> Html {
         text_column("Reason"),
         text_column("Setting"),
     ];
-    table(query, &columns, rebalances.iter().rev().take(ROWS_MAX), |it| row(it))
+    table(
+        query,
+        &columns,
+        rebalances.iter().rev().take(ROWS_MAX),
+        |it| row(it),
+    )
 }
 
 fn row(it: &Rebalance) -> Vec<Html> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use maud::{Html, html};
 use milena_admin::configs::Configs;
-use milena_config::topic_policy::is_internal_topic;
 use milena_base::BrokerId;
 use milena_client::Client;
+use milena_config::topic_policy::is_internal_topic;
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use milena_protocol::{Str, TopicPartition};
 use milena_web::{Pairs, path};
@@ -65,7 +65,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         let mut second_client = new_client(&ctx.session);
         let (groups, producers) = tokio::join!(
             topic_groups::section(&mut client, &ctx.query, &ctx.commands, &name),
-            async { if ctx.permissions.may_describe_cluster() { clients::producers_section(&mut second_client, &ctx.query, &name).await } else { html! {} } },
+            async {
+                if ctx.permissions.may_describe_cluster() {
+                    clients::producers_section(&mut second_client, &ctx.query, &name).await
+                } else {
+                    html! {}
+                }
+            },
         );
         (
             html! { (groups) (producers) },
@@ -137,7 +143,11 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Pa
     details
 }
 
-fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails, configs: Option<&Configs>) -> Html {
+fn summary_tiles(
+    topic: &MetadataResponseTopic,
+    details: &PartitionDetails,
+    configs: Option<&Configs>,
+) -> Html {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete = details.start_offsets.len() == partitions.len()
@@ -166,7 +176,11 @@ fn summary_tiles(topic: &MetadataResponseTopic, details: &PartitionDetails, conf
     tiles(&figures)
 }
 
-fn partitions_table(query: &Pairs, topic: &MetadataResponseTopic, details: &PartitionDetails) -> Html {
+fn partitions_table(
+    query: &Pairs,
+    topic: &MetadataResponseTopic,
+    details: &PartitionDetails,
+) -> Html {
     const SIZE_COLUMN: usize = 3;
     let name = topic.name.clone().unwrap_or_default();
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| format_count(*n))) };

@@ -9,11 +9,14 @@ use milena_web::{Pairs, path};
 
 use super::topic::{is_internal, tabs};
 use super::topic_retention::{self, Retention};
-use crate::plan::{self, Plan};
-use crate::queries;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, config_meaning, config_value, field, form, hidden_field, parse_config_value, quantity_of, served_line, table, text_column};
+use crate::parts::{
+    Button, config_meaning, config_value, field, form, hidden_field, parse_config_value,
+    quantity_of, served_line, table, text_column,
+};
+use crate::plan::{self, Plan};
+use crate::queries;
 
 const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
@@ -28,7 +31,12 @@ pub const DEFAULT_CONFIG_SOURCE: i8 = ConfigSource::Default as i8;
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let topic = ctx.params[0].clone();
     if ctx.query.get("command").is_some() {
-        return PageResponse::text(set_command(&ctx, &topic, ctx.field("key"), ctx.field("value")));
+        return PageResponse::text(set_command(
+            &ctx,
+            &topic,
+            ctx.field("key"),
+            ctx.field("value"),
+        ));
     }
     if ctx.form.is_some() {
         return alter_config(&mut ctx, &topic).await;
@@ -94,7 +102,9 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
     let names = hidden_field("key", &config.name);
     let value = ctx.entered("value", display_value(config));
     let key = config.name.as_str();
-    let label = quantity_of(key).map_or("Value".into(), |it| format!("Value, such as {}", it.examples()));
+    let label = quantity_of(key).map_or("Value".into(), |it| {
+        format!("Value, such as {}", it.examples())
+    });
     let set_line = served_line(&page, &set_command(ctx, topic, key, value));
     let reset_line = html! { div.line { code { (command(ctx, topic, key, None)) } } };
     html! {
@@ -114,7 +124,9 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
 /// The form's value in the key's own unit, or `None` for a reset.
 fn requested_value(ctx: &PageContext) -> Result<Option<String>, PageError> {
     let is_set = ctx.field("reset").is_empty();
-    is_set.then(|| parse_config_value(ctx.field("key"), ctx.field("value"))).transpose()
+    is_set
+        .then(|| parse_config_value(ctx.field("key"), ctx.field("value")))
+        .transpose()
 }
 
 fn command(ctx: &PageContext, topic: &str, key: &str, value: Option<&str>) -> String {
@@ -122,7 +134,11 @@ fn command(ctx: &PageContext, topic: &str, key: &str, value: Option<&str>) -> St
         Some(_) => "--alter --topic {topic} --add-config {key}={value*}",
         None => "--alter --topic {topic} --delete-config {key}",
     };
-    let values = [("topic", topic), ("key", key), ("value", value.unwrap_or_default())];
+    let values = [
+        ("topic", topic),
+        ("key", key),
+        ("value", value.unwrap_or_default()),
+    ];
     ctx.commands.text("kafka-configs", template, &values)
 }
 
@@ -135,7 +151,12 @@ fn set_command(ctx: &PageContext, topic: &str, key: &str, entered: &str) -> Stri
 }
 
 /// Returns the preview of a change that deletes records, unless the user has confirmed it.
-async fn review(ctx: &mut PageContext, name: &str, key: &str, value: Option<&str>) -> Result<Option<PageResponse>, PageError> {
+async fn review(
+    ctx: &mut PageContext,
+    name: &str,
+    key: &str,
+    value: Option<&str>,
+) -> Result<Option<PageResponse>, PageError> {
     let topic = queries::topic_metadata(&mut ctx.client, name).await?;
     let configs = queries::topic_configs(&mut ctx.client, name).await?;
     let losses = topic_retention::losses(&mut ctx.client, &topic, &configs, key, value).await;
@@ -143,7 +164,10 @@ async fn review(ctx: &mut PageContext, name: &str, key: &str, value: Option<&str
         return Ok(None);
     }
     if is_internal(&topic) {
-        return Err(PageError::new(409, "Nothing was changed, because it would delete records of an internal topic."));
+        return Err(PageError::new(
+            409,
+            "Nothing was changed, because it would delete records of an internal topic.",
+        ));
     }
     let page = path(&["topics", name, TAB]);
     let plan = Plan {
@@ -157,11 +181,17 @@ async fn review(ctx: &mut PageContext, name: &str, key: &str, value: Option<&str
                 ". Changing it back does not restore deleted records."
             }
         },
-        fields: vec![("key", key.into()), value.map_or(("reset", "yes".into()), |it| ("value", it.into()))],
+        fields: vec![
+            ("key", key.into()),
+            value.map_or(("reset", "yes".into()), |it| ("value", it.into())),
+        ],
         typed_name: None,
         button: "Change it",
         command: command(ctx, name, key, value),
-        back: format!("{page}?{}", Pairs(vec![("key".into(), key.into())]).encode()),
+        back: format!(
+            "{page}?{}",
+            Pairs(vec![("key".into(), key.into())]).encode()
+        ),
         action: page,
     };
     plan.review(ctx)
@@ -178,7 +208,9 @@ async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse
     configs::alter(&mut ctx.client, Target::Controller, resources, None).await?;
     let notice = match value {
         None => format!("{key} was reset to the default."),
-        Some(value) if let Some(meaning) = config_meaning(&key, &value) => format!("{key} was set to {value} ({meaning})."),
+        Some(value) if let Some(meaning) = config_meaning(&key, &value) => {
+            format!("{key} was set to {value} ({meaning}).")
+        }
         Some(value) => format!("{key} was set to {value}."),
     };
     ctx.redirect(notice, &path(&["topics", topic, TAB]))

@@ -15,17 +15,27 @@ use crate::plan::{self, Plan};
 use crate::queries::{self, OffsetSpec};
 
 const SEGMENT: &str = "deletion";
-pub const PAGE: Page = Page { path: "/topics/{}/deletion", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/topics/{}/deletion",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
     let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     if is_internal(&topic) {
-        return Err(PageError::new(409, "This topic cannot be deleted, because it is internal: the cluster keeps its own state in it."));
+        return Err(PageError::new(
+            409,
+            "This topic cannot be deleted, because it is internal: the cluster keeps its own state in it.",
+        ));
     }
     let policy = PolicyMarks::fetch(&mut ctx.client, &[&topic]).await;
     if policy.is_protected(&name) {
-        return PageResponse::page(name.clone(), html! { (tabs(&name, SEGMENT)) (policy.notices(&name)) });
+        return PageResponse::page(
+            name.clone(),
+            html! { (tabs(&name, SEGMENT)) (policy.notices(&name)) },
+        );
     }
     let records = queries::records_before(&mut ctx.client, &topic, OffsetSpec::End).await;
     let plan = Plan {
@@ -43,7 +53,11 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         fields: Vec::new(),
         typed_name: Some(name.clone()),
         button: "Delete topic",
-        command: ctx.commands.text("kafka-topics", "--delete --topic {topic}", &[("topic", &name)]),
+        command: ctx.commands.text(
+            "kafka-topics",
+            "--delete --topic {topic}",
+            &[("topic", &name)],
+        ),
         back: path(&["topics", &name]),
     };
     if let Some(preview) = plan.review(&ctx)? {
@@ -58,6 +72,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         }
         Ok(())
     };
-    ctx.client.change("deleteTopics", ErrorCode::UnknownTopicId, delete).await?;
+    ctx.client
+        .change("deleteTopics", ErrorCode::UnknownTopicId, delete)
+        .await?;
     ctx.redirect(format!("The topic {name} was deleted."), "/topics")
 }

@@ -16,10 +16,10 @@ use serde_json::json;
 use super::records::filter::parse_partition_offsets;
 use super::topic::{is_internal, tabs};
 use super::topic_policy::PolicyMarks;
-use crate::plan::{self, Plan};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{empty_state, pluralize};
+use crate::plan::{self, Plan};
 use crate::queries::{self, OffsetSpec};
 
 const SEGMENT: &str = "emptying";
@@ -35,7 +35,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
     let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     let checked = check_may_empty(&mut ctx, &name, &topic).await;
-    let with_tabs = |body: Html| PageResponse::page(name.clone(), html! { (tabs(&name, SEGMENT)) (body) });
+    let with_tabs =
+        |body: Html| PageResponse::page(name.clone(), html! { (tabs(&name, SEGMENT)) (body) });
     let configs = match checked {
         Ok(configs) => configs,
         Err(reason) if ctx.form.is_some() => return Err(reason),
@@ -50,11 +51,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         current_records(&mut ctx.client, &topic).await?
     };
     if end_offsets.is_empty() {
-        let link = html! { a.button href=(path(&["topics", &name, "new-record"])) { "Produce a record" } };
+        let link =
+            html! { a.button href=(path(&["topics", &name, "new-record"])) { "Produce a record" } };
         return with_tabs(empty_state("This topic is already empty.", link));
     }
 
-    let pairs = Vec::from_iter(end_offsets.iter().map(|(index, end)| format!("{index}:{end}")));
+    let pairs = Vec::from_iter(
+        end_offsets
+            .iter()
+            .map(|(index, end)| format!("{index}:{end}")),
+    );
     let plan = Plan {
         question: format!("Empty the topic {name}?"),
         identity: plan::identity((topic.topic_id, &end_offsets)),
@@ -133,13 +139,18 @@ async fn describe_configs(client: &mut Client, name: &str) -> Result<Configs, Pa
 }
 
 /// The end offsets of the partitions that have records, and an upper bound for the number of those.
-async fn current_records(client: &mut Client, topic: &MetadataResponseTopic) -> Result<(Offsets, i64), PageError> {
+async fn current_records(
+    client: &mut Client,
+    topic: &MetadataResponseTopic,
+) -> Result<(Offsets, i64), PageError> {
     let partitions = queries::partitions_of(topic);
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let mut end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let records = end_offsets.values().sum::<i64>() - start_offsets.values().sum::<i64>();
     end_offsets.retain(|partition, end| start_offsets.get(partition) != Some(end));
-    let by_index = end_offsets.into_iter().map(|((_, index), end)| (index, end));
+    let by_index = end_offsets
+        .into_iter()
+        .map(|((_, index), end)| (index, end));
     Ok((by_index.collect(), records))
 }
 
@@ -163,13 +174,20 @@ fn consequences(configs: &Configs) -> Html {
 }
 
 fn command(ctx: &PageContext, topic: &str, end_offsets: &Offsets) -> String {
-    let partitions = end_offsets.iter().map(|(partition, offset)| json!({ "topic": topic, "partition": partition, "offset": offset }));
+    let partitions = end_offsets.iter().map(
+        |(partition, offset)| json!({ "topic": topic, "partition": partition, "offset": offset }),
+    );
     let file = json!({ "version": 1, "partitions": Vec::from_iter(partitions) }).to_string();
     let arguments = "--offset-json-file /dev/stdin <<< {file}";
-    ctx.commands.text("kafka-delete-records", arguments, &[("file", &file)])
+    ctx.commands
+        .text("kafka-delete-records", arguments, &[("file", &file)])
 }
 
-async fn empty(ctx: &mut PageContext, name: &str, end_offsets: &Offsets) -> Result<PageResponse, PageError> {
+async fn empty(
+    ctx: &mut PageContext,
+    name: &str,
+    end_offsets: &Offsets,
+) -> Result<PageResponse, PageError> {
     let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     for (index, end) in end_offsets {
         let leader = ctx.client.leader(name, *index)?.node;

@@ -10,10 +10,11 @@ use milena_web::{Pairs, path};
 use tokio::time::{Instant, timeout_at};
 
 use super::groups::fetch_group_offsets;
-use crate::page_error::explain;
 use crate::lag::{Lag, LagLookup, backlogs};
+use crate::page_error::explain;
 use crate::parts::{
-    CommandLines, empty_state, format_count, number_column, pluralize, state_badge, table, text_column,
+    CommandLines, empty_state, format_count, number_column, pluralize, state_badge, table,
+    text_column,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +36,12 @@ struct ConsumingGroups {
     unchecked: usize,
 }
 
-pub async fn section(client: &mut Client, query: &Pairs, commands: &CommandLines, topic: &str) -> Html {
+pub async fn section(
+    client: &mut Client,
+    query: &Pairs,
+    commands: &CommandLines,
+    topic: &str,
+) -> Html {
     let readers = find_consuming_groups(client, topic).await;
     html! {
         h2 { "Groups" }

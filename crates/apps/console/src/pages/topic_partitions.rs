@@ -11,7 +11,11 @@ use crate::parts::{Button, field, form, hidden_field, pluralize};
 use crate::plan::{self, Plan};
 use crate::queries;
 
-pub const PAGE: Page = Page { path: "/topics/{}/partitions", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/topics/{}/partitions",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 const COMMAND_TEMPLATE: &str = "--alter --topic {topic} --partitions {partitions}";
 
@@ -19,12 +23,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let name = ctx.params[0].clone();
     let topic = queries::topic_metadata(&mut ctx.client, &name).await?;
     if is_internal(&topic) {
-        return Err(PageError::new(409, "This topic is internal. With more partitions, the cluster would no longer find its state."));
+        return Err(PageError::new(
+            409,
+            "This topic is internal. With more partitions, the cluster would no longer find its state.",
+        ));
     }
     let current = topic.partitions.len();
     let action = path(&["topics", &name, "partitions"]);
     let back = path(&["topics", &name]);
-    let requested = ctx.entered("partitions", ctx.field("partitions")).to_owned();
+    let requested = ctx
+        .entered("partitions", ctx.field("partitions"))
+        .to_owned();
     let values = [("topic", name.as_str()), ("partitions", &requested)];
     if ctx.form.is_none() {
         let fields = html! { (hidden_field("topic", &name)) (field("Total partitions", "partitions", &requested, &format!("more than {current}"))) };
@@ -36,8 +45,15 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         return PageResponse::page("Add partitions", body);
     }
 
-    let total = requested.parse().ok().filter(|total: &i32| *total > current as i32);
-    let total = total.ok_or_else(|| PageError::bad_request(format!("The total must be a number above {current}, which the topic has now.")))?;
+    let total = requested
+        .parse()
+        .ok()
+        .filter(|total: &i32| *total > current as i32);
+    let total = total.ok_or_else(|| {
+        PageError::bad_request(format!(
+            "The total must be a number above {current}, which the topic has now."
+        ))
+    })?;
     let plan = Plan {
         question: format!("Add partitions to {name}?"),
         identity: plan::identity((topic.topic_id, current, total)),
@@ -56,6 +72,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         return Ok(preview);
     }
     let timeout_ms = ctx.client.request_timeout_ms();
-    topics::add_partitions(&mut ctx.client, &[topics::new_partitions(&name, total)], timeout_ms).await?;
-    ctx.redirect(format!("The topic {name} now has {total} partitions."), &back)
+    topics::add_partitions(
+        &mut ctx.client,
+        &[topics::new_partitions(&name, total)],
+        timeout_ms,
+    )
+    .await?;
+    ctx.redirect(
+        format!("The topic {name} now has {total} partitions."),
+        &back,
+    )
 }

@@ -15,7 +15,10 @@ use super::mirror_marks::Mirrors;
 use super::topic_policy::PolicyMarks;
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::parts::{Column, Table, checkbox, empty_state, field, format_bytes, format_count, no_matches, number_column, pluralize, search_form, text_column};
+use crate::parts::{
+    Column, Table, checkbox, empty_state, field, format_bytes, format_count, no_matches,
+    number_column, pluralize, search_form, text_column,
+};
 use crate::queries::{self, PartitionSize};
 use crate::record_counts;
 
@@ -91,19 +94,26 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                     html! { a.button href="/new-topic" { "Create the first topic" } },
                 ))
             }
-            @if let Some(omission) = queries::missing_brokers_notice(&directories).filter(|_| ctx.permissions.may_describe_cluster()) { p.soft { (omission) } }
+            @if !ctx.permissions.may_describe_cluster() { p.soft { "Sizes need DESCRIBE on the cluster." } }
+            @else if let Some(omission) = queries::missing_brokers_notice(&directories) { p.soft { (omission) } }
         },
     )
 }
 
-async fn topics_table(ctx: &mut PageContext, topics: Vec<TopicRow>, all: &[MetadataResponseTopic]) -> Html {
+async fn topics_table(
+    ctx: &mut PageContext,
+    topics: Vec<TopicRow>,
+    all: &[MetadataResponseTopic],
+) -> Html {
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let columns = columns(is_tiered);
     let query = ctx.query.clone();
     let mut table = Table::new(&query, &columns);
     let mut sorted = Details::default();
     match table.sorted_by() {
-        Some(COUNT_HEADING) => sorted.counts = record_counts::fetch(&mut ctx.client, &names(&topics)).await,
+        Some(COUNT_HEADING) => {
+            sorted.counts = record_counts::fetch(&mut ctx.client, &names(&topics)).await
+        }
         Some(RATE_HEADING) => {
             let partitions = partitions(&topics);
             let rates = queries::look_up_rates(&mut ctx.client, &partitions);
@@ -129,7 +139,9 @@ fn names(topics: &[TopicRow]) -> Vec<Str> {
 }
 
 fn partitions(topics: &[TopicRow]) -> Vec<TopicPartition> {
-    let of_each = topics.iter().map(|topic| (0..topic.partitions as i32).map(|index| (topic.name.clone(), index)));
+    let of_each = topics
+        .iter()
+        .map(|topic| (0..topic.partitions as i32).map(|index| (topic.name.clone(), index)));
     of_each.flatten().collect()
 }
 
@@ -205,7 +217,9 @@ fn to_topic_row(
 }
 
 fn row(topic: &TopicRow, details: &Details, is_tiered: bool) -> Vec<Html> {
-    let rates = details.rates.range((topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX));
+    let rates = details
+        .rates
+        .range((topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX));
     let rate = rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
     let size = |bytes: Option<i64>| html! { (bytes.map_or("–".into(), format_bytes)) };
     let mut cells = vec![
@@ -232,8 +246,17 @@ fn row(topic: &TopicRow, details: &Details, is_tiered: bool) -> Vec<Html> {
 }
 
 fn columns(is_tiered: bool) -> Vec<Column> {
-    let sizes: &[&str] = if is_tiered { &["Local size", "Remote size"] } else { &["Size"] };
-    let numbers = [&["Partitions", "Replicas"], sizes, &[COUNT_HEADING, RATE_HEADING]].concat();
+    let sizes: &[&str] = if is_tiered {
+        &["Local size", "Remote size"]
+    } else {
+        &["Size"]
+    };
+    let numbers = [
+        &["Partitions", "Replicas"],
+        sizes,
+        &[COUNT_HEADING, RATE_HEADING],
+    ]
+    .concat();
     let mut columns = vec![text_column("Topic")];
     columns.extend(numbers.into_iter().map(number_column));
     columns.push(text_column("State"));

@@ -14,7 +14,11 @@ use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::{PageError, explain};
 use crate::parts::{Button, dropdown, form, hidden_field, name_field};
 
-pub const PAGE: Page = Page { path: "/users/{}", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/users/{}",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 const PRESETS: [(&str, &str); 2] = [("producer", "Producer"), ("consumer", "Consumer")];
 
@@ -44,11 +48,17 @@ impl Account {
 
     /// The ACLs that name this user.
     pub fn acls(&self) -> Vec<&Acl> {
-        self.all_acls.iter().flatten().filter(|acl| *acl.principal == *self.principal).collect()
+        self.all_acls
+            .iter()
+            .flatten()
+            .filter(|acl| *acl.principal == *self.principal)
+            .collect()
     }
 
     pub fn exists(&self) -> bool {
-        !self.mechanisms.is_empty() || !self.acls().is_empty() || self.quotas.as_ref().is_ok_and(|it| !it.is_empty())
+        !self.mechanisms.is_empty()
+            || !self.acls().is_empty()
+            || self.quotas.as_ref().is_ok_and(|it| !it.is_empty())
     }
 }
 
@@ -90,8 +100,14 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 fn preset_form(ctx: &PageContext, page: &str, principal: &str) -> Html {
-    let values = [("preset", "producer"), ("topic", ""), ("group", ""), ("pattern", "literal"), ("principal", principal)]
-        .map(|(name, initial)| (name, ctx.entered(name, initial)));
+    let values = [
+        ("preset", "producer"),
+        ("topic", ""),
+        ("group", ""),
+        ("pattern", "literal"),
+        ("principal", principal),
+    ]
+    .map(|(name, initial)| (name, ctx.entered(name, initial)));
     let [preset, topic, group, pattern, _] = values.map(|(_, value)| value);
     let fields = html! {
         (hidden_field("principal", principal))
@@ -101,7 +117,13 @@ fn preset_form(ctx: &PageContext, page: &str, principal: &str) -> Html {
         (dropdown("Pattern type", "pattern", &acls::PATTERNS, pattern))
     };
     let arguments = "--add --allow-principal {principal} --{preset} --topic {topic}[?preset=consumer  --group {group}] --resource-pattern-type {pattern}";
-    form(ctx, page, Button::Normal("Add ACLs"), fields, ctx.commands.line("kafka-acls", arguments, &values))
+    form(
+        ctx,
+        page,
+        Button::Normal("Add ACLs"),
+        fields,
+        ctx.commands.line("kafka-acls", arguments, &values),
+    )
 }
 
 /// Adds the same ACLs as `--producer` and `--consumer` of `kafka-acls.sh`.
@@ -110,10 +132,26 @@ async fn add_preset(ctx: &mut PageContext, user: &str) -> Result<PageResponse, P
     use ResourceType::{Group, Topic};
     let topic = ctx.field("topic");
     let grants = match (ctx.field("preset"), ctx.field("group")) {
-        ("producer", "") => [(Topic, topic, Write), (Topic, topic, Describe), (Topic, topic, Create)],
-        ("producer", _) => return Err(PageError::bad_request("A producer has no group. Choose Consumer, or clear the group.")),
-        (_, "") => return Err(PageError::bad_request("Enter the consumer's group, or * for all groups.")),
-        (_, group) => [(Topic, topic, Read), (Topic, topic, Describe), (Group, group, Read)],
+        ("producer", "") => [
+            (Topic, topic, Write),
+            (Topic, topic, Describe),
+            (Topic, topic, Create),
+        ],
+        ("producer", _) => {
+            return Err(PageError::bad_request(
+                "A producer has no group. Choose Consumer, or clear the group.",
+            ));
+        }
+        (_, "") => {
+            return Err(PageError::bad_request(
+                "Enter the consumer's group, or * for all groups.",
+            ));
+        }
+        (_, group) => [
+            (Topic, topic, Read),
+            (Topic, topic, Describe),
+            (Group, group, Read),
+        ],
     };
     let pattern = PatternType::from_name(ctx.field("pattern")).unwrap_or(PatternType::Literal);
     let new = grants.map(|(kind, name, operation)| Acl {
@@ -121,11 +159,19 @@ async fn add_preset(ctx: &mut PageContext, user: &str) -> Result<PageResponse, P
         resource_type: kind.code(),
         resource_name: Str::copy(name),
         // As a prefix, the wildcard would be an ordinary character.
-        pattern_type: if name == WILDCARD { PatternType::Literal } else { pattern }.code(),
+        pattern_type: if name == WILDCARD {
+            PatternType::Literal
+        } else {
+            pattern
+        }
+        .code(),
         principal: format!("User:{user}").into(),
         host: WILDCARD.into(),
         operation: operation.code(),
     });
     acls::create(&mut ctx.client, &new).await?;
-    ctx.redirect(format!("The ACLs of a {} were added.", ctx.field("preset")), &path(&["users", user]))
+    ctx.redirect(
+        format!("The ACLs of a {} were added.", ctx.field("preset")),
+        &path(&["users", user]),
+    )
 }

@@ -13,7 +13,11 @@ use crate::page_error::PageError;
 use crate::parts::pluralize;
 use crate::plan::{self, Plan};
 
-pub const PAGE: Page = Page { path: "/users/{}/deletion", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/users/{}/deletion",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 /// The parameter that limits the deletion to the credentials.
 const KEEP: &str = "keep";
@@ -31,13 +35,18 @@ impl Grants {
 
     fn summary(&self) -> String {
         let quotas = self.quotas.iter().map(|entry| entry.values.len()).sum();
-        format!("{} and {}", pluralize(self.acls.len(), "ACL"), pluralize(quotas, "quota"))
+        format!(
+            "{} and {}",
+            pluralize(self.acls.len(), "ACL"),
+            pluralize(quotas, "quota")
+        )
     }
 
     async fn delete(&self, client: &mut Client) -> Result<(), Error> {
         for entry in &self.quotas {
             let keys = Vec::from_iter(entry.values.iter().map(|it| it.key.to_string()));
-            milena_client::users::alter_quotas(client, &quotas::entity_of(entry), &[], &keys).await?;
+            milena_client::users::alter_quotas(client, &quotas::entity_of(entry), &[], &keys)
+                .await?;
         }
         if !self.acls.is_empty() {
             acls::delete(client, &self.acls).await?;
@@ -50,7 +59,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let user = ctx.params[0].clone();
     let account = Account::fetch(&mut ctx.client, &user).await?;
     if !account.exists() {
-        return Err(PageError::not_found(format!("{user} has no SCRAM credentials, ACLs or quotas.")));
+        return Err(PageError::not_found(format!(
+            "{user} has no SCRAM credentials, ACLs or quotas."
+        )));
     }
     let grants = Grants {
         acls: account.acls().into_iter().cloned().collect(),
@@ -61,9 +72,16 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let page = path(&["users", &user, "deletion"]);
     let plan = Plan {
         question: format!("Delete the user {user}?"),
-        identity: plan::identity((keeps_grants, format!("{:?}", (&mechanisms, &grants.acls, &grants.quotas)))),
+        identity: plan::identity((
+            keeps_grants,
+            format!("{:?}", (&mechanisms, &grants.acls, &grants.quotas)),
+        )),
         consequence: consequence(&ctx, &page, &account, &grants, keeps_grants),
-        action: if keeps_grants { format!("{page}?{KEEP}=yes") } else { page },
+        action: if keeps_grants {
+            format!("{page}?{KEEP}=yes")
+        } else {
+            page
+        },
         fields: Vec::new(),
         typed_name: Some(user.clone()),
         button: "Delete user",
@@ -77,13 +95,25 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     // The credentials go first, so that a failure does not leave a login without its denials and quotas.
     milena_client::users::alter_credentials(&mut ctx.client, &user, &[], &mechanisms).await?;
     if keeps_grants || grants.is_empty() {
-        return ctx.redirect(format!("The SCRAM credentials of {user} were deleted."), users::PAGE.path);
+        return ctx.redirect(
+            format!("The SCRAM credentials of {user} were deleted."),
+            users::PAGE.path,
+        );
     }
     grants.delete(&mut ctx.client).await?;
-    ctx.redirect(format!("The user {user} was deleted, with {}.", grants.summary()), users::PAGE.path)
+    ctx.redirect(
+        format!("The user {user} was deleted, with {}.", grants.summary()),
+        users::PAGE.path,
+    )
 }
 
-fn consequence(ctx: &PageContext, page: &str, account: &Account, grants: &Grants, keeps_grants: bool) -> Html {
+fn consequence(
+    ctx: &PageContext,
+    page: &str,
+    account: &Account,
+    grants: &Grants,
+    keeps_grants: bool,
+) -> Html {
     let all_acls = account.all_acls.as_deref().unwrap_or_default();
     html! {
         @if !account.mechanisms.is_empty() { p.lead { "The user can no longer log in with SCRAM. Open connections stay until they authenticate again." } }

@@ -9,7 +9,9 @@ use milena_web::{Pairs, path};
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{Button, dropdown, empty_state, field, form, hidden_field, pluralize, table, text_column};
+use crate::parts::{
+    Button, dropdown, empty_state, field, form, hidden_field, pluralize, table, text_column,
+};
 
 pub const PAGE: Page = Page {
     path: "/users",
@@ -48,22 +50,39 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 /// Fails for a principal in a field that takes only the name.
 pub fn check_user_name(text: &str) -> Result<(), PageError> {
-    match text.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("user")) {
-        Some((_, name)) => Err(PageError::bad_request(format!("{text} is a principal, as in ACLs. Enter only the name of the user: {name}."))),
+    match text
+        .split_once(':')
+        .filter(|(kind, _)| kind.eq_ignore_ascii_case("user"))
+    {
+        Some((_, name)) => Err(PageError::bad_request(format!(
+            "{text} is a principal, as in ACLs. Enter only the name of the user: {name}."
+        ))),
         None => Ok(()),
     }
 }
 
 /// The mechanisms for which a user has a password, with their iterations.
-pub async fn mechanisms_of(client: &mut Client, user: &str) -> Result<Vec<(ScramMechanism, i32)>, Error> {
+pub async fn mechanisms_of(
+    client: &mut Client,
+    user: &str,
+) -> Result<Vec<(ScramMechanism, i32)>, Error> {
     let found = users::credentials(client, &[user.to_owned()]).await?.pop();
-    let infos = found.map(|(_, infos)| infos).transpose()?.into_iter().flatten();
-    Ok(infos.filter_map(|(id, iterations)| Some((ScramMechanism::from_id(id)?, iterations))).collect())
+    let infos = found
+        .map(|(_, infos)| infos)
+        .transpose()?
+        .into_iter()
+        .flatten();
+    Ok(infos
+        .filter_map(|(id, iterations)| Some((ScramMechanism::from_id(id)?, iterations)))
+        .collect())
 }
 
 fn users_table(query: &Pairs, all: &[Credentials]) -> Html {
     let row = |(user, infos): &&Credentials| {
-        let mechanisms = infos.iter().flatten().filter_map(|(id, _)| ScramMechanism::from_id(*id));
+        let mechanisms = infos
+            .iter()
+            .flatten()
+            .filter_map(|(id, _)| ScramMechanism::from_id(*id));
         vec![
             html! { a href=(path(&["users", user])) { (user) } },
             html! { @for mechanism in mechanisms { span.badge { (mechanism.name()) } " " } @if infos.is_err() { "–" } },
@@ -73,12 +92,24 @@ fn users_table(query: &Pairs, all: &[Credentials]) -> Html {
 }
 
 /// `user_field` has the name `user`. `existing` holds the mechanisms that the user already has.
-pub fn password_form(ctx: &PageContext, action: &str, user: &str, user_field: Html, existing: &[(ScramMechanism, i32)]) -> Html {
+pub fn password_form(
+    ctx: &PageContext,
+    action: &str,
+    user: &str,
+    user_field: Html,
+    existing: &[(ScramMechanism, i32)],
+) -> Html {
     // The command omits the password, which would remain in the shell's history.
     let secret = "[password=PASSWORD]";
-    let mechanism = ctx.entered("mechanism", existing.first().map_or(MECHANISMS[0].0, |(it, _)| it.name()));
+    let mechanism = ctx.entered(
+        "mechanism",
+        existing
+            .first()
+            .map_or(MECHANISMS[0].0, |(it, _)| it.name()),
+    );
     let values = [("user", user), ("mechanism", mechanism), ("secret", secret)];
-    let arguments = "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
+    let arguments =
+        "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
     let fields = html! {
         (user_field)
         label { "Password" input name="password" type="password" autocomplete="new-password" required; }
@@ -96,9 +127,12 @@ pub async fn set_password(ctx: &mut PageContext, user: &str) -> Result<PageRespo
     // Leading and trailing spaces are part of a password.
     let password = ctx.exact_field("password").to_owned();
     if user.is_empty() || password.is_empty() {
-        return Err(PageError::bad_request("A user name and a password are required."));
+        return Err(PageError::bad_request(
+            "A user name and a password are required.",
+        ));
     }
-    let chosen = ScramMechanism::from_name(ctx.field("mechanism")).ok_or_else(|| PageError::bad_request("The mechanism is unknown."))?;
+    let chosen = ScramMechanism::from_name(ctx.field("mechanism"))
+        .ok_or_else(|| PageError::bad_request("The mechanism is unknown."))?;
     let mut mechanisms = mechanisms_of(&mut ctx.client, user).await?;
     if mechanisms.is_empty() {
         check_user_name(user)?;
@@ -106,7 +140,11 @@ pub async fn set_password(ctx: &mut PageContext, user: &str) -> Result<PageRespo
     if mechanisms.iter().all(|(it, _)| *it != chosen) {
         mechanisms.push((chosen, SCRAM_ITERATIONS));
     }
-    let set = Vec::from_iter(mechanisms.iter().map(|(it, iterations)| (*it, *iterations, password.clone())));
+    let set = Vec::from_iter(
+        mechanisms
+            .iter()
+            .map(|(it, iterations)| (*it, *iterations, password.clone())),
+    );
     users::alter_credentials(&mut ctx.client, user, &set, &[]).await?;
     let names = Vec::from_iter(mechanisms.iter().map(|(it, _)| it.name())).join(" and ");
     let notice = format!("The password of {user} was set for {names}.");

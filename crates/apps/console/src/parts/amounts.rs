@@ -106,7 +106,10 @@ mod tests {
             (pluralize(1, "topic"), pluralize(0, "topic")),
             ("1 topic".into(), "0 topics".into())
         );
-        assert_eq!(format_approximate(1_234_567, "record"), "about 1.2 million records");
+        assert_eq!(
+            format_approximate(1_234_567, "record"),
+            "about 1.2 million records"
+        );
         assert_eq!(
             [0, 59_999, 60_000, 90_000_000].map(format_duration),
             ["less than a second", "59 seconds", "1 minute", "1 day"]

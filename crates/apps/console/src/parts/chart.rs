@@ -35,7 +35,9 @@ pub fn last_hour_chart(title: &str, values: &[(i16, i64)], format: fn(i64) -> St
 /// The labels of a chart's top, middle and bottom. The middle has none if rounding would make it wrong.
 pub fn value_axis(peak: Option<i64>, format: fn(i64) -> String) -> Html {
     let top = peak.filter(|peak| *peak > 0);
-    let middle = top.filter(|top| top % 2 == 0 || *top >= 100).map(|top| top / 2);
+    let middle = top
+        .filter(|top| top % 2 == 0 || *top >= 100)
+        .map(|top| top / 2);
     html! {
         div.axis.soft aria-hidden="true" {
             @for value in [top, middle, peak.map(|_| 0)] { span { (value.map(format).unwrap_or_default()) } }

@@ -44,7 +44,9 @@ pub fn config_meaning(key: &str, value: &str) -> Option<String> {
 pub fn quantity_of(key: &str) -> Option<Quantity> {
     let words = Vec::from_iter(key.split(['.', '_']));
     Some(match words[..] {
-        [.., "bytes", "per", "second"] | [.., "byte", "rate"] | [.., "throttled", "rate"] => Quantity::BytesPerSecond,
+        [.., "bytes", "per", "second"] | [.., "byte", "rate"] | [.., "throttled", "rate"] => {
+            Quantity::BytesPerSecond
+        }
         [.., "ms"] | [.., "ms", "min" | "max"] => Quantity::Duration(1),
         [.., "seconds" | "secs"] => Quantity::Duration(1000),
         [.., "minutes"] => Quantity::Duration(60_000),
@@ -57,21 +59,30 @@ pub fn quantity_of(key: &str) -> Option<Quantity> {
 
 /// Converts what the user has entered, such as `7 days`, to the value of a key.
 pub fn parse_config_value(key: &str, text: &str) -> Result<String, PageError> {
-    let means = |value: &str, meaning: &str| config_meaning(key, value).is_some_and(|it| it == meaning);
+    let means =
+        |value: &str, meaning: &str| config_meaning(key, value).is_some_and(|it| it == meaning);
     // A value can be copied together with its meaning.
-    let copied = text.split_once(' ').map(|(value, meaning)| (value.replace(',', ""), meaning));
+    let copied = text
+        .split_once(' ')
+        .map(|(value, meaning)| (value.replace(',', ""), meaning));
     if let Some((value, _)) = copied.filter(|(value, meaning)| means(value, meaning)) {
         return Ok(value);
     }
     let Some(quantity) = quantity_of(key).filter(|_| text.parse::<i64>().is_err()) else {
         return Ok(text.to_owned());
     };
-    if let Some(special) = ["-1", "-2", LARGEST_VALUES[0]].into_iter().find(|value| means(value, text)) {
+    if let Some(special) = ["-1", "-2", LARGEST_VALUES[0]]
+        .into_iter()
+        .find(|value| means(value, text))
+    {
         return Ok(special.to_owned());
     }
     let amount = parse_amount(text.trim_start_matches("about "), quantity);
     amount.map(|amount| amount.to_string()).ok_or_else(|| {
-        PageError::bad_request(format!("{text:?} is not a valid value of {key}. Enter a number or an amount, such as {}.", quantity.examples()))
+        PageError::bad_request(format!(
+            "{text:?} is not a valid value of {key}. Enter a number or an amount, such as {}.",
+            quantity.examples()
+        ))
     })
 }
 

@@ -16,17 +16,19 @@ mod timeline;
 mod units;
 
 pub use amounts::{
-    format_approximate, format_bytes, format_count, format_duration, format_ids, format_utc, pluralize, time_element,
+    format_approximate, format_bytes, format_count, format_duration, format_ids, format_utc,
+    pluralize, time_element,
 };
 pub use badge::state_badge;
-pub use units::{Quantity, parse_amount};
 pub use chart::last_hour_chart;
 pub use command_line::{CommandLines, following_line, shell_quoted};
-pub use config_value::{config_meaning, config_value, format_exact_duration, parse_config_value, quantity_of};
+pub use config_value::{
+    config_meaning, config_value, format_exact_duration, parse_config_value, quantity_of,
+};
 pub use empty::{empty_state, no_matches};
 pub use form::{
-    Button, checkbox, name_field, served_line, time_field, dropdown, field, form, hidden_field,
-    multiline_field, search_form, secondary_button,
+    Button, checkbox, dropdown, field, form, hidden_field, multiline_field, name_field,
+    search_form, secondary_button, served_line, time_field,
 };
 pub use frame::{Layout, error_banner};
 pub use json::{colored_json, foldable_json};
@@ -36,3 +38,4 @@ pub use tiles::tiles;
 pub use timeline::{
     Series, format_byte_rate, format_latency, produce_latency_chart, throughput_chart, timeline,
 };
+pub use units::{Quantity, parse_amount};

@@ -37,7 +37,12 @@ pub fn number_column(heading: &'static str) -> Column {
 }
 
 /// A table whose first column names the row, for rows that need no further requests.
-pub fn table<T>(query: &Pairs, columns: &[Column], items: impl IntoIterator<Item = T>, row: impl Fn(&T) -> Vec<Html>) -> Html {
+pub fn table<T>(
+    query: &Pairs,
+    columns: &[Column],
+    items: impl IntoIterator<Item = T>,
+    row: impl Fn(&T) -> Vec<Html>,
+) -> Html {
     let mut table = Table::new(query, columns);
     let shown = table.select(items, &row);
     table.render(shown.iter().map(row))
@@ -66,10 +71,15 @@ enum SortKey {
 impl SortKey {
     fn of(cell: Html) -> Option<SortKey> {
         let markup = cell.into_string();
-        let texts = markup.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
+        let texts = markup
+            .split('<')
+            .map(|part| part.split_once('>').map_or(part, |(_, text)| text));
         match texts.collect::<String>().trim() {
             "" | "–" => None,
-            text => Some(leading_amount(text).map_or_else(|| SortKey::Text(text.to_lowercase()), SortKey::Amount)),
+            text => Some(
+                leading_amount(text)
+                    .map_or_else(|| SortKey::Text(text.to_lowercase()), SortKey::Amount),
+            ),
         }
     }
 }
@@ -77,19 +87,30 @@ impl SortKey {
 /// `Records (at most)` becomes `records-at-most`.
 fn slug(heading: &str) -> String {
     let words = heading.split(|c: char| !c.is_ascii_alphanumeric());
-    Vec::from_iter(words.filter(|word| !word.is_empty())).join("-").to_lowercase()
+    Vec::from_iter(words.filter(|word| !word.is_empty()))
+        .join("-")
+        .to_lowercase()
 }
 
 impl<'a> Table<'a> {
     pub fn new(query: &'a Pairs, columns: &'a [Column]) -> Table<'a> {
         let ends = columns.first().into_iter().chain(columns.last());
         let id = slug(&Vec::from_iter(ends.map(|column| column.heading)).join(" ")) + "-table";
-        let parameter = |name| query.get(name).filter(|_| query.get("table").is_none_or(|it| it == id));
-        let sorted = parameter("sort").and_then(|name| columns.iter().position(|it| slug(it.heading) == name));
-        let is_descending = |index: usize| parameter("order").map_or(columns[index].is_numeric, |it| it == "descending");
+        let parameter = |name| {
+            query
+                .get(name)
+                .filter(|_| query.get("table").is_none_or(|it| it == id))
+        };
+        let sorted = parameter("sort")
+            .and_then(|name| columns.iter().position(|it| slug(it.heading) == name));
+        let is_descending = |index: usize| {
+            parameter("order").map_or(columns[index].is_numeric, |it| it == "descending")
+        };
         Table {
             order: sorted.map(|index| (index, is_descending(index))),
-            start: parameter("from").and_then(|it| it.parse().ok()).unwrap_or(0),
+            start: parameter("from")
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(0),
             query,
             columns,
             id,
@@ -101,7 +122,10 @@ impl<'a> Table<'a> {
 
     /// Shows all rows at once, so that the browser can search them.
     pub fn without_pages(self) -> Table<'a> {
-        Table { rows_max: usize::MAX, ..self }
+        Table {
+            rows_max: usize::MAX,
+            ..self
+        }
     }
 
     /// The heading of the sorted column, whose cells [`Table::select`] needs for all items.
@@ -110,7 +134,11 @@ impl<'a> Table<'a> {
     }
 
     /// Sorts the items, and returns those of the current page.
-    pub fn select<T>(&mut self, items: impl IntoIterator<Item = T>, row: impl Fn(&T) -> Vec<Html>) -> Vec<T> {
+    pub fn select<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        row: impl Fn(&T) -> Vec<Html>,
+    ) -> Vec<T> {
         let key = |item: &T| {
             let (index, _) = self.order?;
             SortKey::of(row(item).into_iter().nth(index)?)
@@ -125,11 +153,21 @@ impl<'a> Table<'a> {
                 _ => a.is_none().cmp(&b.is_none()),
             });
         }
-        keyed.into_iter().skip(self.start).take(self.rows_max).map(|(_, item)| item).collect()
+        keyed
+            .into_iter()
+            .skip(self.start)
+            .take(self.rows_max)
+            .map(|(_, item)| item)
+            .collect()
     }
 
     pub fn render(&self, rows: impl Iterator<Item = Vec<Html>>) -> Html {
-        let class = |index: usize| self.columns.get(index).filter(|column| column.is_numeric).map(|_| "number");
+        let class = |index: usize| {
+            self.columns
+                .get(index)
+                .filter(|column| column.is_numeric)
+                .map(|_| "number")
+        };
         let label = |index: usize| self.columns.get(index).map(|column| column.heading);
         html! {
             div.scrolls id=(self.id) tabindex="0" {
@@ -154,7 +192,10 @@ impl<'a> Table<'a> {
 
     fn heading(&self, index: usize, class: Option<&str>) -> Html {
         let column = &self.columns[index];
-        let current = self.order.filter(|(sorted, _)| *sorted == index).map(|(_, is_descending)| is_descending);
+        let current = self
+            .order
+            .filter(|(sorted, _)| *sorted == index)
+            .map(|(_, is_descending)| is_descending);
         let next = current.map_or(column.is_numeric, |is_descending| !is_descending);
         html! {
             th scope="col" class=[class] aria-sort=[current.map(order_name)] {
@@ -167,11 +208,17 @@ impl<'a> Table<'a> {
 
     fn link(&self, order: Option<(usize, bool)>, start: usize) -> String {
         let mut query = self.query.clone();
-        query.0.retain(|(name, _)| !PARAMETERS.contains(&name.as_str()));
+        query
+            .0
+            .retain(|(name, _)| !PARAMETERS.contains(&name.as_str()));
         query.0.push(("table".into(), self.id.clone()));
         if let Some((index, is_descending)) = order {
-            query.0.push(("sort".into(), slug(self.columns[index].heading)));
-            query.0.push(("order".into(), order_name(is_descending).into()));
+            query
+                .0
+                .push(("sort".into(), slug(self.columns[index].heading)));
+            query
+                .0
+                .push(("order".into(), order_name(is_descending).into()));
         }
         if start > 0 {
             query.0.push(("from".into(), start.to_string()));
@@ -180,7 +227,13 @@ impl<'a> Table<'a> {
     }
 
     fn pagination(&self) -> Html {
-        let Table { start, total, rows_max, order, .. } = *self;
+        let Table {
+            start,
+            total,
+            rows_max,
+            order,
+            ..
+        } = *self;
         let end = start.saturating_add(rows_max).min(total);
         html! {
             @if start > 0 || end < total {
@@ -196,5 +249,9 @@ impl<'a> Table<'a> {
 }
 
 fn order_name(is_descending: bool) -> &'static str {
-    if is_descending { "descending" } else { "ascending" }
+    if is_descending {
+        "descending"
+    } else {
+        "ascending"
+    }
 }

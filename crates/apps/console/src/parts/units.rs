@@ -55,7 +55,8 @@ impl Quantity {
 
 /// Splits `1,024.5 MiB and more` into the number, the word after it, and the rest.
 fn split_term(text: &str) -> Option<(f64, &str, &str)> {
-    let end_of = |text: &str, is_part: fn(char) -> bool| text.find(|c| !is_part(c)).unwrap_or(text.len());
+    let end_of =
+        |text: &str, is_part: fn(char) -> bool| text.find(|c| !is_part(c)).unwrap_or(text.len());
     let (number, rest) = text.split_at(end_of(text, |c| c.is_ascii_digit() || ".,".contains(c)));
     // `1,5` is a decimal fraction in many countries, and must not become 15.
     let mut groups = number.split('.').next()?.split(',').skip(1);
@@ -64,7 +65,11 @@ fn split_term(text: &str) -> Option<(f64, &str, &str)> {
     }
     let rest = rest.trim_start();
     let (unit, rest) = rest.split_at(end_of(rest, |c| c.is_ascii_alphabetic() || c == '/'));
-    Some((number.replace(',', "").parse().ok()?, unit, rest.trim_start()))
+    Some((
+        number.replace(',', "").parse().ok()?,
+        unit,
+        rest.trim_start(),
+    ))
 }
 
 /// Parses `1,024`, `1.5 GiB` or `1 day 12 hours`. A number without a unit has the quantity's own.
@@ -79,7 +84,8 @@ pub fn parse_amount(text: &str, quantity: Quantity) -> Option<i64> {
         *sum.get_or_insert(0.0) += number * quantity.factor(unit)?;
         rest = next;
     }
-    sum.filter(|sum| *sum < i64::MAX as f64).map(|sum| sum.round() as i64)
+    sum.filter(|sum| *sum < i64::MAX as f64)
+        .map(|sum| sum.round() as i64)
 }
 
 /// The amount with which the text of a table's cell begins, in bytes or milliseconds if it has such a unit.
@@ -87,12 +93,20 @@ pub fn leading_amount(text: &str) -> Option<f64> {
     if text.starts_with("less than") {
         return Some(0.0);
     }
-    let text = text.trim_start_matches("at least ").trim_start_matches("up to ");
-    let (sign, text) = text.strip_prefix('−').map_or((1.0, text), |rest| (-1.0, rest));
+    let text = text
+        .trim_start_matches("at least ")
+        .trim_start_matches("up to ");
+    let (sign, text) = text
+        .strip_prefix('−')
+        .map_or((1.0, text), |rest| (-1.0, rest));
     let first_word = text.split(' ').next()?;
-    split_term(first_word.trim_end_matches(',')).filter(|(_, unit, rest)| unit.is_empty() && rest.is_empty())?;
-    let (number, unit, _) = split_term(text).or_else(|| split_term(first_word.trim_end_matches(',')))?;
-    let factor = Quantity::BytesPerSecond.factor(unit).or_else(|| Quantity::Duration(1).factor(unit));
+    split_term(first_word.trim_end_matches(','))
+        .filter(|(_, unit, rest)| unit.is_empty() && rest.is_empty())?;
+    let (number, unit, _) =
+        split_term(text).or_else(|| split_term(first_word.trim_end_matches(',')))?;
+    let factor = Quantity::BytesPerSecond
+        .factor(unit)
+        .or_else(|| Quantity::Duration(1).factor(unit));
     Some(sign * number * factor.unwrap_or(1.0))
 }
 
@@ -103,16 +117,38 @@ mod tests {
     #[test]
     fn amounts_need_a_unit_of_their_quantity() {
         let duration = |text| parse_amount(text, Quantity::Duration(1));
-        assert_eq!(["7", "1h30m", "1 day 12 hours"].map(duration), [7, 5_400_000, 129_600_000].map(Some));
-        assert_eq!(["", "1,5 h", "1.5", "7 GiB", "1h 30", "days"].map(duration), [None; 6]);
+        assert_eq!(
+            ["7", "1h30m", "1 day 12 hours"].map(duration),
+            [7, 5_400_000, 129_600_000].map(Some)
+        );
+        assert_eq!(
+            ["", "1,5 h", "1.5", "7 GiB", "1h 30", "days"].map(duration),
+            [None; 6]
+        );
         let rate = |text| parse_amount(text, Quantity::BytesPerSecond);
-        assert_eq!(["1,048,576", "1.0 MiB/s", "1mib"].map(rate), [Some(1 << 20); 3]);
+        assert_eq!(
+            ["1,048,576", "1.0 MiB/s", "1mib"].map(rate),
+            [Some(1 << 20); 3]
+        );
     }
 
     #[test]
     fn cells_are_compared_by_their_amounts() {
-        let cells = ["−10", "999 B", "1.0 KiB/s", "up to 1,800", "2 minutes ago", "1, 2"];
-        assert_eq!(cells.map(leading_amount), [-10.0, 999.0, 1024.0, 1800.0, 120_000.0, 1.0].map(Some));
-        assert_eq!(["2024-orders", "10.0.0.1", "3d", "–"].map(leading_amount), [None; 4]);
+        let cells = [
+            "−10",
+            "999 B",
+            "1.0 KiB/s",
+            "up to 1,800",
+            "2 minutes ago",
+            "1, 2",
+        ];
+        assert_eq!(
+            cells.map(leading_amount),
+            [-10.0, 999.0, 1024.0, 1800.0, 120_000.0, 1.0].map(Some)
+        );
+        assert_eq!(
+            ["2024-orders", "10.0.0.1", "3d", "–"].map(leading_amount),
+            [None; 4]
+        );
     }
 }

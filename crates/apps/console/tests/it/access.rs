@@ -140,18 +140,38 @@ fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
 #[test]
 fn the_frame_names_the_cluster_and_only_the_pages_that_a_user_may_open() {
     let node = start_sasl_node_with(&[("console.cluster.name", "Shop EU")]);
-    Browser::new(&node.console_url()).get("/login").assert_contains(">Shop EU<");
+    Browser::new(&node.console_url())
+        .get("/login")
+        .assert_contains(">Shop EU<");
     let (admin, alice) = admin_and_alice(&node);
     admin.submit_with_token("/new-topic", &[("topic", "t")]);
     allow_alice(&admin, "READ", "t");
-    for path in ["/", "/topics", "/topics/t", "/groups", "/queues", "/brokers"] {
+    for path in [
+        "/",
+        "/topics",
+        "/topics/t",
+        "/groups",
+        "/queues",
+        "/brokers",
+    ] {
         let page = alice.get(path);
         page.assert_contains(">Shop EU<");
-        for text in ["href=\"/users\"", "href=\"/quotas\"", "class=\"advice\"", "role=\"alert\"", "uthorized"] {
+        for text in [
+            "href=\"/users\"",
+            "href=\"/quotas\"",
+            "class=\"advice\"",
+            "role=\"alert\"",
+            "uthorized",
+        ] {
             assert!(!page.text.contains(text), "{text} is in {}", page.text);
         }
     }
-    alice.get("/topics/t").assert_contains("data-denied=\"write alter delete describe-configs alter-configs\"");
+    alice
+        .get("/topics/t")
+        .assert_contains("data-denied=\"write alter delete describe-configs alter-configs\"");
     let page = admin.get("/topics/t").text;
-    assert!(page.contains("href=\"/users\"") && !page.contains("data-denied"), "{page}");
+    assert!(
+        page.contains("href=\"/users\"") && !page.contains("data-denied"),
+        "{page}"
+    );
 }

@@ -32,6 +32,10 @@ impl Response {
         assert!(self.text.contains(text), "{text} is not in {}", self.text);
     }
 
+    pub fn plain_text(&self) -> String {
+        without_tags(&self.text)
+    }
+
     /// The text of each cell of each table row, including the headings.
     pub fn rows(&self) -> Vec<Vec<String>> {
         let text = self.text.replace("</th>", "</td>");
@@ -182,14 +186,20 @@ impl Browser {
     pub fn confirm(&self, preview: &Response, name: &str) -> Response {
         preview.assert_contains("name=\"plan\"");
         let forms = preview.text.rsplit_once("<form method=\"post\" action=\"");
-        let (action, _) = forms.and_then(|(_, rest)| rest.split_once('"')).expect("a form");
+        let (action, _) = forms
+            .and_then(|(_, rest)| rest.split_once('"'))
+            .expect("a form");
         self.submit_page(&action.replace("&amp;", "&"), preview, &[("confirm", name)])
     }
 
     /// Submits a form, and confirms its preview if it has one.
     pub fn submit_and_confirm(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let response = self.submit_with_token(path, fields);
-        if response.text.contains("name=\"plan\"") { self.confirm(&response, "") } else { response }
+        if response.text.contains("name=\"plan\"") {
+            self.confirm(&response, "")
+        } else {
+            response
+        }
     }
 
     /// Opens the preview of a deletion, and confirms it with the name.

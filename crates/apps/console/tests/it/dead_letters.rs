@@ -112,7 +112,9 @@ fn only_the_shown_record_is_sent_and_only_with_the_users_permissions() {
     send(&alice, "open").assert_contains("at offset 1 of partition 0. The form was sent again");
     let another = alice.submit_page(FIRST, &alice.get(FIRST), &[("target", "open")]);
     another.assert_contains("This record was already sent to open");
-    alice.confirm(&another, "").assert_contains("A copy was written to open, at offset 2 of partition 0.");
+    alice
+        .confirm(&another, "")
+        .assert_contains("A copy was written to open, at offset 2 of partition 0.");
 
     send(&admin, "_schemas").assert_contains("The topic _schemas is internal");
     send(&admin, "").assert_contains("no topic was entered");
@@ -141,12 +143,15 @@ fn a_typed_target_is_checked_as_in_a_replay() {
         ..Record::default()
     };
     produce(&node, vec![letter(b"0"), letter(b"99")]);
-    let send = |path: &str, target| browser.submit_page(path, &browser.get(path), &[("target", target)]);
+    let send =
+        |path: &str, target| browser.submit_page(path, &browser.get(path), &[("target", target)]);
 
     send(FIRST, "dead").assert_contains("is the dead-letter topic itself");
     send("/topics/dead/records/0/1", "orders").assert_contains("Send anyway");
     let preview = send(FIRST, "state");
     preview.assert_contains("state is compacted");
-    browser.confirm(&preview, "").assert_contains("written to state, at offset 0 ");
+    browser
+        .confirm(&preview, "")
+        .assert_contains("written to state, at offset 0 ");
     send(FIRST, "orders").assert_contains("written to orders, at offset 1 ");
 }

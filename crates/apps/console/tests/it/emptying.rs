@@ -84,8 +84,8 @@ fn a_topic_that_became_compacted_or_a_mirror_after_the_preview_is_kept() {
             "it is a mirror",
         ),
     ] {
-        let set =
-            browser.submit_and_confirm("/topics/t/configuration", &[("key", key), ("value", value)]);
+        let set = browser
+            .submit_and_confirm("/topics/t/configuration", &[("key", key), ("value", value)]);
         assert_eq!(set.status, 200, "{}", set.text);
         for page in [browser.get(PAGE), confirm(&browser, &preview, "t")] {
             page.assert_contains(reason);

@@ -170,6 +170,11 @@ fn deleting_a_name_with_a_trailing_space_keeps_the_name_without_it() {
         ("mechanism", "SCRAM-SHA-256"),
     ];
     admin.submit_with_token("/users", &user);
-    assert_eq!(admin.submit_with_token("/users/bob%20/deletion", &[]).status, 404);
+    assert_eq!(
+        admin
+            .submit_with_token("/users/bob%20/deletion", &[])
+            .status,
+        404
+    );
     admin.get("/users").assert_contains("1 user with");
 }

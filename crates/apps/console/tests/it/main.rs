@@ -143,7 +143,12 @@ fn records_are_text_and_never_markup() {
     let markup = "<script>alert(1)</script>\"'&amp;";
     for number in 0..60 {
         let value = format!("{markup} {number}");
-        let fields = [("key", "k"), ("value", &value), ("header-name", "from"), ("header-value", "<b>test</b>")];
+        let fields = [
+            ("key", "k"),
+            ("value", &value),
+            ("header-name", "from"),
+            ("header-value", "<b>test</b>"),
+        ];
         let sent = browser.submit_with_token("/topics/t/new-record", &fields);
         assert!(
             sent.text.contains(&format!(
@@ -259,7 +264,11 @@ fn a_queue_shows_its_locked_records() {
 
 /// A worker acquires a record and disappears, so the record stays locked.
 async fn acquire_one_record(address: &str, produce: impl Fn()) {
-    let properties = [("bootstrap.servers", address), ("group.id", "workers"), ("client.id", "worker")];
+    let properties = [
+        ("bootstrap.servers", address),
+        ("group.id", "workers"),
+        ("client.id", "worker"),
+    ];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let properties = BTreeMap::from(properties);
     let config = ShareConfig::new(&properties).expect("a good configuration");
@@ -328,7 +337,9 @@ fn each_user_is_limited_by_their_acls() {
     assert_eq!(log_in(&browser, "alice", "a\"lice\\pw").0, 200);
     let denied = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert_eq!(denied.status, 403, "{}", denied.text);
-    browser.get("/").assert_contains("need DESCRIBE on the cluster");
+    browser
+        .get("/")
+        .assert_contains("need DESCRIBE on the cluster");
 
     let other = Browser::new(&node.console_url());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
@@ -384,7 +395,10 @@ fn users_get_passwords_acls_and_quotas() {
     added.assert_contains("The ACL was added.");
     let allowed = browser.get(check_path).text;
     assert!(
-        allowed.contains("<b>Allowed</b>") && allowed.contains("User:bob is allowed READ on each topic that begins with ord, from any host."),
+        allowed.contains("<b>Allowed</b>")
+            && allowed.contains(
+                "User:bob is allowed READ on each topic that begins with ord, from any host."
+            ),
         "{allowed}"
     );
     let preview = browser.get(&browser::link_target(&allowed, "Remove").unwrap());

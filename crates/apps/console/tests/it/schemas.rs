@@ -60,9 +60,13 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     let denied = alice.submit_with_token(NEW_VERSION_PATH, &[long_schema]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
     let refused = admin.submit_with_token(NEW_VERSION_PATH, &[string_schema]);
-    assert!(refused.status == 409 && !refused.text.contains("errorType"), "{}", refused.text);
+    assert!(
+        refused.status == 409 && !refused.text.contains("errorType"),
+        "{}",
+        refused.text
+    );
     let invalid = admin.submit_with_token(NEW_VERSION_PATH, &[("schema", "\"lung\"")]);
-    invalid.assert_contains("The schema is invalid: ");
+    invalid.assert_contains("the type lung is not defined");
 
     allow_alice(&admin, "WRITE", "orders");
     for expected in ["was registered with id 2.", "already has this schema"] {
@@ -89,7 +93,10 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     let deletion = admin.get("/schemas/orders-value/deletion");
     deletion.assert_contains("with 2 versions");
     assert_eq!(alice.confirm(&deletion, "orders-value").status, 403);
-    assert_eq!(admin.confirm(&deletion, "orders-value").rows()[1..].concat()[0], "secret-value");
+    assert_eq!(
+        admin.confirm(&deletion, "orders-value").rows()[1..].concat()[0],
+        "secret-value"
+    );
 }
 
 #[test]
@@ -108,13 +115,22 @@ fn produce_starts_from_a_sample_that_the_schema_accepts() {
     for (format, schema) in [("AVRO", avro), ("PROTOBUF", protobuf), ("JSON", json)] {
         let subject = format!("{format}-value");
         admin.submit_with_token("/new-topic", &[("topic", format)]);
-        admin.submit_with_token("/new-schema", &[("subject", &subject), ("type", format), ("schema", schema)]);
+        admin.submit_with_token(
+            "/new-schema",
+            &[("subject", &subject), ("type", format), ("schema", schema)],
+        );
         let path = format!("/topics/{format}/new-record");
         let form = admin.get(&path).text;
-        let (_, sample) = form.split_once("</textarea>").unwrap().0.rsplit_once('>').unwrap();
+        let (_, sample) = form
+            .split_once("</textarea>")
+            .unwrap()
+            .0
+            .rsplit_once('>')
+            .unwrap();
         let sample = sample.replace("&quot;", "\"");
         assert!(sample.contains("\"weight\": "), "{format}: {sample}");
-        let sent = admin.submit_with_token(&path, &[("value", &sample), ("value-subject", &subject)]);
+        let sent =
+            admin.submit_with_token(&path, &[("value", &sample), ("value-subject", &subject)]);
         sent.assert_contains("The record was written");
     }
 }

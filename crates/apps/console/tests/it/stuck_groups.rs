@@ -32,8 +32,9 @@ fn the_record_after_a_marker_is_skipped_once() {
     let page = browser.get(NEXT_RECORD);
     page.assert_contains("poison");
     page.assert_contains("--topic t:0 --to-offset 3 --execute");
-    for status in [200, 409] {
-        assert_eq!(browser.submit_page(NEXT_RECORD, &page, &[]).status, status);
+    let other_tab = browser.get(NEXT_RECORD);
+    for (page, status) in [(&page, 200), (&page, 200), (&other_tab, 409)] {
+        assert_eq!(browser.submit_page(NEXT_RECORD, page, &[]).status, status);
         assert_eq!(browser.get("/groups/g").row("t")[2], "3");
     }
     commit(&node, "g", "t", 5);
@@ -123,7 +124,14 @@ fn deleted_unread_records_are_advice_but_a_deleted_marker_is_not() {
         report.findings[0].message.starts_with(message),
         "{report:?}"
     );
-    browser.get("/").assert_contains(message);
+    let dashboard = browser.get("/");
+    assert!(
+        dashboard.plain_text().contains(message),
+        "{}",
+        dashboard.text
+    );
+    dashboard.assert_contains(r#"Group <a href="/groups/slow">slow</a>"#);
+    dashboard.assert_contains(r#"(<a href="/topics/t">t-0</a>)"#);
 
     browser.submit_with_token("/topics/t/new-record", &[("value", "unread")]);
     let next = browser.get("/groups/slow/next-record/t/0");

@@ -106,7 +106,7 @@ fn sizes_that_the_user_may_not_see_are_unknown() {
     crate::allow_alice(&admin, "DESCRIBE", "t");
     let page = alice.get("/topics");
     assert_eq!(page.row("t")[3], "–");
-    assert!(page.text.contains("The replicas on broker 1 are unknown"));
+    assert!(page.text.contains("Sizes need DESCRIBE on the cluster."));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn only_records_count_as_lag_and_aborted_ones_are_marked() {
     );
     for path in ["/groups/beyond", "/"] {
         let warning = "Group beyond has an offset beyond the end of 1 partition";
-        assert!(browser.get(path).text.contains(warning), "{path}");
+        assert!(browser.get(path).plain_text().contains(warning), "{path}");
     }
 
     let page = browser.get("/topics/t/records");

@@ -10,16 +10,30 @@ const FILLED_DEPTH_MAX: usize = 4;
 
 pub fn sample(schema: &Avro) -> Result<Vec<u8>> {
     let mut out = Vec::new();
-    write(schema, &schema.root, 0, &mut Budget::for_conversion(), &mut out)?;
+    write(
+        schema,
+        &schema.root,
+        0,
+        &mut Budget::for_conversion(),
+        &mut out,
+    )?;
     Ok(out)
 }
 
-fn write(schema: &Avro, kind: &Type, depth: usize, budget: &mut Budget, out: &mut Vec<u8>) -> Result<()> {
+fn write(
+    schema: &Avro,
+    kind: &Type,
+    depth: usize,
+    budget: &mut Budget,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     Limit::Depth.check(depth)?;
     budget.spend(1)?;
     let is_filled = depth < FILLED_DEPTH_MAX;
     match kind {
-        Type::Primitive(primitive, _) => write_primitive(*primitive, Logical::from_schema(&schema.named, kind), out),
+        Type::Primitive(primitive, _) => {
+            write_primitive(*primitive, Logical::from_schema(&schema.named, kind), out)
+        }
         Type::Array(item, _) | Type::Map(item, _) => {
             if is_filled {
                 write_long(out, 1);
@@ -32,7 +46,10 @@ fn write(schema: &Avro, kind: &Type, depth: usize, budget: &mut Budget, out: &mu
         }
         Type::Union(branches) => {
             let is_null = |it: &Type| matches!(it, Type::Primitive(Primitive::Null, _));
-            let index = branches.iter().position(|it| is_null(it) != is_filled).unwrap_or(0);
+            let index = branches
+                .iter()
+                .position(|it| is_null(it) != is_filled)
+                .unwrap_or(0);
             write_long(out, index as i64);
             if let Some(branch) = branches.get(index) {
                 write(schema, branch, depth + 1, budget, out)?;

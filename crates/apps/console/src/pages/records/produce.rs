@@ -46,12 +46,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 /// A field of the form that was sent, with its spaces.
 fn sent<'a>(ctx: &'a PageContext, name: &str) -> &'a str {
-    ctx.sent_form().and_then(|form| form.get(name)).unwrap_or_default()
+    ctx.sent_form()
+        .and_then(|form| form.get(name))
+        .unwrap_or_default()
 }
 
 /// The rows of name and value that are not empty.
 fn headers(ctx: &PageContext) -> Vec<(&str, &str)> {
-    let rows = ctx.sent_form().into_iter().flat_map(|form| form.all("header-name").zip(form.all("header-value")));
+    let rows = ctx
+        .sent_form()
+        .into_iter()
+        .flat_map(|form| form.all("header-name").zip(form.all("header-value")));
     rows.filter(|row| *row != ("", "")).collect()
 }
 
@@ -75,7 +80,9 @@ async fn value_text(ctx: &PageContext, subject: &str) -> String {
     if ctx.sent_form().is_some() || subject.is_empty() {
         return ctx.text_area("value");
     }
-    let sample = schemas::sample(&ctx.session, subject).await.unwrap_or_default();
+    let sample = schemas::sample(&ctx.session, subject)
+        .await
+        .unwrap_or_default();
     pretty_json_within(sample.as_bytes(), SAMPLE_BYTES_MAX).unwrap_or_default()
 }
 
@@ -93,11 +100,7 @@ fn partition_field(partition_count: usize, chosen: &str) -> Html {
     dropdown("Partition", "partition", &options, chosen)
 }
 
-async fn produce_form(
-    ctx: &PageContext,
-    topic: &str,
-    partition_count: usize,
-) -> Html {
+async fn produce_form(ctx: &PageContext, topic: &str, partition_count: usize) -> Html {
     let registry = schemas::url(&ctx.session);
     let key_subject = schema_subject(ctx, topic, "key").await;
     let value_subject = schema_subject(ctx, topic, "value").await;

@@ -47,8 +47,16 @@ fn try_command(commands: &CommandLines, draft: &Draft) -> Result<String, &'stati
     if has_text_key && has_value_schema && draft.has_default_key_subject {
         return Err("a key without the topic's key schema");
     }
-    let within = separator_for(":", &Vec::from_iter(draft.headers.iter().map(|(name, _)| *name)));
-    let pairs = Vec::from_iter(draft.headers.iter().map(|(name, value)| format!("{name}{within}{value}")));
+    let within = separator_for(
+        ":",
+        &Vec::from_iter(draft.headers.iter().map(|(name, _)| *name)),
+    );
+    let pairs = Vec::from_iter(
+        draft
+            .headers
+            .iter()
+            .map(|(name, value)| format!("{name}{within}{value}")),
+    );
     let between = separator_for(",", &pairs);
     let headers = pairs.join(&between);
     let null = draft.value.is_none().then(|| {
@@ -92,7 +100,9 @@ fn try_command(commands: &CommandLines, draft: &Draft) -> Result<String, &'stati
 /// A separator, `usual` if possible, whose first occurrence after each of the texts is at its end.
 fn separator_for(usual: &str, texts: &[impl AsRef<str>]) -> String {
     let delimits = |text: &str, end: &str| format!("{text}{end}").find(end) == Some(text.len());
-    first_numbered(usual, "#", |it| texts.iter().all(|text| delimits(text.as_ref(), it)))
+    first_numbered(usual, "#", |it| {
+        texts.iter().all(|text| delimits(text.as_ref(), it))
+    })
 }
 
 /// The first suitable text among `prefix`, `{prefix}1{suffix}`, `{prefix}2{suffix}` and so on. The form's text is finite,

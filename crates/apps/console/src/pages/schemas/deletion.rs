@@ -11,7 +11,11 @@ use crate::parts::pluralize;
 use crate::plan::{self, Plan};
 use crate::schemas::RegistryApi;
 
-pub const PAGE: Page = Page { path: "/schemas/{}/deletion", name: None, show: |ctx| Box::pin(show(ctx)) };
+pub const PAGE: Page = Page {
+    path: "/schemas/{}/deletion",
+    name: None,
+    show: |ctx| Box::pin(show(ctx)),
+};
 
 async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     let api = RegistryApi::for_session(&ctx.session)?;

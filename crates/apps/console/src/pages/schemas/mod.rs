@@ -12,7 +12,10 @@ use milena_web::{Pairs, path};
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::parts::{self, Table, dropdown, empty_state, field, foldable_json, no_matches, number_column, pluralize, search_form, text_column, tiles};
+use crate::parts::{
+    self, Table, dropdown, empty_state, field, foldable_json, no_matches, number_column, pluralize,
+    search_form, text_column, tiles,
+};
 use crate::schemas::RegistryApi;
 
 pub const LIST_PAGE: Page = Page {
@@ -33,7 +36,8 @@ const INDENTED_BYTES_MAX: usize = 256 * 1024;
 const DIFF_LINE_PAIRS_MAX: usize = 1 << 20;
 
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
-const TABS: [(&str, &str, Option<&str>); 2] = [("", "Versions", None), (register::TAB, "New version", None)];
+const TABS: [(&str, &str, Option<&str>); 2] =
+    [("", "Versions", None), (register::TAB, "New version", None)];
 
 fn tabs(subject: &str, active: &str) -> Html {
     parts::tabs("This subject", &["schemas", subject], &TABS, active)

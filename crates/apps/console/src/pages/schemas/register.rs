@@ -124,19 +124,22 @@ async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
     };
     match result {
         Ok(message) => PageResponse::page(title, body(message)),
-        Err(error) => Ok(PageResponse::Rejected(error.status, title.into(), body(refusal(&api, &draft, &error).await))),
+        Err(error) => Ok(PageResponse::Rejected(
+            error.status,
+            title.into(),
+            body(refusal(&api, &draft, &error).await),
+        )),
     }
 }
 
-/// The registry's message repeats the schema and lists the reasons in Java's notation.
+/// For an incompatible schema, the registry's message repeats the schema and lists the reasons in Java's notation.
 async fn refusal(api: &RegistryApi, draft: &SchemaDraft, error: &PageError) -> Html {
-    if error.status == 409 && let Ok(reasons @ Some(_)) = incompatibilities(api, draft).await {
+    if error.status == 409
+        && let Ok(reasons @ Some(_)) = incompatibilities(api, draft).await
+    {
         return verdict(reasons);
     }
-    match error.message.rsplit_once("details: ").filter(|_| error.status == 422) {
-        Some((_, reason)) => error_banner(&PageError::new(422, format!("The schema is invalid: {}.", reason.trim_end_matches('.')))),
-        None => error_banner(error),
-    }
+    error_banner(error)
 }
 
 fn editor_form(ctx: &PageContext, api: &RegistryApi, draft: &SchemaDraft) -> Html {
@@ -172,14 +175,20 @@ async fn register(api: &RegistryApi, draft: &SchemaDraft) -> Result<String, Page
 
 /// Checks against the versions that the subject's level requires, as a registration does. Returns `None` if the
 /// schema is compatible.
-async fn incompatibilities(api: &RegistryApi, draft: &SchemaDraft) -> Result<Option<Vec<String>>, PageError> {
+async fn incompatibilities(
+    api: &RegistryApi,
+    draft: &SchemaDraft,
+) -> Result<Option<Vec<String>>, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)
     );
     let verdict = api.send("POST", &target, Some(draft.to_request()?)).await?;
     let messages = verdict.get("messages").map(Json::items).unwrap_or_default();
-    let reasons = messages.iter().filter_map(Json::as_str).filter_map(extract_reason);
+    let reasons = messages
+        .iter()
+        .filter_map(Json::as_str)
+        .filter_map(extract_reason);
     Ok((verdict.get("is_compatible") != Some(&true.into())).then(|| reasons.collect()))
 }
 

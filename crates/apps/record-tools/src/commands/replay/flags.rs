@@ -9,8 +9,8 @@ use milena_cli::options::{
 use milena_cli::output::{Stop, err, help_to_stdout, shell_word};
 use milena_client::consumer::ConsumerRecord;
 use milena_client::dead_letter;
-use milena_config::alter::check_topic_name;
 use milena_client::replay::Risk;
+use milena_config::alter::check_topic_name;
 use milena_protocol::Str;
 
 use super::risks;

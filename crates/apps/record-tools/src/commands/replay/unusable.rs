@@ -11,37 +11,37 @@ use super::dead_letters;
 /// The most ranges of offsets that are named for each defect.
 const NAMED_RANGES_MAX: usize = 200;
 
-    fn description(defect: Defect) -> &'static str {
-        match defect {
-            Defect::NoOrigin => "without an origin",
-            Defect::NoValue => "without a value",
-            Defect::TooLargeToRead => "of more than 32 MiB",
-            Defect::InvalidHeader => "with a header name that is not UTF-8",
-            Defect::Aborted => "whose original was aborted",
-            Defect::Repeated => "with the same original and contents as an earlier one",
-            Defect::TooLargeForTarget => "above the size limit",
-            Defect::NoKey => "without the key that a compacted target requires",
-            Defect::RejectedTimestamp => "with a timestamp that the target rejects",
-        }
+fn description(defect: Defect) -> &'static str {
+    match defect {
+        Defect::NoOrigin => "without an origin",
+        Defect::NoValue => "without a value",
+        Defect::TooLargeToRead => "of more than 32 MiB",
+        Defect::InvalidHeader => "with a header name that is not UTF-8",
+        Defect::Aborted => "whose original was aborted",
+        Defect::Repeated => "with the same original and contents as an earlier one",
+        Defect::TooLargeForTarget => "above the size limit",
+        Defect::NoKey => "without the key that a compacted target requires",
+        Defect::RejectedTimestamp => "with a timestamp that the target rejects",
     }
+}
 
-    fn remedy(defect: Defect) -> Option<&'static str> {
-        match defect {
-            Defect::NoOrigin => Some(
-                "Kafka Connect writes the origin only with errors.deadletterqueue.context.headers.enable=true. To send \
+fn remedy(defect: Defect) -> Option<&'static str> {
+    match defect {
+        Defect::NoOrigin => Some(
+            "Kafka Connect writes the origin only with errors.deadletterqueue.context.headers.enable=true. To send \
                  records without such headers, add --default-origin TOPIC.",
-            ),
-            Defect::Repeated => Some("With --skip-unusable, each of these records is sent once."),
-            Defect::TooLargeForTarget => Some(
-                "Set compression.type in --command-config, or raise the target's max.message.bytes. Its segment.bytes \
+        ),
+        Defect::Repeated => Some("With --skip-unusable, each of these records is sent once."),
+        Defect::TooLargeForTarget => Some(
+            "Set compression.type in --command-config, or raise the target's max.message.bytes. Its segment.bytes \
                  and the property max.request.size are limits too.",
-            ),
-            Defect::RejectedTimestamp => {
-                Some("Omit --keep-timestamps, or raise the target's message.timestamp.*.max.ms.")
-            }
-            _ => None,
+        ),
+        Defect::RejectedTimestamp => {
+            Some("Omit --keep-timestamps, or raise the target's message.timestamp.*.max.ms.")
         }
+        _ => None,
     }
+}
 
 /// A run skips exactly these. Checking again while sending could give another result, as when the origin goes offline.
 #[derive(Default)]
