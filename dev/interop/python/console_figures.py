@@ -363,8 +363,10 @@ def many_topics(cluster, browser, count):
 def outage(cluster: Cluster, browser: Chromium) -> None:
     """A partition without a leader is not left out silently."""
     cluster.create({"fragile": [[1], [3]]})
+    cluster.tool("kafka-share-groups", "--reset-offsets --group sorters --topic fragile --to-earliest --execute")
     cluster.kill(3)
     for path, text in (
+        ("/queues/sorters", "The backlog is unknown in 1 partition without a leader."),
         ("/topics/fragile/records", "1 partition without a leader could not be searched."),
         ("/topics/fragile/records.jsonl?partition=1", "their partitions have no leader"),
         ("/groups/replay/offsets?topic=fragile&to=earliest", "leaves out 1 partition without a leader (fragile-1)"),

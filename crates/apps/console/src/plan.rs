@@ -81,7 +81,7 @@ impl Plan {
         };
         let rest = html! {
             a.button href=(self.back) { "Go back" }
-            @if !self.command.is_empty() { div.line { code { (self.command) } } }
+            @if !self.command.is_empty() { div.line { code tabindex="0" { (self.command) } } }
         };
         html! { section.danger { (self.consequence) (form(ctx, &self.action, Button::Destructive(self.button), fields, rest)) } }
     }

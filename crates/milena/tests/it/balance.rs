@@ -227,7 +227,36 @@ fn a_killed_command_is_cancelled_with_a_dead_broker_and_other_moves_stay() {
 
 #[test]
 fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
-    let node_dirs = format_nodes(2, &free_ports::<1>(), &[]);
+    check_cancellation(|node, _| drop(run(node, "decommission --broker 2 --cancel")));
+}
+
+#[test]
+fn the_console_cancels_a_move_together_with_its_decommission() {
+    check_cancellation(|_, console| {
+        let preview = request(console, "GET /moves/t/0", "", "");
+        assert!(
+            preview.contains("Cancel the decommission of broker 2?"),
+            "{preview}"
+        );
+        let fields = preview.split(r#"type="hidden" name=""#).skip(1);
+        let fields =
+            fields.filter_map(|rest| Some(rest.split_once("\">")?.0.replace(r#"" value=""#, "=")));
+        request(
+            console,
+            "POST /moves/t/0",
+            "",
+            &Vec::from_iter(fields).join("&"),
+        );
+    });
+}
+
+/// `cancel` receives the first node and the port of its console.
+fn check_cancellation(cancel: impl Fn(&Node, u16)) {
+    let [controller, console] = free_ports();
+    let mut node_dirs = format_nodes(2, &[controller], &[]);
+    node_dirs[0]
+        .properties
+        .set("console.listener", format!("127.0.0.1:{console}"));
     let nodes = start(&node_dirs);
     let first = &nodes[0];
     run(
@@ -238,7 +267,7 @@ fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
     let mut command = spawn(first, "decommission --broker 2 --execute --throttle 1000");
     let status = || query(first, "decommission --broker 2 --status");
     until("the move has begun", || status()["moves"].get(0).map(drop));
-    run(first, "decommission --broker 2 --cancel");
+    cancel(first, console);
     assert_eq!(
         until("the command exits", || command.try_wait().unwrap()).code(),
         Some(1)

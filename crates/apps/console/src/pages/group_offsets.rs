@@ -138,7 +138,9 @@ fn check_value_is_used(target: &str, value: &str) -> Result<(), PageError> {
     if value.is_empty() || !matches!(target, "earliest" | "latest" | "") {
         return Ok(());
     }
-    Err(PageError::bad_request(format!("To use {value}, choose Time, Offset or Shift by. Otherwise, clear that field.")))
+    Err(PageError::bad_request(format!(
+        "To use {value}, choose Time, Offset or Shift by. Otherwise, clear that field."
+    )))
 }
 
 async fn plan_reset(

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use maud::{Html, html};
+use milena_base::ErrorCode;
 use milena_client::configs::{self, Detail};
 use milena_client::{Client, Error};
 use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
 use milena_protocol::Str;
 use milena_protocol::describe_configs_response::DescribeConfigsResult;
+
+use crate::page_error::explain;
 
 /// What is known about the marks of some topics.
 #[derive(Default)]
@@ -67,8 +70,10 @@ impl Mirrors {
     /// Says that a topic without a badge may still be a mirror.
     pub fn failure_notice(&self) -> Html {
         html! {
-            @if let Some(error) = &self.failure {
-                p.soft { "A topic is not marked as a mirror if its configs cannot be read: " (error) }
+            @match &self.failure {
+                None => {},
+                Some(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => p.soft { "A topic's retention, and whether it is a mirror, need DESCRIBE_CONFIGS on it." },
+                Some(error) => p.soft { "A topic is not marked as a mirror if its configs cannot be read. " (explain(error)) },
             }
         }
     }
@@ -85,8 +90,6 @@ fn read_only_mirror(result: &DescribeConfigsResult) -> Option<(Str, Option<Mirro
 
 #[cfg(test)]
 mod tests {
-    use milena_base::ErrorCode;
-
     use super::*;
 
     #[test]
@@ -105,7 +108,7 @@ mod tests {
             result(ErrorCode::None),
             result(ErrorCode::TopicAuthorizationFailed),
         ];
-        assert!(notice(Ok(denied)).contains("cannot be read"));
+        assert!(notice(Ok(denied)).contains("need DESCRIBE_CONFIGS"));
         assert!(notice(Err(Error::NotKnown("no broker".into()))).contains("no broker"));
     }
 }

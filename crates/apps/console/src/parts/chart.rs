@@ -40,7 +40,8 @@ pub fn value_axis(peak: Option<i64>, format: fn(i64) -> String) -> Html {
         .map(|top| top / 2);
     html! {
         div.axis.soft aria-hidden="true" {
-            @for value in [top, middle, peak.map(|_| 0)] { span { (value.map(format).unwrap_or_default()) } }
+            @for value in [top, middle] { span { (value.map(format).unwrap_or_default()) } }
+            span { "0" }
         }
     }
 }

@@ -34,7 +34,7 @@ pub fn form(ctx: &PageContext, path: &str, button: Button, fields: Html, line: H
 
 /// A form that changes nothing. Its fields become query parameters.
 pub fn search_form(path: &str, button: &str, fields: Html) -> Html {
-    html! { form role="search" action=(path) { (fields) button { (button) } } }
+    html! { form role="search" aria-label=(button) action=(path) { (fields) button { (button) } } }
 }
 
 /// Another button of a form. If it is pressed, the field `name` is set.

@@ -1,5 +1,10 @@
 //! Pages that would otherwise confirm what has no effect, or give a wrong reason.
 
+use std::time::Duration;
+
+use milena_base::Prng;
+use milena_client::{Client, ClientConfig};
+
 use crate::browser::{Browser, link_target};
 use crate::node::Node;
 use crate::{admin_and_alice, allow_alice, start_sasl_node, start_sasl_node_with};
@@ -170,4 +175,35 @@ fn keys_and_headers_are_produced_as_they_were_entered() {
     );
     let file = browser.get("/topics/t/records.jsonl");
     file.assert_contains(r#""headers":[["meta","{\"a\":1,\"b\":2}"]],"key":" k ""#);
+}
+
+#[test]
+fn an_idle_client_with_a_large_total_follows_a_busy_one() {
+    let node = Node::start(&[]);
+    let client = |id: &str| {
+        let properties = [
+            ("bootstrap.servers".into(), node.address()),
+            ("client.id".into(), id.into()),
+        ];
+        Client::new(ClientConfig::new(&properties.into()).unwrap(), Prng::new(1))
+    };
+    let url = node.console_url();
+    let page = milena_client::run(async {
+        let mut idle = client("idle");
+        let names = Vec::from_iter((0..1000).map(|index| format!("{index:0200}").into()));
+        idle.metadata("describeTopics", Some(&names)).await.unwrap();
+        let mut busy = client("busy");
+        busy.metadata("listTopics", None).await.unwrap();
+        let viewer = std::thread::spawn(move || Browser::new(&url).get("/clients"));
+        for _ in (0..1000).take_while(|_| !viewer.is_finished()) {
+            busy.metadata("listTopics", None).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        viewer.join().unwrap()
+    });
+    let rows = page.rows();
+    assert_eq!(
+        [&rows[1][0], &rows[2][0], &rows[2][10]],
+        ["busy", "idle", "0 B/s"]
+    );
 }
