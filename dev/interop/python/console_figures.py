@@ -222,7 +222,9 @@ def brokers(cluster, browser):
         page = Page(browser, path, name)
         page.has_row("2", f"localhost:{cluster.port + 1}", "online", leaders, replicas)
     counts = [len(topic.partitions) for name, topic in described.items() if not name.startswith("__")]
-    page.has_tiles({"Brokers online": "3 of 3", "Topics": str(len(counts)), "Partitions": str(sum(counts))})
+    internal = [len(topic.partitions) for name, topic in described.items() if name.startswith("__")]
+    page.has_tiles({"Brokers online": "3 of 3", "Topics": f"{len(counts)} + {len(internal)} internal",
+                    "Partitions": f"{sum(counts)} + {sum(internal)} internal"})
     # The internal topics are too small to change the rounded figure much.
     stored = sum(cluster.stored(node) for node in (1, 2, 3))
     expect("whether the stored size is right", page.tiles["Stored"] in (size(stored), size(stored + 100_000)), True)
