@@ -110,6 +110,8 @@ def exact_copies(cluster: Cluster, browser: Chromium) -> None:
         browser.open(f"/topics/{topic}/records/0/{offset}")
         browser.type("target", "copies")
         browser.click("Send again")
+        if topic == "odd" and ODD_RECORDS[offset][1] is None:
+            browser.click("Send anyway")
         browser.sees(f"A copy was written to copies, at offset {number} of partition 0.")
     browser.sees('"price": "19.99"')
     expected = [(key, value, ODD_HEADERS) for key, value in ODD_RECORDS] + encoded
@@ -123,7 +125,7 @@ def rejected_by_share_group(cluster: Cluster, browser: Chromium) -> None:
     cluster.tool("kafka-console-share-consumer", "--topic invoices-dlt --group strict --max-messages 1 --reject")
     read(cluster, TopicPartition("dlq.all", 0, 0), 1)
     browser.open("/topics/dlq.all/records/0/0")
-    browser.sees("This dead letter has no key or value.")
+    browser.sees("This dead letter has no value")
     browser.click("invoices-dlt, partition 0, offset 0")
     browser.sees(CAUSE)
 
