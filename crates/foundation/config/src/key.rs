@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn every_row_parses_and_its_default_is_allowed() {
         for (scope, count) in [
-            (Scope::Broker, 449),
+            (Scope::Broker, 450),
             (Scope::Topic, 38),
             (Scope::Group, 27),
             (Scope::ClientMetrics, 3),
