@@ -28,7 +28,7 @@ impl World {
     }
 
     /// Whether a fault loses a replica's records while the cluster lacks the protections against that, which
-    /// `docs/older-releases.md` lists.
+    /// `docs/reference/apache-kafka.md` lists.
     pub fn exceeds_levels(&self, kind: &Kind) -> bool {
         let loses_records = match kind {
             Kind::Power { .. } | Kind::Io { sync: true } => !self.plan.shape.flushed,

@@ -159,7 +159,7 @@ impl World {
         first
     }
 
-    /// At older levels, the controller does not learn of a failed directory (`docs/older-releases.md`).
+    /// At older levels, the controller does not learn of a failed directory (`docs/reference/apache-kafka.md`).
     fn has_untracked_failure(&self, image: &Image, partition: &Partition) -> bool {
         let mut brokers = partition
             .replicas

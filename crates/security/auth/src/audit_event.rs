@@ -1,4 +1,4 @@
-//! An event of the audit log, and its line of JSON. `docs/security/audit-log.md` defines the schema.
+//! An event of the audit log, and its line of JSON. `docs/reference/audit-log.md` defines the schema.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;

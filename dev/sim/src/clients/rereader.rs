@@ -127,7 +127,7 @@ impl Rereader {
     }
 
     /// Compares the reads with the committed markers. A restarted leader may serve a transaction whose marker is not yet
-    /// replicated (`docs/durability.md`), so such a read is judged later.
+    /// replicated (`docs/internals/guarantees.md`), so such a read is judged later.
     fn check_outcomes(&mut self, checks: &PartitionChecks) -> Check {
         for (id, header, is_aborted) in std::mem::take(&mut self.unconfirmed) {
             let log = &checks.tiers.logs[&id];
