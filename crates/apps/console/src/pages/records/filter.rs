@@ -11,7 +11,7 @@ use milena_search::{Filter, IntegerParts, Order, Query, SearchText, Start, times
 
 use crate::page::PageContext;
 use crate::page_error::PageError;
-use crate::parts::{checkbox, dropdown, field};
+use crate::parts::{checkbox, dropdown, field, time_field};
 
 const START_POSITIONS: [(&str, &str); 5] = [
     ("newest", "Newest"),
@@ -48,7 +48,7 @@ pub fn form(ctx: &PageContext, path: &str, partition_count: usize) -> Html {
             (field("Key", "key", ctx.field("key"), ""))
             (checkbox("Exact key", "exact-key", is_set("exact-key")))
             (dropdown("Start at", "from", &START_POSITIONS, ctx.field("from")))
-            (field("Offset or time", "at", ctx.field("at"), "17, 15m, 2026-12-24 18:00"))
+            (time_field("Offset or time", "at", ctx.field("at"), "17, 15m, 2026-12-24 18:00"))
             button { "Show" }
             details open[is_unfolded] {
                 summary { "More options" }

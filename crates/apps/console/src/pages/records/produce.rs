@@ -1,6 +1,7 @@
 //! Produces one record.
 
 use maud::{Html, html};
+use milena_search::display::pretty_json_within;
 use milena_client::producer::Record;
 use milena_protocol::Str;
 use milena_web::path;
@@ -8,7 +9,6 @@ use milena_web::path;
 use super::super::topic::tabs;
 use super::filter::parse_partition;
 use super::produce_command::{self, Draft};
-use super::render::pretty_json_within;
 use super::writer;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
