@@ -456,7 +456,7 @@ fn check_shortened(
 }
 
 /// [82]: after a truncation, no checkpoint declares the future records flushed or clean. `limits` are the highest valid
-/// recovery point and cleaner offset. A disk that cannot be written is exempt (`docs/operations/truncated-records.md`).
+/// recovery point and cleaner offset. A disk that cannot be written is exempt (`docs/reference/known-limits.md`).
 fn checkpoints_fit(hosted: &Hosted, node: &Node, limits: [Offset; 2]) -> Check {
     let name = &hosted.partition.name;
     let prefix = format!("{} {} ", name.topic, name.partition);

@@ -72,7 +72,7 @@ impl MixedPartition {
         if old.partition_epoch >= new.partition_epoch {
             return;
         }
-        // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/operations/scaling.md`).
+        // An unclean cancellation makes any replica the ISR, and marks no leader (`docs/reference/known-limits.md`).
         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
         let was_complete = |id| old.isr.contains(id) || old.elr.contains(id);
         if is_cancelled && matches!(&new.isr[..], [only] if !was_complete(only)) {
