@@ -1,9 +1,9 @@
 //! Produces one record.
 
 use maud::{Html, html};
-use milena_search::display::pretty_json_within;
 use milena_client::producer::Record;
 use milena_protocol::Str;
+use milena_search::display::pretty_json_within;
 use milena_web::path;
 
 use super::super::topic::tabs;
