@@ -178,7 +178,7 @@ fn known_id(client: &Client, name: &str) -> Result<Option<Uuid>, Error> {
         return Ok(None);
     };
     match Error::check_topic(name, topic.error) {
-        Ok(()) => Ok(Some(topic.id).filter(|_| !topic.partitions.is_empty())),
+        Ok(()) => Ok((!topic.partitions.is_empty()).then_some(topic.id)),
         Err(error) if error.is_retriable() => Ok(None),
         Err(error) => Err(error),
     }

@@ -63,7 +63,6 @@ pub fn send(
             topic: topic.clone(),
             topic_id,
             partitions: windows.iter().map(partition).collect(),
-            ..Default::default()
         }],
         ..Default::default()
     };
