@@ -34,7 +34,8 @@ pub(super) fn apply(
     Ok(retention)
 }
 
-/// Appends continue meanwhile. Each step is registered by itself, so that a long series does not look like a hung disk.
+/// Appends continue meanwhile. Each rename is registered by itself, so that a long series does not look like a hung disk.
+/// Like any flush of segments, the first step is not registered, because it can take seconds on a healthy device.
 fn remove_segments(
     broker: &Broker,
     hosted: &Hosted,
@@ -43,7 +44,7 @@ fn remove_segments(
 ) -> Result<(), Fault> {
     let health = &broker.partitions.dirs.get(hosted.dir()).health;
     while !removal.is_done() {
-        let _io_guard = health.begin_sync();
+        let _io_guard = removal.is_prepared().then(|| health.begin_sync());
         removal.step()?;
     }
     let _io_guard = broker.partitions.begin_io(hosted);

@@ -56,6 +56,11 @@ impl SegmentRemoval {
         self.steps_done.load(Ordering::Acquire) > self.segments.len()
     }
 
+    /// Whether the first step has run. It flushes any number of segments, and each later one takes a single sync.
+    pub fn is_prepared(&self) -> bool {
+        self.steps_done.load(Ordering::Acquire) > 0
+    }
+
     /// Runs the next step, if there is one, and waits for the disk. A failed step can be repeated. After the last one,
     /// call [`Log::end_removal`].
     pub fn step(&self) -> Result<(), Fault> {
