@@ -56,6 +56,8 @@ pub(crate) struct CheckpointOffsets {
     filled: [bool; 4],
     /// The ends of the logs for which a file may still have a higher recovery point or cleaner offset.
     pub shortened: BTreeMap<TopicPartition, Offset>,
+    /// How many logs were found shortened, including those whose lines are corrected.
+    pub shortened_count: usize,
 }
 
 impl CheckpointOffsets {
@@ -116,6 +118,7 @@ impl CheckpointOffsets {
             }
             if *offsets != before {
                 self.shortened.insert(partition.clone(), end);
+                self.shortened_count += 1;
             }
         }
         self.shortened.contains_key(partition)

@@ -357,6 +357,12 @@ impl LogDir {
         }
     }
 
+    /// Whether this log has yet to correct the checkpoints, and is not the first that was found shortened.
+    pub fn is_among_shortened_logs(&self, partition: &TopicPartition) -> bool {
+        let lines = self.lines();
+        lines.shortened_count > 1 && lines.shortened.contains_key(partition)
+    }
+
     /// A partition's log was opened. From now on it knows its offsets itself.
     pub fn log_opened(&self, partition: &TopicPartition) {
         self.lines().log_opened(partition);

@@ -109,7 +109,7 @@ impl Partitions {
 
     /// The partition, if this broker hosts it. Opens its log if necessary.
     pub fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        self.hosted_if_open(id).or_else(|| self.open_log_now(id))
+        self.hosted_if_open(id).or_else(|| self.open_for_use(id))
     }
 
     /// The partition, if this broker holds it and its log is open.

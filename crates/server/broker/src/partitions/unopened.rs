@@ -130,6 +130,25 @@ impl Partitions {
         }
     }
 
+    /// Like [`Partitions::open_log_now`], for a caller that may append.
+    ///
+    /// A shortened log corrects the checkpoints before its first append, which covers only the logs that are open by
+    /// then. If there are several, the directory's other logs are opened first, or each would rewrite the files again.
+    pub(super) fn open_for_use(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
+        let hosted = self.open_log_now(id)?;
+        let log_dir = &self.dirs.get(hosted.dir()).log_dir;
+        if log_dir.is_among_shortened_logs(&hosted.partition.name) {
+            milena_disk::run_blocking(|| self.open_logs_in(hosted.dir()));
+        }
+        Some(hosted)
+    }
+
+    fn open_logs_in(&self, dir: DirIndex) {
+        if self.unopened.has_any() {
+            self.parallel_map_in_dir(self.unopened.in_dir(dir), |id| self.open_log_now(id));
+        }
+    }
+
     fn open_slot(&self, id: TopicIdPartition, slot: &UnopenedSlot) -> Option<Arc<Hosted>> {
         let mut slot = slot.lock().expect("no panic while held");
         let Some(unopened) = &*slot else {
@@ -152,9 +171,7 @@ impl Partitions {
 
     /// The partitions that have their log or a future replica in one directory. It opens the logs there, and no others.
     pub(crate) fn hosted_in(&self, dir: DirIndex) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
-        if self.unopened.has_any() {
-            self.parallel_map_in_dir(self.unopened.in_dir(dir), |id| self.open_log_now(id));
-        }
+        self.open_logs_in(dir);
         self.open_partitions_where(|hosted| hosted.is_in_dir(dir))
     }
 

@@ -120,11 +120,14 @@ fn the_first_append_corrects_the_checkpoints_of_all_shortened_logs() {
         let mut log = opened.unwrap().0;
         dir.limit_checkpoints(&mut log);
         assert_eq!(dir.cleaned_to(log.partition()), None);
+        let is_second = topic == "shorter";
+        assert_eq!(dir.is_among_shortened_logs(log.partition()), is_second);
         log
     });
     assert_eq!(checkpoints_naming(&disk, "shorter"), FILES);
 
     append(&mut logs[0], batch(1, 60, 500));
+    assert!(!dir.is_among_shortened_logs(&partition("shorter")));
     drop(dir);
     let dir = load(&disk);
     for topic in ["short", "shorter"] {
