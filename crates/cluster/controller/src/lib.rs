@@ -28,6 +28,7 @@
 //! only if a test has enabled that known bug, to show that the simulator finds it. Read it as `false`.
 #![forbid(unsafe_code)]
 
+mod acl_search;
 mod acls;
 mod activation;
 mod alter_partition;
