@@ -79,7 +79,7 @@ const REJECTED_CONNECTIONS_MAX: usize = 1000;
 pub enum AdmissionError {
     /// `max.connections.per.ip` is reached: the connection is closed.
     TooManyFromIp,
-    /// `max.connections` is reached: the connection waits until another one closes.
+    /// `max.connections` is reached, or logs have yet to give descriptors back: the connection waits.
     TooManyConnections,
     /// The process has no file descriptors left: the connection is closed.
     TooManyOpenFiles,
@@ -102,6 +102,7 @@ struct ConnectionCounts {
 #[derive(Clone)]
 pub struct ConnectionAdmission {
     files: OpenFileBudget,
+    log_file_count: fn() -> usize,
     counts: Arc<Mutex<ConnectionCounts>>,
 }
 
@@ -109,6 +110,7 @@ impl ConnectionAdmission {
     pub fn new(files: OpenFileBudget) -> ConnectionAdmission {
         ConnectionAdmission {
             files,
+            log_file_count: || process_open_files().count(),
             counts: Arc::default(),
         }
     }
@@ -122,21 +124,29 @@ impl ConnectionAdmission {
         self.counts().total.saturating_sub(max)
     }
 
-    /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
-    fn is_out_of_files(&self, counts: &ConnectionCounts, is_inter_node: bool) -> bool {
+    /// Fails if no file descriptor is left for another connection. Some are reserved for connections between nodes.
+    fn check_files(
+        &self,
+        counts: &ConnectionCounts,
+        is_inter_node: bool,
+    ) -> Result<(), AdmissionError> {
         let reserve = if is_inter_node {
             self.files.inter_node_connections
         } else {
             0
         };
-        // Logs may still have descriptors that they are giving back. One large fetch must not lock out all clients.
-        let unused = self
-            .files
-            .total
-            .saturating_sub(process_open_files().count());
-        let max = self.files.connections.min(unused.max(self.files.total / 8));
-        counts.total + counts.controller_connections + counts.rejected
-            >= max.saturating_add(reserve)
+        let open = counts.total + counts.controller_connections + counts.rejected;
+        let open = open.saturating_sub(reserve);
+        if open >= self.files.connections {
+            return Err(AdmissionError::TooManyOpenFiles);
+        }
+
+        // One large fetch must not lock out all clients.
+        let unused = self.files.total.saturating_sub((self.log_file_count)());
+        if open >= unused.max(self.files.total / 8) {
+            return Err(AdmissionError::TooManyConnections);
+        }
+        Ok(())
     }
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
@@ -147,9 +157,7 @@ impl ConnectionAdmission {
         max: usize,
     ) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
-        if self.is_out_of_files(&counts, true) {
-            return Err(AdmissionError::TooManyOpenFiles);
-        }
+        self.check_files(&counts, true)?;
         let per_listener = counts.per_listener.entry(listener).or_default();
         if *per_listener >= max {
             return Err(AdmissionError::TooManyConnections);
@@ -163,7 +171,7 @@ impl ConnectionAdmission {
     pub fn track_rejected(&self) -> Option<ConnectionPermit> {
         let mut counts = self.counts();
         let has_capacity =
-            counts.rejected < REJECTED_CONNECTIONS_MAX && !self.is_out_of_files(&counts, false);
+            counts.rejected < REJECTED_CONNECTIONS_MAX && self.check_files(&counts, false).is_ok();
         counts.rejected += usize::from(has_capacity);
         has_capacity.then(|| self.new_permit(PermitKind::Rejected))
     }
@@ -186,9 +194,7 @@ impl ConnectionAdmission {
         if per_address >= limits.per_address {
             return Err(AdmissionError::TooManyFromIp);
         }
-        if self.is_out_of_files(&counts, limits.total.is_none()) {
-            return Err(AdmissionError::TooManyOpenFiles);
-        }
+        self.check_files(&counts, limits.total.is_none())?;
         let per_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
         let is_full = limits.total.is_some_and(|total| counts.total >= total);
         if is_full || per_listener >= limits.per_listener {
@@ -290,6 +296,24 @@ mod tests {
         assert_eq!(rejection, Some(AdmissionError::TooManyConnections));
         drop(first);
         assert!(admission.admit_on_controller_listener(1, 1).is_ok());
+    }
+
+    #[test]
+    fn a_connection_within_its_budget_waits_for_the_files_of_logs() {
+        let admission = ConnectionAdmission {
+            log_file_count: || 440,
+            ..ConnectionAdmission::new(OpenFileBudget::from_limit(Some(512)))
+        };
+        let check = |total| {
+            let counts = ConnectionCounts {
+                total,
+                ..ConnectionCounts::default()
+            };
+            admission.check_files(&counts, false).err()
+        };
+        assert_eq!(check(55), None);
+        assert_eq!(check(56), Some(AdmissionError::TooManyConnections));
+        assert_eq!(check(336), Some(AdmissionError::TooManyOpenFiles));
     }
 
     #[test]
