@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_cli::output;
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, ByGroup, GroupListing};
 use milena_client::{Client, Error};
@@ -163,5 +164,15 @@ pub async fn commit(
     );
     offsets.retain(|(_, plan)| reset.executes && !plan.is_empty());
     let results = groups::commit_each(client, &offsets).await;
-    offsets.iter().try_for_each(|(id, _)| results[*id].clone())
+    let result = offsets.iter().try_for_each(|(id, _)| results[*id].clone());
+    if result.is_err() && offsets.len() > 1 {
+        // Only the error is printed, and repeating `--shift-by` would move the other groups twice.
+        for (id, result) in &results {
+            output::err(match result {
+                Ok(()) => format!("Hint: Group {id} was reset.\n"),
+                Err(error) => format!("Hint: Resetting group {id} has failed: {error}\n"),
+            });
+        }
+    }
+    result
 }
