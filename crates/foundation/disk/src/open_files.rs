@@ -88,6 +88,16 @@ impl OpenFiles {
             .max(limits.guaranteed)
     }
 
+    /// Whether files that cannot be closed have taken all descriptors outside the reserve. A caller that collects open
+    /// files, such as a fetch, should stop.
+    pub fn is_exhausted(&self) -> bool {
+        self.limits.get().is_some_and(|(limits, _)| {
+            let total = limits.shared.saturating_add(limits.guaranteed);
+            let used = self.count() + self.connections.load(Ordering::Relaxed);
+            used >= total.saturating_add(limits.backlog)
+        })
+    }
+
     /// Number of open files.
     pub fn count(&self) -> usize {
         self.open.load(Ordering::Relaxed)
@@ -375,6 +385,11 @@ impl CachedFile {
         slot.sync(&*file)
     }
 
+    /// Fails if a sync has failed, also one in the background.
+    pub fn check_syncs(&self) -> io::Result<()> {
+        self.slot.get().map_or(Ok(()), |slot| slot.state().check())
+    }
+
     /// Whether all writes are durable.
     pub fn is_synced(&self) -> bool {
         let is_synced = |slot: &Arc<Slot>| slot.written() == slot.state().synced;
@@ -449,6 +464,7 @@ mod tests {
         in_use
             .iter()
             .for_each(|(it, _)| it.slot().state().used = true);
+        assert!(files.is_exhausted());
         let _last = open(0);
         let examined = in_use.iter().filter(|(it, _)| !it.slot().state().used);
         assert_eq!(examined.count(), 2 * EVICTION_ATTEMPTS_MAX);
@@ -476,6 +492,7 @@ mod tests {
             assert!(files.slots().len() <= PURGE_LEN_MIN);
         }
         assert_eq!(files.count(), 10);
+        assert!(!files.is_exhausted());
         (0..1000).for_each(|_| files.add_connection());
         files.close_excess();
         let _last = open();

@@ -685,7 +685,13 @@ impl PartitionReader<'_> {
     }
 
     fn partition_read(&self, from: ReadFrom) -> PartitionRead {
-        let remaining = self.fetch.max_bytes.saturating_sub(self.bytes_read);
+        // Each slice keeps its file open until the response is sent.
+        let files = self.waiting.partitions.dirs.disk.open_files();
+        let remaining = if self.bytes_read > 0 && files.is_exhausted() {
+            0
+        } else {
+            self.fetch.max_bytes.saturating_sub(self.bytes_read)
+        };
         PartitionRead {
             offset: Offset(self.parameters.offset),
             bytes_max: (self.parameters.max_bytes.max(0) as usize).min(remaining) as u32,

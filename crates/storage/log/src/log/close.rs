@@ -97,6 +97,9 @@ impl Log {
         let mut is_complete = true;
         let mut small_files = Vec::new();
         if self.is_dirty() {
+            // The caller's sync of the file system need not report a failure again that a sync of a file has had.
+            self.guard(self.active.check_syncs())?;
+            self.guard(self.shared.unflushed.check_syncs())?;
             is_complete = self.write_final_state()?;
             if self.epochs_version.is_dirty() {
                 let text = self.epochs_text();

@@ -122,6 +122,11 @@ impl Unflushed {
         self.segments().is_empty() && self.snapshots.is_empty()
     }
 
+    /// Fails if a sync of a closed segment has failed.
+    pub(crate) fn check_syncs(&self) -> io::Result<()> {
+        self.segments().iter().try_for_each(|it| it.check_syncs())
+    }
+
     /// Syncs the closed segments that begin below `upto`, with their indexes, and the snapshots up to there. Waits for
     /// the disk.
     pub(crate) fn sync(&self, env: &Env, upto: Offset) -> io::Result<()> {

@@ -619,6 +619,11 @@ impl Segment {
             .for_each(CachedFile::close_if_synced);
     }
 
+    pub(crate) fn check_syncs(&self) -> io::Result<()> {
+        let mut files = self.cached_files().into_iter();
+        files.try_for_each(CachedFile::check_syncs)
+    }
+
     pub(crate) fn is_synced(&self) -> bool {
         self.cached_files().into_iter().all(CachedFile::is_synced)
     }
