@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::MirrorState;
-use milena_base::list_offsets::{EARLIEST, LATEST};
+use milena_base::list_offsets::LATEST;
 use milena_client::{Client, Error as ClientError, now_millis};
 use milena_config::{MIRROR_CONFIGS, MirrorMark, REGISTRY_OWNED};
 use milena_protocol::Str;
@@ -176,7 +176,8 @@ impl Expiry {
             return Ok(None);
         };
         let names = std::slice::from_ref(name);
-        let starts = offsets_at(source, names, EARLIEST, false).await?;
+        // Compaction can leave the log start offset far below the first record, which the time 0 finds.
+        let starts = offsets_at(source, names, 0, false).await?;
         let end_offsets = offsets_at(source, names, LATEST, false).await?;
         let kept = offsets_at(source, names, now_millis() - retention_ms, false).await?;
         let mut expiry = Expiry {
@@ -185,7 +186,8 @@ impl Expiry {
             total: 0,
         };
         for (key, end) in end_offsets {
-            let start = starts.get(&key).copied().unwrap_or(end);
+            let start = starts.get(&key).copied().filter(|it| *it >= 0);
+            let start = start.unwrap_or(end);
             let first_kept = kept.get(&key).copied().filter(|it| *it >= 0);
             expiry.expired += first_kept.unwrap_or(end) - start;
             expiry.total += end - start;

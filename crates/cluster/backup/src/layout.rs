@@ -113,6 +113,10 @@ impl Layout {
         self.until.is_none_or(|until| time <= until)
     }
 
+    pub fn generation(&self) -> &str {
+        &self.generation
+    }
+
     pub fn root(&self) -> &str {
         &self.root
     }

@@ -5,12 +5,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use milena_base::list_offsets::EARLIEST;
+use milena_testkit::free_ports;
 
-use crate::cluster::until;
+use crate::cluster::{node_dir, until};
 use crate::node::{Node, NodeDir};
 use crate::restore::{
-    assert_restore_fails, empty_node, files, read, restore_ok, row, run, value, wait_for_backup,
-    with_backups, write,
+    assert_restore_fails, empty_node, files, read, record, restore, restore_ok, row, run, value,
+    wait_for_backup, with_backups, write,
 };
 use crate::tools::tool;
 use crate::transactional::{Producer, TV2, committed};
@@ -261,13 +262,17 @@ fn an_excluded_topic_is_listed_and_one_that_a_restore_leaves_out_is_added_later(
         printed.contains("lack records: clicks. They are excluded"),
         "{printed}"
     );
-    let time = printed.split('\'').nth(1).unwrap().replace(' ', "T");
+    assert!(!printed.contains("--as-of"), "{printed}");
+    let words = printed.split_whitespace();
+    let generation = words.skip_while(|it| *it != "Generation:").nth(1);
+    let removal = ["--remove-generation", generation.unwrap()];
     let node = target.start();
     assert!(!run(&node, "kafka-topics", "--list").contains("orders"));
-    let (succeeded, printed) = undo(
-        &target,
-        &node,
-        &format!("--topic orders --as-of {time} --yes"),
+    assert_restore_fails(&target, &removal, "has left out: orders.");
+    let (succeeded, printed) = undo(&target, &node, "--topic orders --yes");
+    assert!(
+        !printed.contains("Waiting for the last leaders"),
+        "{printed}"
     );
     assert!(succeeded, "{printed}");
     assert!(printed.contains("none, while its generation"), "{printed}");
@@ -275,6 +280,73 @@ fn an_excluded_topic_is_listed_and_one_that_a_restore_leaves_out_is_added_later(
         committed(&mut Wire::connect(&node.address), "orders").len(),
         30
     );
+    until("a backup shows that the topic was added", || {
+        restore(&target, &removal).0.then_some(())
+    });
+}
+
+#[test]
+fn a_controller_and_a_broker_leave_out_the_same_topics() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_node_dir, node, mut wire) = start(bucket.path());
+    write(&mut wire, "orders", 0..10);
+    (0..2).for_each(|_| wait_for_backup(bucket.path()));
+    node.kill();
+
+    let ports = free_ports::<1>();
+    let empty = |id, roles| {
+        let address = format!("127.0.0.1:{}", ports[0]);
+        let node = with_backups(node_dir(id, roles, &ports), bucket.path());
+        node.with("controller.quorum.bootstrap.servers", &address)
+    };
+    let flags = ["--brokers", "2", "--exclude", "orders", "--again"];
+    restore_ok(&empty(1, "controller"), &flags[..2]);
+    let broker = empty(2, "broker");
+    assert_restore_fails(&broker, &flags[..4], "node 1 has left out other topics");
+    restore_ok(&empty(1, "controller"), &flags);
+    restore_ok(&broker, &flags[..4]);
+}
+
+#[test]
+fn the_backlog_of_a_deleted_topic_delays_no_other_last_upload() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node, mut wire) = start(bucket.path());
+    let quota = "remote.log.manager.copy.max.bytes.per.second";
+    assert_eq!(wire.alter_config(BROKER, "", quota, Some("1")).0, 0);
+    wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    fill(&mut wire, bucket.path());
+    run(&node, "kafka-topics", "--delete --topic orders");
+    wait_for_backup(bucket.path());
+
+    let interval = "remote.storage.backup.interval.ms";
+    assert_eq!(wire.alter_config(BROKER, "", interval, Some("5000")).0, 0);
+    write(&mut wire, "table", 0..5);
+    run(&node, "kafka-topics", "--delete --topic table");
+    node_dir.wait_for_log("Uploaded the deleted table-0 up to offset 4");
+}
+
+#[test]
+fn the_offsets_that_compaction_has_removed_do_not_count_as_expired() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (node_dir, node, mut wire) = start(bucket.path());
+    assert_eq!(
+        wire.alter_config(BROKER, "", "log.cleaner.backoff.ms", Some("100"))
+            .0,
+        0
+    );
+    let configs = [
+        ("cleanup.policy", "compact,delete"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("segment.ms", "100"),
+    ];
+    wire.create_topic("table", 1, &configs);
+    until("most offsets precede the first record", || {
+        assert_eq!(wire.produce("table", record(0), -1).error_code, 0);
+        (wire.list_offset("table", 0, 0).2 > wire.log_end("table") * 3 / 4).then_some(())
+    });
+    run(&node, "kafka-topics", "--delete --topic table");
+    let (succeeded, printed) = undo(&node_dir, &node, "--topic table --dry-run");
+    assert!(succeeded && !printed.contains("older than"), "{printed}");
 }
 
 #[test]

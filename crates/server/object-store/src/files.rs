@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_disk::{Disk, File, OpenMode, OsDisk};
@@ -21,6 +21,9 @@ use crate::runtime::random;
 /// The directory of incomplete objects.
 const STAGING: &str = ".uploads";
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// An incomplete object that nothing was written to for this long has lost its process.
+const STAGED_IDLE_MAX: Duration = Duration::from_hours(24);
+const STAGED_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 /// Flushing a whole segment at once would stall the flushes of logs on the same device.
 const UNFLUSHED_BYTES_MAX: u64 = 16 << 20;
 /// How often a rename is tried if its directory is removed concurrently.
@@ -35,6 +38,7 @@ struct Root {
     path: PathBuf,
     /// Once set, a missing root is an outage, such as an unmounted volume, and not an empty store.
     has_existed: AtomicBool,
+    swept_at: Mutex<Option<Instant>>,
 }
 
 impl Root {
@@ -176,6 +180,32 @@ impl Root {
         OsDisk.open(path, OpenMode::Create)
     }
 
+    /// Removes the incomplete objects of killed processes, which can have records that must be erased. Their age is
+    /// measured against a file that was just created, because a shared file system has its own clock.
+    fn remove_stale_uploads(&self, new: &Path) -> io::Result<()> {
+        {
+            let mut swept_at = self.swept_at.lock().expect("no panic while held");
+            if swept_at.is_some_and(|it| it.elapsed() < STAGED_SWEEP_INTERVAL) {
+                return Ok(());
+            }
+            *swept_at = Some(Instant::now());
+        }
+        let now = std::fs::metadata(new)?.modified()?;
+        let is_stale = |time| {
+            now.duration_since(time)
+                .is_ok_and(|idle| idle > STAGED_IDLE_MAX)
+        };
+        for (name, _) in self.entries(STAGING, "")? {
+            let path = self.path.join(STAGING).join(name);
+            let modified = std::fs::symlink_metadata(&path).and_then(|it| it.modified());
+            if modified.is_ok_and(is_stale) {
+                // Another broker may be removing it too.
+                drop(std::fs::remove_file(path));
+            }
+        }
+        Ok(())
+    }
+
     /// The names in a directory that start with `prefix`, each with its size if it is a file.
     fn entries(&self, directory: &str, prefix: &str) -> io::Result<Vec<(String, Option<u64>)>> {
         let mut found = Vec::new();
@@ -198,6 +228,7 @@ impl FileStore {
         FileStore(Arc::new(Root {
             path: root,
             has_existed: AtomicBool::new(false),
+            swept_at: Mutex::default(),
         }))
     }
 
@@ -291,9 +322,12 @@ impl Store for FileStore {
                     OsDisk.sync_dir(parent)?;
                 }
                 let staged = staging.join(name);
+                let file = root.create_staged(&staged, is_secret)?;
+                // This upload does not depend on it, and a later one tries again.
+                drop(root.remove_stale_uploads(&staged));
                 Ok(Box::new(FileUpload {
                     store,
-                    file: root.create_staged(&staged, is_secret)?,
+                    file,
                     staged,
                     path,
                     written: 0,
@@ -434,6 +468,24 @@ impl Upload for FileUpload {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_removes_only_the_stale_uploads() {
+        let dir = tempfile::tempdir().unwrap();
+        let staging = dir.path().join(STAGING);
+        std::fs::create_dir(&staging).unwrap();
+        for (name, hours) in [("stale", 25), ("slow", 23)] {
+            let file = std::fs::File::create(staging.join(name)).unwrap();
+            let time = std::time::SystemTime::now() - Duration::from_hours(hours);
+            file.set_modified(time).unwrap();
+        }
+
+        let store = FileStore::new(dir.path().to_owned());
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().build().unwrap();
+        runtime.block_on(store.put("key", "x".into())).unwrap();
+        assert!(!staging.join("stale").exists() && staging.join("slow").exists());
+    }
 
     #[test]
     fn the_group_of_a_shared_store_can_read_the_superusers_files() {

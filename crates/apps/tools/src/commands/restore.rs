@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use milena_admin::health::{abbreviated, pluralize};
 use milena_backup::restore::{
-    Backup, PartitionPlan, Plan, Source, Target, choose, remove, require_empty_dirs, restore,
+    Backup, PartitionPlan, Plan, Source, Target, check_room, choose, remove, require_empty_dirs,
+    restore,
 };
 use milena_base::{BrokerId, Timestamp, TopicIdPartition};
 use milena_cli::options::{CONFIG_SHORT, Deferred, HELP, Options, Spec, switch, value};
@@ -55,7 +56,7 @@ pub const SPEC: Spec = Spec {
         ),
         switch(
             "accept-loss",
-            "Restore the rest if objects are missing or damaged, or the backup was behind.",
+            "Restore the rest if objects are missing or damaged, or the backup was behind. With --remove-generation, give up the topics that a restore has left out.",
         ),
         value(
             "exclude",
@@ -112,7 +113,10 @@ struct Command<'a> {
 
 enum Action<'a> {
     List,
-    RemoveGeneration(Deferred<&'a str>),
+    RemoveGeneration {
+        id: Deferred<&'a str>,
+        accepts_loss: bool,
+    },
     Restore(Restoration<'a>),
 }
 
@@ -132,12 +136,15 @@ impl<'a> Command<'a> {
     fn parse(options: &'a Options) -> Result<Command<'a>, Stop> {
         let path = output::config_path(options)?;
         let action = if options.has("list") {
-            reject_other_flags(options, "list")?;
+            reject_other_flags(options, "list", &[])?;
             Action::List
         } else if options.has("remove-generation") {
-            reject_other_flags(options, "remove-generation")?;
+            reject_other_flags(options, "remove-generation", &["accept-loss"])?;
             let id = options.value("remove-generation");
-            Action::RemoveGeneration(id.map(Option::unwrap_or_default))
+            Action::RemoveGeneration {
+                id: id.map(Option::unwrap_or_default),
+                accepts_loss: options.has("accept-loss"),
+            }
         } else {
             Action::Restore(Restoration {
                 as_of: options.value("as-of"),
@@ -160,8 +167,8 @@ impl<'a> Command<'a> {
     }
 }
 
-fn reject_other_flags(options: &Options, action: &str) -> Result<(), String> {
-    let allowed = ["config", "c", "from", "cluster-id", action];
+fn reject_other_flags(options: &Options, action: &str, own: &[&str]) -> Result<(), String> {
+    let allowed = [&["config", "c", "from", "cluster-id", action][..], own].concat();
     let mut names = SPEC.flags.iter().map(|flag| flag.name);
     match names.find(|name| !allowed.contains(name) && options.has(name)) {
         Some(other) => Err(format!("--{action} cannot be combined with --{other}.")),
@@ -184,7 +191,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 
     let as_of = match &action {
         Action::Restore(restoration) => as_of(restoration, remote.storage.runtime().now().wall)?,
-        Action::List | Action::RemoveGeneration(_) => None,
+        Action::List | Action::RemoveGeneration { .. } => None,
     };
     if writes_node {
         require_empty_dirs(&OsDisk, &config).map_err(failed)?;
@@ -208,14 +215,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             list(&backups);
             Ok(0)
         }
-        Action::RemoveGeneration(id) => {
+        Action::RemoveGeneration { id, accepts_loss } => {
             let id = id?;
             if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
                 return Err(
                     format!("{path} sets {READ_ONLY}, so the store is not changed.").into(),
                 );
             }
-            remove_generation(&remote, &backups, cluster_id, id)?;
+            remove_generation(&remote, &backups, cluster_id, id, accepts_loss)?;
             Ok(0)
         }
         Action::Restore(restoration) => {
@@ -226,6 +233,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             if let Some(pattern) = restoration.exclude.clone()? {
                 leave_out(&mut backup, pattern)?;
             }
+            let room = check_room(&remote.storage, &backup, &OsDisk, &config);
+            remote.block_on(room).map_err(failed)?;
             let progress = print_progress();
             let plan = Plan::read(&remote.storage, &backups, &backup, &config, &progress);
             let plan = remote.block_on(plan).map_err(failed)?;
@@ -246,9 +255,8 @@ fn leave_out(backup: &mut Backup, pattern: &str) -> Result<(), String> {
     }
     out(format_args!(
         "Left out: {}. Once the cluster has room, add each before a client creates it:\n  \
-         milena undo --bootstrap-server HOST:PORT -c server.properties --topic NAME --as-of '{}'\n\n",
-        names.join(", "),
-        time(backup.last_backup)
+         milena undo --bootstrap-server HOST:PORT -c server.properties --topic NAME\n\n",
+        names.join(", ")
     ));
     Ok(())
 }
@@ -280,6 +288,7 @@ fn restore_plan(
     let brokers = restoration.brokers?.map(parse_ids).transpose()?;
     describe(plan);
     describe_findings(plan, &remote.warnings);
+    plan.check_room(&OsDisk, config).map_err(failed)?;
     let accepts_loss = restoration.accepts_loss;
     if restoration.is_dry_run {
         if plan.ran_unobserved && !restoration.is_read_only && !restoration.is_original_stopped {
@@ -327,12 +336,13 @@ fn remove_generation(
     backups: &[Backup],
     cluster_id: Option<&str>,
     id: &str,
+    accepts_loss: bool,
 ) -> Result<(), String> {
     let failed = |error| format!("Cannot remove it from {}: {error}.", remote.location);
     let backup = choose(backups, cluster_id, Some(id)).map_err(failed)?;
     remote.storage.gate().open_for_command();
     let count = remote
-        .block_on(remove(&remote.storage, backup))
+        .block_on(remove(&remote.storage, backups, backup, accepts_loss))
         .map_err(failed)?;
     out(format_args!(
         "Removed generation {id} of cluster {}: {count} objects.\n",

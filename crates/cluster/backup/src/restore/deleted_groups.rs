@@ -87,10 +87,10 @@ fn is_after_deletion(backup_time: Timestamp, deleted_at: Timestamp) -> bool {
 }
 
 impl DeletedTopic {
-    /// Whether every log of the coordinators was backed up after the deletion, or an earlier time was chosen.
+    /// Whether every log of the coordinators was backed up after the deletion, or the topic returns from a backup.
     pub async fn has_last_offsets(&self, storage: &RemoteStorage) -> Result<bool, Error> {
         let Some((image, deleted_at)) = self.later_image.as_ref().zip(self.deleted_at()) else {
-            return Ok(self.as_of.is_some());
+            return Ok(!self.ends_at_deletion());
         };
         let layout = &self.backup.layout;
         let positions = StoredPositions::read(storage, layout, RECENT_PARTS).await?;
@@ -222,7 +222,7 @@ impl DeletedTopic {
 impl Replay<'_> {
     fn add_to(mut self, found: &mut GroupOffsets, name: &str, plan: &Plan) {
         found.is_incomplete |= self.is_incomplete;
-        if self.deleted.as_of.is_none() {
+        if self.deleted.ends_at_deletion() {
             let pending = self.pending.into_values().flatten();
             found.undecided.extend(pending.map(|((group, _), _)| group));
         }
@@ -323,7 +323,7 @@ impl Replay<'_> {
 
     fn set(&mut self, key: Key, commit: Commit, time: Timestamp) {
         let deleted = self.deleted;
-        let is_before_deletion = deleted.as_of.is_some()
+        let is_before_deletion = !deleted.ends_at_deletion()
             || time.0 < deleted.seen_at().0.saturating_sub(TOMBSTONE_MARGIN_MS);
         match commit {
             Some(commit) => drop(self.offsets.insert(key, commit)),

@@ -18,10 +18,10 @@ use crate::topic_description::LogKind;
 impl DeletedTopic {
     /// Whether the bucket shows where a partition ended at the time to return to.
     pub fn is_end_known(&self, id: TopicIdPartition) -> bool {
-        match self.as_of {
-            Some(_) => self.positions.latest.contains_key(&id),
-            None => self.deletions.contains_key(&id.partition),
+        if self.ends_at_deletion() {
+            return self.deletions.contains_key(&id.partition);
         }
+        self.positions.latest.contains_key(&id)
     }
 
     /// The number of partitions whose end is not known.

@@ -90,20 +90,14 @@ impl DeletedTopic {
     /// Whether no one has deleted the topic, but a restore has left it out. Its records then stay in the bucket as long
     /// as its generation does, because a cluster cleans up only the topics that it has had.
     pub fn is_left_out(&self) -> bool {
-        let has_topic = |backup: &Backup| {
-            let image = backup.image.as_ref();
-            image.is_some_and(|it| it.topics.get(self.id).is_some())
-        };
-        let id = &self.backup.generation.id;
-        let mut children = self
-            .backups
-            .iter()
-            .filter(|it| it.generation.is_child_of(id));
-        self.backup.has_restored_logs
-            && has_topic(&self.backup)
-            && !children.any(has_topic)
-            && self.deletions.is_empty()
-            && !self.is_tiered()
+        let left_out = self.backup.left_out.as_ref();
+        left_out.is_some_and(|it| it.contains(&self.id)) && self.deletions.is_empty()
+    }
+
+    /// Whether the topic returns as it was at its deletion. Otherwise it returns as a backup has it, so no note, final
+    /// upload or tombstone of a deletion applies.
+    pub(super) fn ends_at_deletion(&self) -> bool {
+        self.as_of.is_none() && !self.is_left_out()
     }
 
     pub fn is_tiered(&self) -> bool {
@@ -150,9 +144,14 @@ impl DeletedTopic {
     }
 
     async fn read_positions(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
-        for until in [Some(self.seen_at()), self.as_of.or(self.absent_at)] {
+        let absent_at = self.absent_at.filter(|_| self.ends_at_deletion());
+        for until in [Some(self.seen_at()), self.as_of.or(absent_at)] {
             let layout = self.backup.layout.as_of(until);
-            let read = StoredPositions::read(storage, &layout, RECENT_PARTS).await?;
+            let mut read = StoredPositions::read(storage, &layout, RECENT_PARTS).await?;
+            if self.is_left_out() {
+                let ids = Vec::from_iter(self.partition_ids());
+                read.add_former_leaders(storage, &layout, &ids).await?;
+            }
             // The newest parts lack the topic, so an earlier call may have found later offsets.
             for (id, (time, position)) in read.latest {
                 let is_later = self
@@ -240,7 +239,7 @@ impl DeletedTopic {
             set_config(&mut plan.image, &self.name, key, Some(value))?;
         }
 
-        if self.description.is_none() && self.as_of.is_none() {
+        if self.description.is_none() && self.ends_at_deletion() {
             let warning = "No leader has described the topic, so its configs and replicas are those of the last backup.";
             plan.findings.warnings.push(warning.into());
         }

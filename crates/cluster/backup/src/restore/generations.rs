@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::Timestamp;
+use milena_base::{Timestamp, Uuid};
 use milena_config::topic_policy::is_internal_topic;
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{Generation, Origin};
@@ -43,6 +43,10 @@ pub struct Backup {
     pub(super) has_streams: bool,
     /// Whether a restore has written its logs to a broker. One that ran only on a controller has not.
     pub(super) has_restored_logs: bool,
+    /// The topics that the last such restore has left out. `None` if its marker is damaged.
+    pub(super) left_out: Option<BTreeSet<Uuid>>,
+    /// The topics that [`Backup::leave_out`] has removed from `image`.
+    pub(super) excluded: BTreeSet<Uuid>,
 }
 
 impl Backup {
@@ -63,7 +67,7 @@ impl Backup {
         let root = format!("{}{ROOT}", storage.key_prefix());
         let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
         let mut announced = BTreeMap::new();
-        let mut restored = BTreeSet::new();
+        let mut restored = BTreeMap::<_, Vec<_>>::new();
 
         // Group the objects by cluster and generation. `layout.rs` describes their keys.
         for object in list(storage, &root).await? {
@@ -71,8 +75,10 @@ impl Backup {
             let (cluster, id) = match name.splitn(4, '/').collect::<Vec<_>>()[..] {
                 ["v1", cluster, _, _] => (cluster.to_owned(), VERSION_1.to_owned()),
                 ["v2", cluster, "restores", marker] => {
-                    let id = takeover::with_restored_logs(marker);
-                    restored.extend(id.map(|id| (cluster.to_owned(), id.to_owned())));
+                    if let Some((id, time)) = takeover::with_restored_logs(marker) {
+                        let key = (cluster.to_owned(), id.to_owned());
+                        restored.entry(key).or_default().push((time, object));
+                    }
                     continue;
                 }
                 ["v2", cluster, "generations", name] => {
@@ -94,15 +100,20 @@ impl Backup {
         // A generation without an announcement, such as that of format version 1, gets a placeholder.
         let mut backups = Vec::new();
         for (key, objects) in found {
-            let has_restored_logs = restored.contains(&key);
+            let markers = restored.remove(&key).unwrap_or_default();
             let generation = announced.remove(&key).unwrap_or_else(|| Generation {
                 id: key.1,
                 ..Generation::new(0, Origin::Founded, None, Timestamp(0))
             });
-            backups.push(Backup {
-                has_restored_logs,
-                ..Backup::read(storage, key.0, generation, &objects, time).await?
-            });
+            let mut backup = Backup::read(storage, key.0, generation, &objects, time).await?;
+            if let Some((_, marker)) = markers.iter().max_by_key(|(time, _)| *time) {
+                backup.has_restored_logs = true;
+                backup.left_out = match takeover::read_left_out(storage, marker).await {
+                    Err(error) if error.is_damage() => None,
+                    read => Some(read?),
+                };
+            }
+            backups.push(backup);
         }
         backups.sort_by_key(|backup| (backup.cluster_id.clone(), backup.generation.started));
         Ok(backups)
@@ -123,6 +134,7 @@ impl Backup {
         for topic_id in ids {
             let record = MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id });
             image.replay(&record).map_err(Error::local)?;
+            self.excluded.insert(topic_id);
         }
         Ok(names)
     }
@@ -189,6 +201,8 @@ impl Backup {
             layout,
             heartbeats,
             has_restored_logs: false,
+            left_out: Some(BTreeSet::new()),
+            excluded: BTreeSet::new(),
         })
     }
 

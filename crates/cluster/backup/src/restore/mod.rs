@@ -53,6 +53,7 @@ pub use offsets::DroppedOffsets;
 pub use plan::{Findings, KeyPairUse, PartitionPlan, Plan, Source};
 pub use progress::{Progress, Step, StepProgress};
 pub use removal::remove;
+pub use room::check_room;
 pub use takeover::Takeover;
 
 use crate::Error;
@@ -155,14 +156,19 @@ impl Target {
     /// The lines that identify this restore in the markers of its directories.
     fn options(&self, plan: &Plan, config: &NodeConfig) -> String {
         let brokers: Vec<String> = self.brokers.iter().map(BrokerId::to_string).collect();
-        format!(
+        let mut options = format!(
             "cluster.id={}\ngeneration={}\nas.of={}\nbrokers={}\nwritable={}\n",
             self.cluster_id(plan),
             plan.backup.generation.id,
             plan.backup.layout.until().map_or(-1, |time| time.0),
             brokers.join(","),
             self.is_writable(config)
-        )
+        );
+        if !plan.backup.excluded.is_empty() {
+            let ids = takeover::encode_left_out(&plan.backup.excluded);
+            options += &format!("left.out={:08x}\n", milena_records::crc32c(ids.as_bytes()));
+        }
+        options
     }
 }
 
@@ -183,6 +189,13 @@ pub async fn restore(
 ) -> Result<(), Error> {
     if plan.backup.layout.until().is_some() && !target.is_read_only {
         return reject("an earlier time can only be restored as a copy, with --read-only");
+    }
+
+    let has_both_roles = config.is_broker() && config.is_controller();
+    if !plan.backup.excluded.is_empty() && !has_both_roles && !target.is_writable(config) {
+        return reject(
+            "a read-only restore cannot record which topics it leaves out, so --exclude needs a node with both roles",
+        );
     }
 
     let mut dirs = directories::lock(&disk, config)?;
@@ -253,7 +266,7 @@ async fn write_dirs(
     directories::begin(&*disk, dirs, &target.options(plan, config))?;
     if config.is_broker() {
         let log_dirs = &dirs[..config.log_dirs().len()];
-        let places = room::place(plan, &*disk, log_dirs)?;
+        let places = room::place(&plan.sizes(), &*disk, config.log_dirs())?;
         logs::write_all(storage, plan, &disk, (log_dirs, &places), progress).await?;
     }
 

@@ -222,7 +222,10 @@ impl Plan {
         Ok(plan)
     }
 
-    async fn positions(&self, storage: &RemoteStorage) -> Result<StoredPositions, Error> {
+    pub(super) async fn positions(
+        &self,
+        storage: &RemoteStorage,
+    ) -> Result<StoredPositions, Error> {
         let mut positions = StoredPositions::read(storage, &self.backup.layout, 1).await?;
         positions
             .add_former_leaders(storage, &self.backup.layout, &self.partition_ids())
@@ -258,11 +261,6 @@ impl Plan {
                 "{consequence}: the backup lacks the offsets of {unknown} of the partitions."
             ));
         }
-    }
-
-    /// The space that the logs need on the disks.
-    pub fn bytes(&self) -> u64 {
-        self.partitions.values().map(|it| it.bytes).sum()
     }
 
     pub(super) fn partition_ids(&self) -> Vec<TopicIdPartition> {

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::{MirrorState, Uuid};
+use milena_config::MirrorMark;
+use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 
 use super::{Backup, liveness, reject};
@@ -12,10 +15,19 @@ use crate::Error;
 use crate::layout::{Layout, list, list_generations};
 use crate::proof::OperatorRemoval;
 use crate::streams::{VERIFIED, owned};
+use crate::topic_configs::own_configs;
 
 /// Deletes the objects of a generation whose cluster is stopped, and returns their number. Remote segments stay,
 /// and so do the pieces that other generations use. An interrupted removal can be repeated.
-pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, Error> {
+pub async fn remove(
+    storage: &RemoteStorage,
+    backups: &[Backup],
+    backup: &Backup,
+    accepts_loss: bool,
+) -> Result<usize, Error> {
+    if !accepts_loss {
+        require_no_left_out_topic(backups, backup)?;
+    }
     let id = &backup.generation.id;
     let layout = &backup.layout;
     let running = liveness::find_running(storage, std::slice::from_ref(backup)).await?;
@@ -34,6 +46,47 @@ pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, E
         }
     }
     Ok(count)
+}
+
+/// Fails if the generation has the only copy of a topic that a restore has left out.
+fn require_no_left_out_topic(backups: &[Backup], backup: &Backup) -> Result<(), Error> {
+    let Some(mut missing) = backup.left_out.clone() else {
+        return reject(
+            "the marker of its restore is damaged, so it may have topics that were left out. To remove it \
+             nevertheless, pass --accept-loss",
+        );
+    };
+    let is_other = |it: &&Backup| {
+        it.cluster_id == backup.cluster_id && it.generation.id != backup.generation.id
+    };
+    for image in backups.iter().filter(is_other).flat_map(|it| &it.image) {
+        for id in added_topics(image) {
+            missing.remove(&id);
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    let name = |id: &Uuid| {
+        let topic = backup.image.as_ref().and_then(|it| it.topics.get(*id));
+        topic.map_or(id.to_string(), |it| it.name.to_string())
+    };
+    reject(format!(
+        "it has the only copy of topics that a restore has left out: {}. Add them with milena undo and wait for the \
+         next backup, or give them up with --accept-loss",
+        Vec::from_iter(missing.iter().map(name)).join(", ")
+    ))
+}
+
+/// The former ids of the topics that `milena undo` has finished. A topic that a client has created has only the name.
+fn added_topics(image: &Image) -> impl Iterator<Item = Uuid> {
+    image.topics.iter().filter_map(|topic| {
+        let configs = own_configs(image, &topic.name);
+        let mark = MirrorMark::read(|key| configs.get(key).map(String::as_str));
+        let is_finished = mark.state == MirrorState::Promoted;
+        mark.source.filter(|_| is_finished).map(|it| it.topic_id)
+    })
 }
 
 async fn remove_streams(

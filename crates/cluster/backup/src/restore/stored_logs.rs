@@ -17,13 +17,12 @@ use crate::positions::StoredPositions;
 use crate::topic_configs::{Exclusion, has_log_backup};
 
 impl Plan {
-    /// Verifies and plans the logs whose records are in the backup itself.
-    pub(super) async fn backed_up_partitions(
+    /// The name and the pieces of each log whose records are in the backup itself.
+    pub(super) async fn list_logs(
         &mut self,
         storage: &RemoteStorage,
         positions: &StoredPositions,
-        progress: &Progress,
-    ) -> Result<PartitionPlans, Error> {
+    ) -> Result<Vec<(TopicIdPartition, String, Vec<Piece>)>, Error> {
         let layout = self.backup.layout.clone();
         let mut all = layout
             .as_of(None)
@@ -39,8 +38,18 @@ impl Plan {
         }
         let streams = self.read_streams(storage, positions).await?;
         self.check_last_pieces(&mut all, &later, &streams, positions);
-        let logs = self.choose_copies(all, streams, positions);
+        Ok(self.choose_copies(all, streams, positions))
+    }
 
+    /// Verifies and plans those logs.
+    pub(super) async fn backed_up_partitions(
+        &mut self,
+        storage: &RemoteStorage,
+        positions: &StoredPositions,
+        progress: &Progress,
+    ) -> Result<PartitionPlans, Error> {
+        let layout = self.backup.layout.clone();
+        let logs = self.list_logs(storage, positions).await?;
         let piece_count = logs.iter().map(|(_, _, chain)| chain.len()).sum();
         progress.begin(Step::VerifyLogs, piece_count);
         let verify = async |(id, name, chain): (TopicIdPartition, String, Vec<Piece>)| {

@@ -15,7 +15,7 @@ use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 
 use super::age::{MonoMs, mono_ms};
-use super::stream_cleanup::{delete_stream, delete_streams, unneeded_below};
+use super::stream_cleanup::{delete_stream, delete_streams, has_rested, unneeded_below};
 use super::sweep::needs_no_copy;
 use super::{Host, Kinds, Settings, Task, Writer};
 use crate::Error;
@@ -195,29 +195,26 @@ async fn delete<H: Host>(
                 return Ok(());
             }
 
-            delete_all(
-                storage,
-                proof,
-                pieces
-                    .iter()
-                    .map(|piece| layout.piece(*id, piece))
-                    .collect(),
-            )
-            .await
+            let keys = Vec::from_iter(pieces.iter().map(|piece| layout.piece(*id, piece)));
+            delete_all(storage, proof, keys).await
         }
         Outdated::Stream(id, kind, end) => {
+            let delay = writer
+                .host
+                .settings()
+                .map_or(Duration::MAX, |it| it.deletion_delay);
+            if *kind != LogKind::Ordinary
+                && !has_rested(storage, proof.layout(), *id, *kind, delay).await?
+            {
+                return Ok(());
+            }
             let leader = writer.host.leader_partition(*id);
             let is_same = |it: &_| kinds.of(id.topic_id, it) == Some(*kind);
             let Some(leader) = leader.filter(is_same) else {
                 return Ok(());
             };
-            delete_stream(
-                storage,
-                proof,
-                *id,
-                unneeded_below(*kind, &leader).min(*end),
-            )
-            .await
+            let end = unneeded_below(*kind, &leader).min(*end);
+            delete_stream(storage, proof, *id, end).await
         }
         Outdated::Obsolete(key) | Outdated::Positions(key) => proof.delete(storage, key).await,
         Outdated::Metadata { key, next } => {

@@ -4,6 +4,7 @@
 //! log's chain of backup objects as a last piece. If compaction may have removed a tombstone that the chain lacks, a
 //! restore would bring the deleted key back, so the whole log is copied instead.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Mutex;
 
@@ -90,12 +91,8 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// Adds what its stream lacks of an ordinary log. A hole becomes a missing piece. `check` can end the upload
-/// after any piece.
-pub(super) async fn complete_stream(
-    copy: StreamCopy<'_>,
-    check: impl Fn() -> Result<(), Error>,
-) -> Result<(), Error> {
+/// What its stream lacks of an ordinary log. A hole becomes a missing piece.
+pub(super) async fn find_gaps(copy: &StreamCopy<'_>) -> Result<VecDeque<Gap>, Error> {
     let reader = copy.reader;
     let inspection = copy.inspect(&Default::default(), false).await?;
     let inspection =
@@ -103,6 +100,7 @@ pub(super) async fn complete_stream(
     let holes = reader
         .find_holes()
         .map_err(|error| read_failure(reader, error))?;
+    let mut gaps = VecDeque::new();
     for Gap {
         offsets,
         link,
@@ -120,14 +118,29 @@ pub(super) async fn complete_stream(
             } else {
                 NO_LINK
             };
-            let mut gap = Gap {
+            gaps.push_back(Gap {
                 offsets: range,
                 link,
                 replaces,
-            };
-            let end = gap.offsets.end;
-            while copy.write_next(&mut gap, end, &check).await?.is_some() {}
+            });
         }
+    }
+    Ok(gaps)
+}
+
+/// Writes one piece of the first gap, and removes that gap if it is closed. `check` can reject the piece.
+pub(super) async fn extend_stream(
+    copy: &StreamCopy<'_>,
+    gaps: &mut VecDeque<Gap>,
+    check: impl FnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
+    let Some(gap) = gaps.front_mut() else {
+        return Ok(());
+    };
+    let _permit = copy.admit(std::slice::from_ref(&gap.offsets)).await?;
+    let end = gap.offsets.end;
+    if copy.write_next(gap, end, check).await?.is_none() || gap.offsets.is_empty() {
+        gaps.pop_front();
     }
     Ok(())
 }

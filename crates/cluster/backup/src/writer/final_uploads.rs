@@ -3,7 +3,7 @@
 //! The last leader of each partition first writes a note, which states where the log ended (see `deletions.rs`). It
 //! then uploads the remaining segments of a tiered log, or completes the backup of any other. An excluded log gets
 //! only the note. An ordinary log can lack its whole first backup, so it obeys the same quota. Failures of the store
-//! are retried.
+//! are retried. The logs take turns with one piece or segment each, so that none waits for the backlog of another.
 //!
 //! The log is opened again in its renamed directory, which the broker keeps until this is done, the deletion delay ends,
 //! or the disk is full. The segments get no record in `__remote_log_metadata`; the note stands for them.
@@ -12,17 +12,18 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join4};
-use milena_base::{Offset, TopicIdPartition, Uuid};
+use futures_util::future::{join_all, join3};
+use milena_base::{Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_disk::run_blocking;
 use milena_log::{ClosedSegment, Log, SegmentSummary};
 use milena_tiered::plan::segment_epochs;
 use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState};
 use tracing::{info, warn};
 
-use super::stream_copy::StreamCopy;
+use super::stream_copy::{Gap, StreamCopy};
 use super::{DeletedLog, Host, TICK, Task, Writer, final_piece};
 use crate::Error;
+use crate::layout::Layout;
 use crate::topic_description::LogKind;
 
 const CONCURRENT_LOGS: usize = 4;
@@ -33,6 +34,14 @@ struct Upload {
     log: DeletedLog,
     /// The first offset that the bucket may lack.
     next: Offset,
+    /// Set while the log needs another turn, and its last one has succeeded.
+    rest: Option<Rest>,
+}
+
+/// What a turn leaves for the next one.
+enum Rest {
+    Segments(Log),
+    Stream(Log, Layout, VecDeque<Gap>),
 }
 
 type Outcome = Result<(), Error>;
@@ -109,17 +118,17 @@ impl Queue {
 }
 
 /// Each stage has its own queue, so the notes never wait for uploads. `milena undo` waits only for what they announce.
-/// The other logs wait for a backup, so they do not share the queue of the tiered ones.
+/// Tiered logs do not wait for a backup, and only ordinary ones obey the quota, so each kind has its own queue too.
 pub(super) async fn run<H: Host>(writer: Arc<Writer<H>>) {
     let notes = Queue::default();
-    let tiered = Queue::default();
-    let others = Queue::default();
+    let uploads: [Queue; 3] = Default::default();
     let failing = FailingLogs::default();
-    join4(
+    let queues = uploads.iter().flat_map(|queue| [queue; CONCURRENT_LOGS]);
+    let workers = Vec::from_iter(queues.map(|queue| upload_logs(&writer, queue, &failing)));
+    join3(
         accept_logs(&writer, &notes),
-        announce_logs(&writer, &notes, [&tiered, &others], &failing),
-        upload_logs(&writer, &tiered, &failing),
-        upload_logs(&writer, &others, &failing),
+        announce_logs(&writer, &notes, &uploads, &failing),
+        join_all(workers),
     )
     .await;
 }
@@ -140,35 +149,41 @@ async fn accept_logs<H: Host>(writer: &Writer<H>, notes: &Queue) {
 async fn announce_logs<H: Host>(
     writer: &Writer<H>,
     notes: &Queue,
-    [tiered, others]: [&Queue; 2],
+    [tiered, compacted, ordinary]: &[Queue; 3],
     failing: &FailingLogs,
 ) {
     loop {
-        let batch = notes.next_batch(writer, CONCURRENT_NOTES).await;
-        let attempts = Vec::from_iter(batch.iter().map(|it| it.write_note(writer)));
+        let mut batch = notes.next_batch(writer, CONCURRENT_NOTES).await;
+        let attempts = Vec::from_iter(batch.iter_mut().map(|it| it.write_note(writer)));
         let results = join_all(attempts).await;
         let (ended, failure) = notes.requeue_failures(batch, results, failing);
         for (upload, result) in ended {
             if result.is_err() || upload.is_complete() {
                 upload.finish(writer, result);
-            } else if upload.log.kind() != LogKind::Tiered {
-                others.push(upload);
-            } else {
-                tiered.push(upload);
+                continue;
+            }
+            match upload.log.kind() {
+                LogKind::Tiered | LogKind::Plain => tiered.push(upload),
+                LogKind::Compacted => compacted.push(upload),
+                LogKind::Ordinary => ordinary.push(upload),
             }
         }
         report(writer, failure, failing).await;
     }
 }
 
+/// Gives one log at a time its turn.
 async fn upload_logs<H: Host>(writer: &Writer<H>, uploads: &Queue, failing: &FailingLogs) {
     loop {
-        let mut batch = uploads.next_batch(writer, CONCURRENT_LOGS).await;
-        let attempts = Vec::from_iter(batch.iter_mut().map(|it| it.attempt(writer)));
-        let results = join_all(attempts).await;
-        let (ended, failure) = uploads.requeue_failures(batch, results, failing);
+        let mut batch = uploads.next_batch(writer, 1).await;
+        let result = batch[0].attempt(writer).await;
+        let (ended, failure) = uploads.requeue_failures(batch, vec![result], failing);
         for (upload, result) in ended {
-            upload.finish(writer, result);
+            if upload.rest.is_some() {
+                uploads.push(upload);
+            } else {
+                upload.finish(writer, result);
+            }
         }
         report(writer, failure, failing).await;
     }
@@ -187,6 +202,17 @@ async fn report<H: Host>(writer: &Writer<H>, failure: Option<Error>, failing: &F
     }
 }
 
+fn check_delay<H: Host>(writer: &Writer<H>, deleted_at: Timestamp) -> Result<(), Error> {
+    let settings = writer.host.settings();
+    let delay = settings.map_or(Duration::ZERO, |it| it.deletion_delay);
+    let now = writer.storage.runtime().now().wall;
+    let age_ms = now.0.saturating_sub(deleted_at.0);
+    if Duration::from_millis(age_ms.max(0) as u64) >= delay {
+        return Err(Error::local("the deletion delay has ended"));
+    }
+    Ok(())
+}
+
 fn first_offset(log: &DeletedLog) -> Offset {
     match log.kind() {
         LogKind::Compacted | LogKind::Ordinary => log.deletion.log_start,
@@ -197,44 +223,39 @@ fn first_offset(log: &DeletedLog) -> Offset {
 impl Upload {
     fn new(log: DeletedLog) -> Upload {
         let next = first_offset(&log);
-        Upload { log, next }
+        Upload {
+            log,
+            next,
+            rest: None,
+        }
     }
 
     fn is_complete(&self) -> bool {
         self.next >= self.log.deletion.log_end
     }
 
-    fn check_delay<H: Host>(&self, writer: &Writer<H>) -> Result<(), Error> {
-        let delay = writer
-            .host
-            .settings()
-            .map_or(Duration::ZERO, |it| it.deletion_delay);
-        let age_ms = writer
-            .storage
-            .runtime()
-            .now()
-            .wall
-            .0
-            .saturating_sub(self.log.deletion.time.0);
-        if Duration::from_millis(age_ms.max(0) as u64) >= delay {
-            return Err(Error::local("the deletion delay has ended"));
-        }
-        Ok(())
-    }
-
-    async fn write_note<H: Host>(&self, writer: &Writer<H>) -> Outcome {
-        self.check_delay(writer)?;
+    async fn write_note<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
+        check_delay(writer, self.log.deletion.time)?;
         let cluster_id = &writer.identity.cluster_id;
         let description = self.log.description.as_ref();
         let note = &self.log.deletion;
         note.write(&writer.storage, cluster_id, description).await
     }
 
+    /// Writes one piece or segment.
     async fn attempt<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
-        self.check_delay(writer)?;
-        match self.log.kind() {
-            LogKind::Compacted | LogKind::Ordinary => self.complete_backup(writer).await,
-            LogKind::Tiered | LogKind::Plain => self.upload_segments(writer).await,
+        let rest = self.rest.take();
+        check_delay(writer, self.log.deletion.time)?;
+        match (rest, self.log.kind()) {
+            (Some(Rest::Segments(log)), _) => self.upload_segment(writer, log).await,
+            (Some(Rest::Stream(log, layout, gaps)), _) => {
+                self.extend_stream(writer, log, layout, Some(gaps)).await
+            }
+            (None, LogKind::Compacted | LogKind::Ordinary) => self.begin_backup(writer).await,
+            (None, LogKind::Tiered | LogKind::Plain) => {
+                let log = self.open(writer)?;
+                self.upload_segment(writer, log).await
+            }
         }
     }
 
@@ -243,45 +264,72 @@ impl Upload {
         run_blocking(|| self.log.open(&writer.identity.disk, now))
     }
 
-    async fn complete_backup<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
+    async fn begin_backup<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
         let layout = loop {
             if let Some(layout) = writer.last_claim.after(self.log.closed_at) {
                 break layout;
             }
             writer.storage.runtime().sleep(TICK).await;
-            self.check_delay(writer)?;
+            check_delay(writer, self.log.deletion.time)?;
         };
         let log = self.open(writer)?;
-        let reader = log.reader();
-        if self.log.kind() == LogKind::Compacted {
-            final_piece::write(&writer.storage, &layout, &self.log, &reader).await?;
-        } else {
-            let copy = StreamCopy {
-                storage: &writer.storage,
-                layout: &layout,
-                id: self.log.deletion.id,
-                reader: &reader,
-                throttle: &writer.throttle,
-            };
-            final_piece::complete_stream(copy, || self.check_delay(writer)).await?;
+        if self.log.kind() == LogKind::Ordinary {
+            return self.extend_stream(writer, log, layout, None).await;
         }
+        let reader = log.reader();
+        final_piece::write(&writer.storage, &layout, &self.log, &reader).await?;
         self.next = reader.log_end();
         Ok(())
     }
 
-    async fn upload_segments<H: Host>(&mut self, writer: &Writer<H>) -> Outcome {
-        let storage = &writer.storage;
-        let mut log = self.open(writer)?;
-        for summary in log.reader().segment_summaries().map_err(Error::local)? {
-            let Some(end) = summary.next_base.filter(|end| *end > self.next) else {
-                continue;
-            };
-            self.check_delay(writer)?;
-            let files = run_blocking(|| log.closed_segment(summary.base)).map_err(Error::local)?;
-            let files = files.ok_or_else(|| Error::local("a segment is missing"))?;
-            let segment = self.describe(writer, &log, summary, end, &files);
-            storage.upload(&segment, files).await?;
-            self.next = end;
+    /// `gaps` are those that the previous turn has left.
+    async fn extend_stream<H: Host>(
+        &mut self,
+        writer: &Writer<H>,
+        log: Log,
+        layout: Layout,
+        gaps: Option<VecDeque<Gap>>,
+    ) -> Outcome {
+        let reader = log.reader();
+        let copy = StreamCopy {
+            storage: &writer.storage,
+            layout: &layout,
+            id: self.log.deletion.id,
+            reader: &reader,
+            throttle: &writer.throttle,
+        };
+        let mut gaps = match gaps {
+            Some(gaps) => gaps,
+            None => final_piece::find_gaps(&copy).await?,
+        };
+        let deleted_at = self.log.deletion.time;
+        final_piece::extend_stream(&copy, &mut gaps, || check_delay(writer, deleted_at)).await?;
+
+        if gaps.is_empty() {
+            self.next = reader.log_end();
+        } else {
+            self.rest = Some(Rest::Stream(log, layout, gaps));
+        }
+        Ok(())
+    }
+
+    async fn upload_segment<H: Host>(&mut self, writer: &Writer<H>, mut log: Log) -> Outcome {
+        let summaries = log.reader().segment_summaries().map_err(Error::local)?;
+        let next = summaries.into_iter().find_map(|summary| {
+            let end = summary.next_base.filter(|end| *end > self.next)?;
+            Some((summary, end))
+        });
+        let Some((summary, end)) = next else {
+            return Ok(());
+        };
+
+        let files = run_blocking(|| log.closed_segment(summary.base)).map_err(Error::local)?;
+        let files = files.ok_or_else(|| Error::local("a segment is missing"))?;
+        let segment = self.describe(writer, &log, summary, end, &files);
+        writer.storage.upload(&segment, files).await?;
+        self.next = end;
+        if !self.is_complete() {
+            self.rest = Some(Rest::Segments(log));
         }
         Ok(())
     }

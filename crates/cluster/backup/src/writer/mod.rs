@@ -252,6 +252,22 @@ impl<H: Host> Writer<H> {
         Layout::new(&self.storage, &self.identity.cluster_id, &generation.id)
     }
 
+    /// The partition, if this broker leads it and the generation of `layout` has not ended.
+    ///
+    /// A log that has lost records continues only in the next generation. Its new start offset would hide the records
+    /// that this one keeps. The generation is read last, because it ends before the log continues.
+    fn leader_in(&self, layout: &Layout, id: TopicIdPartition) -> Option<LeaderPartition> {
+        let leader = self.host.leader_partition(id)?;
+        let current = Generation::from_image(&*self.host.image()?)?;
+        (current.id == layout.generation()).then_some(leader)
+    }
+
+    /// Whether the topic of a partition that a round has found no longer exists. No backup waits for such a log.
+    fn is_deleted(&self, id: TopicIdPartition) -> bool {
+        let image = self.host.image();
+        image.is_some_and(|it| it.topics.get(id.topic_id).is_none())
+    }
+
     fn suspend_deletions(&self, reason: Option<&str>) {
         let gate = self.storage.gate();
         gate.suspend_deletions(reason.map(str::to_owned));

@@ -61,14 +61,8 @@ impl<H: Host + 'static> Round<'_, H> {
     }
 
     /// The partition, if this broker leads it and this round's generation has not ended.
-    ///
-    /// A log that has lost records continues only in the next generation. Its new start offset would hide the records
-    /// that this one keeps. The generation is read last, because it ends before the log continues.
     pub fn leader_partition(&self, id: TopicIdPartition) -> Option<LeaderPartition> {
-        let host = &self.writer.host;
-        let leader = host.leader_partition(id)?;
-        let current = Generation::from_image(&*host.image()?)?;
-        (current.id == self.generation.id).then_some(leader)
+        self.writer.leader_in(self.layout, id)
     }
 
     fn may_delete(&self) -> bool {
@@ -110,7 +104,7 @@ impl<H: Host + 'static> Round<'_, H> {
             let compared = progress.compared.get(&id);
             let Some(leader) = leader.filter(|leader| compared == Some(&leader.leader_epoch.0))
             else {
-                is_complete = false;
+                is_complete &= self.writer.is_deleted(id);
                 continue;
             };
 
@@ -133,6 +127,7 @@ impl<H: Host + 'static> Round<'_, H> {
                     Ok(Outcome::Truncated) => return Ok(Some(name(topic, id))),
                     // Each further request to a failing store would take its whole timeout.
                     Err(error @ Error::Remote(_)) => return Err(error),
+                    Err(_) if self.writer.is_deleted(id) => continue,
                     Err(error) => result = result.and(Err(error)),
                 }
             }
@@ -144,10 +139,8 @@ impl<H: Host + 'static> Round<'_, H> {
             time,
             is_complete: is_complete && result.is_ok(),
         };
-        match self
-            .back_up_streams(goals, part, &positions, progress)
-            .await?
-        {
+        let pass = self.back_up_streams(goals, part, &positions, progress);
+        match pass.await? {
             stream_pass::Outcome::Complete => {}
             stream_pass::Outcome::Truncated(name) => return Ok(Some(name)),
             stream_pass::Outcome::Unfinished => part.is_complete = false,
@@ -156,8 +149,7 @@ impl<H: Host + 'static> Round<'_, H> {
                 result = result.and(Err(error));
             }
         }
-        self.write_part(part, &positions, outdated, progress)
-            .await?;
+        self.write_part(part, positions, outdated, progress).await?;
         result
     }
 
@@ -228,10 +220,12 @@ impl<H: Host + 'static> Round<'_, H> {
     async fn write_part(
         &self,
         part: Part,
-        positions: &Positions,
+        mut positions: Positions,
         mut outdated: Vec<(Outdated, Timestamp)>,
         progress: &mut Progress,
     ) -> Result<(), Error> {
+        self.writer.streams.remove_skipped(&mut positions);
+
         // Forget the logs that this broker no longer leads.
         progress.logs.retain(|id, _| positions.contains_key(id));
         progress.compared.retain(|id, _| positions.contains_key(id));
@@ -241,14 +235,14 @@ impl<H: Host + 'static> Round<'_, H> {
             .retain(|id, _| progress.logs.contains_key(id));
 
         let key = self.layout.positions(part);
-        let stored = blobs::write_positions(self.storage, &key, part.time, positions).await?;
+        let stored = blobs::write_positions(self.storage, &key, part.time, &positions).await?;
         progress.is_broken &= !part.is_complete;
 
         if self.may_delete() {
             let replaced = self.writer.streams.take_replaced().into_iter();
             outdated.extend(replaced.map(|key| (Outdated::Obsolete(key), part.time)));
             outdated.extend(self.older_parts(part).await?);
-            outdated.extend(self.sweep(positions, progress).await?);
+            outdated.extend(self.sweep(&positions, progress).await?);
         }
         self.supersede(&stored, outdated);
         Ok(())

@@ -403,7 +403,8 @@ impl<H: Host + 'static> Schedule<H> {
         let unfinished = self.state.progress.unfinished_part.take();
         self.state.is_urgent |= !matches!(outcome, Outcome::Complete) || unfinished.is_none();
         match (outcome, unfinished) {
-            (Outcome::Complete, Some((part, positions))) => {
+            (Outcome::Complete, Some((part, mut positions))) => {
+                self.writer.streams.remove_skipped(&mut positions);
                 let key = self.writer.layout(generation).positions(part);
                 blobs::write_positions(&self.writer.storage, &key, part.time, &positions).await?;
                 self.state.progress.is_broken = false;

@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::cuts::{self, Cut, PIECE_BYTES_MAX};
 use super::logs::epoch_before;
-use super::throttle::Throttle;
+use super::throttle::{Permit, Throttle};
 use crate::layout::{Layout, Piece};
 use crate::streams::{NO_LINK, StreamPiece, history, owned, tip};
 use crate::{Error, blobs};
@@ -151,7 +151,9 @@ impl StreamCopy<'_> {
         for piece in history(pieces, self.layout.generation_number()) {
             let is_suspect = is_restored || fillers.iter().any(|it| it.to == piece.to);
             if is_suspect && piece.to > start && !piece.is_filler() && !self.has(&piece)? {
-                pieces.push(self.fill(&mut Gap::of(&piece, start), || Ok(())).await?);
+                let mut gap = Gap::of(&piece, start);
+                let _permit = self.admit(std::slice::from_ref(&gap.offsets)).await?;
+                pieces.push(self.fill(&mut gap, || Ok(())).await?);
             }
         }
         // This comes last, so that an interrupted takeover is repeated.
@@ -223,8 +225,20 @@ impl StreamCopy<'_> {
         stream.piece(from..cut.to, epoch_before(self.reader, cut.to), time)
     }
 
+    /// Waits until the next piece of the first range that has one may be written. The log start offset can pass that piece
+    /// meanwhile, so it is cut again afterwards.
+    pub async fn admit(&self, ranges: &[Range<Offset>]) -> Result<Option<Permit<'_>>, Error> {
+        for offsets in ranges {
+            let start = offsets.start.max(self.reader.log_start());
+            if let Some(cut) = cuts::cut(self.reader, start..offsets.end, PIECE_BYTES_MAX)? {
+                return Ok(self.throttle.admit(cut.bytes).await);
+            }
+        }
+        Ok(None)
+    }
+
     /// Writes the first piece of a gap below `end`, and shortens the gap. Returns `None` if these offsets have no
-    /// batch. `check` can reject the piece once it was read.
+    /// batch. `check` can reject the piece once it was read. The caller has the result of [`StreamCopy::admit`].
     pub async fn write_next(
         &self,
         gap: &mut Gap,
@@ -256,7 +270,6 @@ impl StreamCopy<'_> {
         cut: &Cut,
         check: impl FnOnce() -> Result<(), Error>,
     ) -> Result<Piece, Error> {
-        let _permit = self.throttle.admit(cut.bytes).await;
         let generation = gap.replaces.and_then(|it| it.generation());
         let piece = self.describe(gap.offsets.start, gap.link, cut, generation);
         let mut blob = self.storage.write_blob(&self.key(&piece)).await?;

@@ -5,15 +5,17 @@
 //! not keep the others back. The end of each stream is remembered, so only an inspection lists its pieces.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use milena_base::{Epoch, Instant, Offset, TopicIdPartition};
 
-use super::stream_copy::{Inspection, StreamCopy};
+use super::stream_copy::{Gap, Inspection, StreamCopy};
 use super::{Host, INSPECTION_INTERVALS, LeaderPartition, Settings, Writer};
 use crate::Error;
+use crate::blobs::Positions;
 use crate::layout::Layout;
 use crate::streams::NO_LINK;
 
@@ -54,6 +56,10 @@ struct State {
     damaged: BTreeMap<TopicIdPartition, BTreeSet<String>>,
     /// The keys of the pieces that were written again.
     replaced: Vec<String>,
+    /// The log start offsets that have passed records before their copy.
+    skipped_to: BTreeMap<TopicIdPartition, Offset>,
+    /// The logs that the latest pass has given up, because their topics were deleted.
+    deleted: BTreeSet<TopicIdPartition>,
     /// Those of the latest pass.
     goals: Vec<Goal>,
     is_running: bool,
@@ -83,6 +89,19 @@ impl Streams {
 
     pub fn take_replaced(&self) -> Vec<String> {
         std::mem::take(&mut self.lock().replaced)
+    }
+
+    /// Removes the records that were deleted before their copy from the offsets of a part, or a restore would report
+    /// them as lost. Other start offsets stay, so that a restore of the part's time still undoes a later deletion.
+    pub fn remove_skipped(&self, positions: &mut Positions) {
+        let state = self.lock();
+        positions.retain(|id, _| !state.deleted.contains(id));
+        for (id, start) in &state.skipped_to {
+            if let Some(position) = positions.get_mut(id) {
+                position.log_start = position.log_start.max(*start);
+                position.high_watermark = position.high_watermark.max(*start);
+            }
+        }
     }
 
     pub fn forget(&self, id: TopicIdPartition) {
@@ -123,7 +142,11 @@ impl Streams {
                     .sum()
             }
         };
-        state.goals.iter().map(lacking).sum()
+        let goals = state.goals.iter();
+        goals
+            .filter(|it| !state.deleted.contains(&it.id))
+            .map(lacking)
+            .sum()
     }
 }
 
@@ -141,6 +164,8 @@ pub(super) fn start<H: Host + 'static>(
     let ids = BTreeSet::from_iter(goals.iter().map(|it| it.id));
     state.streams.retain(|id, _| ids.contains(id));
     state.damaged.retain(|id, _| ids.contains(id));
+    state.skipped_to.retain(|id, _| ids.contains(id));
+    state.deleted.clear();
     state.goals.clone_from(&goals);
     state.is_running = true;
     let pass = Pass {
@@ -148,6 +173,7 @@ pub(super) fn start<H: Host + 'static>(
         layout: layout.clone(),
         is_restored,
         resets: state.resets,
+        has_ended: AtomicBool::new(false),
     };
     drop(state);
 
@@ -155,7 +181,7 @@ pub(super) fn start<H: Host + 'static>(
         let outcome = pass.run(goals).await;
         if let Some(mut state) = pass.state() {
             state.is_running = false;
-            state.outcome = Some(outcome);
+            pass.end(&mut state, outcome);
         }
     }));
     true
@@ -167,9 +193,18 @@ struct Pass<H> {
     /// Whether a restore has begun the generation.
     is_restored: bool,
     resets: u64,
+    /// Whether the outcome is published. No turn begins afterwards.
+    has_ended: AtomicBool,
 }
 
 impl<H: Host> Pass<H> {
+    /// Publishes the outcome, unless the pass has one.
+    fn end(&self, state: &mut State, outcome: Outcome) {
+        if !self.has_ended.swap(true, Ordering::Relaxed) {
+            state.outcome = Some(outcome);
+        }
+    }
+
     fn now(&self) -> Instant {
         self.writer.storage.runtime().now().mono
     }
@@ -182,7 +217,7 @@ impl<H: Host> Pass<H> {
     async fn run(&self, mut goals: Vec<Goal>) -> Outcome {
         let started_at = self.now();
         let mut failure = None;
-        while !goals.is_empty() {
+        while !goals.is_empty() && !self.has_ended.load(Ordering::Relaxed) {
             let settings = self.writer.host.settings();
             let has_time =
                 |it: &Settings| self.now().since(started_at) < it.interval.max(PASS_TIME_MIN);
@@ -195,14 +230,24 @@ impl<H: Host> Pass<H> {
                 .into_iter()
                 .map(|goal| self.take_turn(goal, settings));
             let mut turns = stream::iter(Vec::from_iter(turns)).buffer_unordered(CONCURRENT_LOGS);
+            // The running turns are always awaited, because a dropped upload would leave its records in the bucket.
             while let Some((goal, result)) = turns.next().await {
-                match result {
-                    Ok(Outcome::Complete) => {}
-                    Ok(Outcome::Unfinished) => goals.push(goal),
-                    Ok(outcome) => return outcome,
+                let outcome = match result {
+                    Ok(Outcome::Complete) => continue,
+                    Ok(Outcome::Unfinished) => {
+                        goals.push(goal);
+                        continue;
+                    }
+                    Ok(outcome) => outcome,
                     // Each further request to a failing store would take its whole timeout.
-                    Err(error @ Error::Remote(_)) => return Outcome::Failed(error),
-                    Err(error) => failure = failure.or(Some(error)),
+                    Err(error @ Error::Remote(_)) => Outcome::Failed(error),
+                    Err(error) => {
+                        failure = failure.or(Some(error));
+                        continue;
+                    }
+                };
+                if let Some(mut state) = self.state() {
+                    self.end(&mut state, outcome);
                 }
             }
         }
@@ -210,8 +255,20 @@ impl<H: Host> Pass<H> {
     }
 
     async fn take_turn(&self, goal: Goal, settings: Settings) -> (Goal, Result<Outcome, Error>) {
+        let log_start = || self.leader(&goal).ok().map(|it| it.reader.log_start());
+        let earlier_start = log_start();
         // The turns of all logs are created at once, and most have nothing to do.
-        let result = Box::pin(self.advance(&goal, settings)).await;
+        let result = match Box::pin(self.advance(&goal, settings)).await {
+            Err(Error::Local(_)) if self.writer.is_deleted(goal.id) => {
+                if let Some(mut state) = self.state() {
+                    state.deleted.insert(goal.id);
+                }
+                Ok(Outcome::Complete)
+            }
+            // The piece may have been deleted while it was read, so the next turn cuts it again.
+            Err(Error::Local(_)) if log_start() > earlier_start => Ok(Outcome::Unfinished),
+            result => result,
+        };
         if result.is_err()
             && let Some(mut state) = self.state()
         {
@@ -222,7 +279,14 @@ impl<H: Host> Pass<H> {
 
     /// Only a follower truncates its log.
     fn leader(&self, goal: &Goal) -> Result<LeaderPartition, Error> {
-        let leader = self.writer.host.leader_partition(goal.id);
+        self.check_leader(goal, self.writer.host.leader_partition(goal.id))
+    }
+
+    fn check_leader(
+        &self,
+        goal: &Goal,
+        leader: Option<LeaderPartition>,
+    ) -> Result<LeaderPartition, Error> {
         let leader =
             leader.filter(|it| it.leader_epoch == goal.leader_epoch && self.state().is_some());
         leader.ok_or_else(|| Error::local("the leader of a partition changed during its backup"))
@@ -231,7 +295,7 @@ impl<H: Host> Pass<H> {
     /// Writes at most one piece of a log.
     async fn advance(&self, goal: &Goal, settings: Settings) -> Result<Outcome, Error> {
         // The turns of many large logs take hours, during which backups can be disabled.
-        if self.writer.host.settings().is_none() {
+        if self.writer.host.settings().is_none() || self.has_ended.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
         let leader = self.leader(goal)?;
@@ -247,6 +311,16 @@ impl<H: Host> Pass<H> {
             return Ok(Outcome::Truncated(leader.reader.partition().to_string()));
         };
 
+        let gaps = &mut stream.inspection.gaps;
+        let (tail, repairs) = gaps.split_last().expect("the last gap has no end");
+        let first_repair = repairs.first().map(|it| it.offsets.clone());
+        let ranges = [
+            tail.offsets.start..goal.offsets.end,
+            first_repair.unwrap_or_default(),
+        ];
+        let _permit = copy.admit(&ranges).await?;
+        self.skip_deleted(goal, &leader, gaps)?;
+
         let check = || self.leader(goal).map(drop);
         let is_complete =
             write_piece(&copy, &mut stream.inspection, goal.offsets.end, check).await?;
@@ -256,6 +330,33 @@ impl<H: Host> Pass<H> {
         } else {
             Outcome::Unfinished
         })
+    }
+
+    /// Removes the deleted records from the gaps, and records it if the goal had any of them.
+    fn skip_deleted(
+        &self,
+        goal: &Goal,
+        leader: &LeaderPartition,
+        gaps: &mut [Gap],
+    ) -> Result<(), Error> {
+        let log_start = leader.reader.log_start();
+        for gap in gaps.iter_mut().filter(|it| it.offsets.start < log_start) {
+            gap.offsets.start = log_start;
+            gap.link = NO_LINK;
+        }
+
+        // An inspection also begins a gap without a link at the log start offset.
+        let unlinked = gaps.iter().filter(|it| it.link == NO_LINK);
+        let start = unlinked.map(|it| it.offsets.start).max();
+        let Some(start) = start.filter(|it| *it > goal.offsets.start) else {
+            return Ok(());
+        };
+        let start = start.min(leader.reader.proven_start());
+        self.check_leader(goal, self.writer.leader_in(&self.layout, goal.id))?;
+        if let Some(mut state) = self.state() {
+            state.skipped_to.insert(goal.id, start);
+        }
+        Ok(())
     }
 
     /// The last inspection if that is still valid, or else a new one.
@@ -319,12 +420,6 @@ async fn write_piece(
         first_end,
         replaced,
     } = inspection;
-    let log_start = copy.reader.log_start();
-    for gap in gaps.iter_mut().filter(|it| it.offsets.start < log_start) {
-        gap.offsets.start = log_start;
-        gap.link = NO_LINK;
-    }
-
     let (tail, repairs) = gaps.split_last_mut().expect("the last gap has no end");
     if let Some(piece) = copy.write_next(tail, goal, &check).await? {
         first_end.get_or_insert(piece.to);

@@ -4,20 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Epoch, Now, Offset, Timestamp};
-use milena_metadata::{Generation, Origin};
+use milena_base::{Epoch, Now, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_config::topic_policy::BACKUP_EXCLUSION;
+use milena_log::SourceLogStart;
+use milena_metadata::{ConfigResource, Generation, Image, Origin};
+use milena_protocol::{FeatureLevelRecord, MetadataRecord};
 use milena_tiered::Runtime;
 
 use super::claims::Claims;
+use super::stream_cleanup::has_rested;
 use super::stream_copy::{Gap, StreamCopy};
-use super::stream_pass::{self, Goal};
+use super::stream_pass::{self, Goal, Outcome};
 use super::sweep::needs_no_copy;
 use super::testing::{self, Broker, Request, Site, is_stream_dir};
 use super::{Identity, Kinds, Progress, Round, Writer, cuts, final_piece, verification};
-use crate::blobs;
+use crate::blobs::{self, Position};
 use crate::positions::StoredPositions;
 use crate::streams::{NO_LINK, StreamPiece};
 use crate::testing::{HOUR, NOW, PARTITION};
+use crate::topic_description::{LogKind, config_record};
 
 const DAY: i64 = 24 * HOUR;
 const SEGMENT_BYTES: u32 = 1 << 30;
@@ -59,14 +64,8 @@ fn start_pass(site: &Site, writer: &Arc<Writer<Broker>>) {
     assert!(stream_pass::start(writer, &site.layout, false, vec![goal]));
 }
 
-/// The offsets that a round writes if the metadata has this generation by the time that it reads its log.
-fn offsets_of_round(current_generation: u64) -> usize {
-    let mut site = Site::new(1, SEGMENT_BYTES);
-    site.append(100);
-    let image = site.broker.image.clone();
-    let current = Generation::new(current_generation, Origin::Founded, None, Timestamp(NOW));
-    site.broker.image = Arc::new(testing::image(1, &current));
-
+/// Calls `act` with a round of a new process, which has begun with this metadata.
+fn with_round<T>(site: &Site, image: &Image, act: impl FnOnce(Round<'_, Broker>) -> T) -> T {
     let writer = site.writer();
     let Identity {
         disk,
@@ -75,23 +74,188 @@ fn offsets_of_round(current_generation: u64) -> usize {
         ..
     } = site.identity();
     let mut claims = Claims::load(disk, checkpoint, node);
-    let claim = claims.renew(&site.storage, &site.layout, &image);
-    let round = Round {
+    let claim = claims.renew(&site.storage, &site.layout, image);
+    act(Round {
         writer: &writer,
         storage: &site.storage,
-        generation: &Generation::from_image(&image).unwrap(),
+        generation: &Generation::from_image(image).unwrap(),
         layout: &site.layout,
-        image: &image,
-        kinds: Kinds::new(&image),
+        image,
+        kinds: Kinds::new(image),
         node,
         sole_writer: site.runtime.run(claim).unwrap().unwrap(),
         settings: site.broker.settings,
-    };
-    let mut progress = Progress::default();
-    let written = round.back_up_partitions(&mut progress, Vec::new());
-    site.runtime.run(written).unwrap();
+    })
+}
+
+fn stored_positions(site: &Site) -> StoredPositions {
     let stored = StoredPositions::read_recent(&site.storage, &site.layout, 1);
-    site.runtime.run(stored).unwrap().latest.len()
+    site.runtime.run(stored).unwrap()
+}
+
+/// The offsets that a round writes if the metadata has this generation by the time that it reads its log.
+fn offsets_of_round(current_generation: u64) -> usize {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    site.append(100);
+    let image = site.broker.image.clone();
+    let current = Generation::new(current_generation, Origin::Founded, None, Timestamp(NOW));
+    site.broker.image = Arc::new(testing::image(1, &current));
+
+    with_round(&site, &image, |round| {
+        let mut progress = Progress::default();
+        let written = round.back_up_partitions(&mut progress, Vec::new());
+        site.runtime.run(written).unwrap();
+    });
+    stored_positions(&site).latest.len()
+}
+
+/// The offsets of the first complete part, if the log start offset moves to 3 of 5 during the first such request to its stream.
+fn offsets_after_deletion(latency: Duration, request: Request) -> (Offset, Offset) {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    (0..5).for_each(|_| site.append(100));
+    site.cloud.state().latency = latency;
+    super::run(site.broker.clone(), site.storage.clone(), site.identity());
+    for _ in 0..1000 {
+        site.runtime.advance_by(latency / 2);
+        let is_awaited =
+            |it: &(Request, String, _)| it.0 == request && it.1.starts_with(crate::streams::ROOT);
+        if site.cloud.state().requests.iter().any(is_awaited) {
+            site.log.advance_log_start(&SourceLogStart(Offset(3)));
+            break;
+        }
+    }
+    site.runtime.advance_by(Duration::from_secs(60));
+    let stored = stored_positions(&site);
+    (
+        stored.latest[&PARTITION].1.log_start,
+        stored.complete_ends[&PARTITION],
+    )
+}
+
+#[test]
+fn a_part_has_no_records_that_were_deleted_before_their_copy() {
+    // With the longer latency, the pass outlasts its round.
+    for latency in [50, 6000].map(Duration::from_millis) {
+        assert_eq!(
+            offsets_after_deletion(latency, Request::List),
+            (Offset(3), Offset(5))
+        );
+        assert_eq!(
+            offsets_after_deletion(latency, Request::Write),
+            (Offset(0), Offset(5))
+        );
+    }
+}
+
+#[test]
+fn a_piece_that_is_deleted_while_it_waits_is_cut_again() {
+    // Two logs get the permits, and wait for the quota. The third waits for a permit.
+    let mut site = Site::new(3, 1 << 20);
+    (0..8).for_each(|_| site.append(600 << 10));
+    let writer = site.writer();
+    writer.throttle.set_rate(1 << 20);
+    let goal = |index| Goal {
+        id: TopicIdPartition::new(PARTITION.topic_id, index),
+        leader_epoch: Epoch(0),
+        offsets: Offset::ZERO..Offset(8),
+    };
+    assert!(stream_pass::start(
+        &writer,
+        &site.layout,
+        false,
+        (0..3).map(goal).collect()
+    ));
+    site.runtime.advance_by(Duration::from_secs(1));
+    site.log.advance_log_start(&SourceLogStart(Offset(4)));
+    site.runtime.advance_by(Duration::from_secs(50));
+    assert!(matches!(
+        writer.streams.take_outcome(),
+        Some(Outcome::Complete)
+    ));
+}
+
+#[test]
+fn a_deleted_topic_fails_no_pass_and_leaves_its_part() {
+    let site = Site::new(1, SEGMENT_BYTES);
+    let writer = site.writer();
+    let goal = Goal {
+        id: TopicIdPartition::new(Uuid([9; 16]), 0),
+        leader_epoch: Epoch(1),
+        offsets: Offset::ZERO..Offset(8),
+    };
+    let position = Position {
+        log_start: goal.offsets.start,
+        high_watermark: goal.offsets.end,
+    };
+    let mut positions = [(goal.id, position)].into();
+    assert!(stream_pass::start(&writer, &site.layout, false, vec![goal]));
+    site.runtime.advance_by(Duration::from_secs(1));
+    assert!(matches!(
+        writer.streams.take_outcome(),
+        Some(Outcome::Complete)
+    ));
+    writer.streams.remove_skipped(&mut positions);
+    assert!(positions.is_empty());
+}
+
+#[test]
+fn a_corrected_quota_applies_to_the_waiting_writes() {
+    let mut site = Site::new(1, 1024);
+    (0..5).for_each(|_| site.append(900));
+    let writer = site.writer();
+    writer.throttle.set_rate(1);
+    start_pass(&site, &writer);
+    site.runtime.advance_by(Duration::from_secs(10));
+    assert!(writer.streams.take_outcome().is_none());
+    writer.throttle.set_rate(1 << 20);
+    site.runtime.advance_by(Duration::from_secs(2));
+    assert!(matches!(
+        writer.streams.take_outcome(),
+        Some(Outcome::Complete)
+    ));
+}
+
+#[test]
+fn the_delay_for_the_stream_of_an_excluded_topic_survives_a_restart() {
+    let mut site = Site::new(1, SEGMENT_BYTES);
+    let delay = Duration::from_hours(24);
+    site.broker.settings.deletion_delay = delay;
+    add_piece(&mut site);
+    let mut image = Image::clone(&site.broker.image);
+    let level = FeatureLevelRecord {
+        name: "metadata.version".into(),
+        feature_level: 21,
+    };
+    image.replay(&MetadataRecord::FeatureLevel(level)).unwrap();
+    let exclusion = config_record(
+        ConfigResource::default_broker(),
+        BACKUP_EXCLUSION,
+        Some("orders"),
+    );
+    image.replay(&exclusion).unwrap();
+
+    let position = Position {
+        log_start: Offset::ZERO,
+        high_watermark: Offset(1),
+    };
+    with_round(&site, &image, |round| {
+        let has_rested = || {
+            let check = has_rested(
+                &site.storage,
+                &site.layout,
+                PARTITION,
+                LogKind::Plain,
+                delay,
+            );
+            site.runtime.run(check).unwrap()
+        };
+        site.runtime.run(round.back_up_metadata()).unwrap();
+        assert!(!has_rested());
+        skip_hours(&site, 25);
+        let positions = [(PARTITION, position)].into();
+        let outdated = site.runtime.run(round.outdated_streams(&positions));
+        assert!(outdated.unwrap()[0].1.0 < NOW + HOUR && has_rested());
+    });
 }
 
 #[test]
@@ -191,8 +355,11 @@ fn a_final_upload_obeys_the_quota() {
     (0..11).for_each(|_| site.append(900));
     let writer = site.writer();
     writer.throttle.set_rate(100);
-    let upload = final_piece::complete_stream(copier(&site, &writer), || Ok(()));
+    let copy = copier(&site, &writer);
+    let mut gaps = site.runtime.run(final_piece::find_gaps(&copy)).unwrap();
+    let upload = final_piece::extend_stream(&copy, &mut gaps, || Ok(()));
     site.runtime.run(upload).unwrap();
+    assert!(gaps.is_empty());
     assert!(site.runtime.now().wall.0 - NOW >= 90_000);
 }
 

@@ -132,7 +132,8 @@ async fn await_cluster(
         if previous.is_some_and(|it| it.notes != outstanding.notes) {
             notes_due_ms = now_millis() + NOTE_DELAY_MS_MAX;
         }
-        let awaits_notes = outstanding.notes > 0 && now_millis() <= notes_due_ms;
+        let awaits_notes =
+            outstanding.notes > 0 && !deleted.is_left_out() && now_millis() <= notes_due_ms;
         let awaited = if awaits_notes || outstanding.offsets > 0 {
             "the last leaders to upload the rest of the topic"
         } else if outstanding.lacks_groups && !deleted.deletions.is_empty()
