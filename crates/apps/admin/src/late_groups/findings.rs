@@ -70,14 +70,15 @@ enum Cause {
 
 impl LateTopic {
     fn cause(&self) -> Cause {
-        let is_everywhere = self.late_partitions * 2 > self.partitions;
         match self.trend {
             _ if !self.has_members => Cause::NoMembers,
-            // One partition that does not advance says nothing about the others.
-            Trend::Stalled { .. } if !is_everywhere || self.partitions == 1 => {
+            // A record that blocks a member blocks all of its partitions, but says nothing about other members.
+            Trend::Stalled { .. }
+                if !self.is_everywhere || self.is_one_member || self.partitions == 1 =>
+            {
                 Cause::StuckPartition
             }
-            _ if is_everywhere => Cause::SlowEverywhere,
+            _ if self.is_everywhere => Cause::SlowEverywhere,
             _ => Cause::SlowPartition,
         }
     }

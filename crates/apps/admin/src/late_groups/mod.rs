@@ -43,6 +43,10 @@ struct LateTopic {
     group: String,
     has_members: bool,
     trend: Trend,
+    /// Whether the group is late in most partitions.
+    is_everywhere: bool,
+    /// Whether `member` has all of the late partitions.
+    is_one_member: bool,
     /// The numbers of partitions in which the group is late, and in which it has an offset.
     late_partitions: usize,
     partitions: usize,
@@ -158,7 +162,7 @@ impl LateGroups {
                 self.skip(
                     suspect.group,
                     reason,
-                    Trend::of(&suspect.history).is_growing(),
+                    Trend::of(&suspect.history, true).is_growing(),
                 );
             }
         }
@@ -299,10 +303,17 @@ impl Suspect<'_> {
             .members
             .iter()
             .find(|member| member.assigned.contains(&partition));
+        let is_everywhere = waiting.len() * 2 > self.partitions;
+        let is_one_member = member.is_some_and(|member| {
+            let mut partitions = waiting.iter().map(|it| (self.topic.clone(), it.0));
+            partitions.all(|it| member.assigned.contains(&it))
+        });
         Some(LateTopic {
             group: self.group.id.clone(),
             has_members: has_members(self.group),
-            trend: Trend::of(&self.history),
+            trend: Trend::of(&self.history, !is_everywhere),
+            is_everywhere,
+            is_one_member,
             late_partitions: waiting.len(),
             partitions: self.partitions,
             records: waiting

@@ -120,6 +120,25 @@ fn a_stuck_partition_is_named_with_its_offset_member_and_command() {
 }
 
 #[test]
+fn a_member_that_stops_in_all_of_its_partitions_is_stuck() {
+    let groups = late_groups("Stable", stalled(), &[OLD; 3]);
+    assert_finding(&groups, Level::Problem, "is stuck in 3 of 3");
+}
+
+#[test]
+fn the_fluctuating_lag_of_other_partitions_hides_no_stuck_one() {
+    let fluctuating = || history(|ago| (100 + 50 * (ago % 2), 2000 - 60 * ago));
+    let groups = late_groups("Stable", fluctuating(), &[NEW, OLD, NEW]);
+    assert_finding(&groups, Level::Problem, "is stuck in 1 of 3");
+
+    let groups = late_groups("Stable", fluctuating(), &[OLD; 3]);
+    assert_finding(&groups, Level::Advice, "does not grow");
+    let burst = history(|ago| (1000 + ago, 2000 - 60 * ago));
+    let groups = late_groups("Stable", burst, &[NEW, OLD, NEW]);
+    assert_finding(&groups, Level::Advice, "does not grow");
+}
+
+#[test]
 fn a_group_that_falls_behind_everywhere_is_slow() {
     let groups = late_groups(
         "Stable",

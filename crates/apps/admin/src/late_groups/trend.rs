@@ -28,7 +28,8 @@ pub(super) enum Trend {
 }
 
 impl Trend {
-    pub fn of(history: &LagHistory) -> Trend {
+    /// The history has the lag of the whole topic. If `is_mostly_on_time`, that of the other partitions fluctuates in it.
+    pub fn of(history: &LagHistory, is_mostly_on_time: bool) -> Trend {
         let Some((newest_age, newest)) = history.first_key_value() else {
             return Trend::Unknown;
         };
@@ -45,9 +46,12 @@ impl Trend {
                 && earlier.seconds > LATE_SECONDS
                 && later.seconds <= LATE_SECONDS / 2
         };
+        let window = history.range(..=earlier_age);
+        let has_never_risen = window.map(|(_, lag)| lag.records).is_sorted();
+        let shrinks = newest.records < earlier.records && (has_never_risen || !is_mostly_on_time);
 
         // The records of a burst have one age, so it grows with the clock even while the group works through them.
-        if newest.records < earlier.records || growth_seconds <= 0 {
+        if shrinks || growth_seconds <= 0 {
             Trend::NotGrowing
         } else if history
             .values()
