@@ -161,8 +161,10 @@ fn the_doctor_names_a_late_group_with_its_record_and_member() {
         );
         assert_eq!(run(&node, &reset).0, 0);
     }
+    let file = format!("{}/my client.properties", node_dir.path().display());
+    fs::write(&file, format!("bootstrap.servers={}\n", node.address)).unwrap();
     let finding = || {
-        let (mut findings, _) = doctor(&["--bootstrap-server", &node.address]);
+        let (mut findings, _) = doctor(&["--command-config", &file]);
         assert_eq!(findings.len(), 1, "{findings:?}");
         findings.remove(0)
     };
@@ -171,7 +173,7 @@ fn the_doctor_names_a_late_group_with_its_record_and_member() {
     let text = "advice Group late has no members, and is late in 1 of 3 partitions of t, with a lag of 2 records.";
     assert!(abandoned.text.starts_with(text), "{abandoned:?}");
     let command = format!(
-        " records --bootstrap-server {} --topic t --partition 0 --offset 1 --limit 1`",
+        " records --bootstrap-server {} --command-config '{file}' --topic t --partition 0 --offset 1 --limit 1`",
         node.address
     );
     assert!(abandoned.remedy.contains(&command), "{abandoned:?}");

@@ -18,7 +18,7 @@ use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
-use milena_cli::output::{Stop, err, out};
+use milena_cli::output::{Stop, err, out, shell_word};
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
@@ -256,7 +256,7 @@ fn check_cluster(
     };
     let command = |tool: &str, arguments: &str| {
         let login = config_file
-            .map(|path| format!(" --command-config {path}"))
+            .map(|path| format!(" --command-config {}", shell_word(path)))
             .unwrap_or_default();
         let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
         health::command_line(&hints::command(tool), &options, arguments)
