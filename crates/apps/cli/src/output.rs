@@ -125,7 +125,14 @@ pub fn out(text: impl Display) {
         progress::hide();
     }
     let written = write!(stdout, "{text}").and_then(|()| stdout.flush());
-    if written.is_err() && !OUTLIVES_TERMINAL.load(Ordering::Relaxed) {
+    if let Err(error) = written
+        && !OUTLIVES_TERMINAL.load(Ordering::Relaxed)
+    {
+        // A reader such as `head` closes its pipe on purpose. Any other error leaves the output incomplete.
+        if error.kind() != std::io::ErrorKind::BrokenPipe {
+            progress::hide();
+            let _ = writeln!(std::io::stderr(), "Cannot write the output: {error}");
+        }
         std::process::exit(1);
     }
 }

@@ -17,7 +17,7 @@ use crate::fetch::{self, Read, Reads};
 use crate::merge::{Merge, RESPONSE_BYTES_MAX};
 use crate::scan::{Ending, Rules, Scanner};
 use crate::window::{Candidate, Counts};
-use crate::{Call, Found, Order, Query, Resources, schemas};
+use crate::{Call, Found, Order, Query, Resources, Start, schemas};
 
 /// The memory that every search holds, for its connections and one response.
 const SEARCH_BYTES: usize = RESPONSE_BYTES_MAX;
@@ -234,6 +234,10 @@ impl Search {
             is_certain,
             ..
         } = candidate;
+        // A following search begins at the end of a log that has not reached its offset yet.
+        if matches!(self.query.start, Start::Offset(first) if found.record.offset < first) {
+            return None;
+        }
         let filter = &self.rules.filter;
         filter.integers.decode(&mut found.record);
         if let Some(resolver) = &mut self.schemas {

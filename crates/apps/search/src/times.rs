@@ -27,6 +27,8 @@ const AGE_UNITS_MS: [(char, i64); 4] = [
 ];
 /// As milliseconds, a smaller number would be before 1974. As seconds, a larger one would be after the year 5000.
 const EPOCH_SECONDS_END: i64 = 100_000_000_000;
+/// A smaller number would be before 1973. It is an age without its unit, or a date or time without its separators.
+const EPOCH_SECONDS_MIN: i64 = 100_000_000;
 
 /// Parses `15m`, `2026-12-24 18:00:05.250 +09:00`, or seconds or milliseconds since 1970. The error is a sentence.
 pub fn parse(text: &str, now_ms: i64) -> Result<i64, String> {
@@ -63,7 +65,8 @@ fn parse_on(
 }
 
 fn epoch_millis(text: &str) -> Option<i64> {
-    let number: i64 = text.parse().ok()?;
+    let is_plausible = |number: &i64| *number == 0 || *number >= EPOCH_SECONDS_MIN;
+    let number = text.parse().ok().filter(is_plausible)?;
     number.checked_mul(if number < EPOCH_SECONDS_END { 1000 } else { 1 })
 }
 
@@ -76,13 +79,25 @@ fn age_millis(text: &str) -> Option<i64> {
     number.checked_abs()?.checked_mul(unit_ms)
 }
 
-fn calendar_time(text: &str, day: Option<OffsetDateTime>) -> Option<OffsetDateTime> {
+/// Whether a date or a time of day names its zone. `None` for an age or a number, which needs none.
+pub fn names_zone(text: &str) -> Option<bool> {
+    let ([date, clock, zone], rest) = calendar_parts(text);
+    date.or(clock).map(|_| zone.is_some() || !rest.is_empty())
+}
+
+/// The date, the time of day and the numeric zone, and the text after them.
+fn calendar_parts(text: &str) -> ([Option<Parsed>; 3], &[u8]) {
     let mut rest = text.as_bytes();
-    let [date, clock, zone] = [DATE, CLOCK, ZONE].map(|description| {
+    let parts = [DATE, CLOCK, ZONE].map(|description| {
         let mut parsed = Parsed::new();
         rest = parsed.parse_items(rest, description).ok()?;
         Some(parsed)
     });
+    (parts, rest)
+}
+
+fn calendar_time(text: &str, day: Option<OffsetDateTime>) -> Option<OffsetDateTime> {
+    let ([date, clock, zone], rest) = calendar_parts(text);
     let zone = match (zone, rest) {
         (Some(zone), b"") => UtcOffset::try_from(zone)
             .ok()
@@ -140,6 +155,7 @@ mod tests {
             ("-15m", now - 900_000),
             ("2d", now - 2 * DAY_MS),
             ("951782400123", 951_782_400_123),
+            ("0", 0),
             ("951782400", 951_782_400_000),
             ("2000-2-29 0:00", 951_782_400_000),
             ("2000-02-29 00:00:05", 951_782_405_000),
@@ -155,6 +171,10 @@ mod tests {
         for invalid in [
             "",
             "soon",
+            "2",
+            "-15",
+            "1200",
+            "20270109",
             "12:00",
             "2000-13-01",
             "2000-01-01 25:00",

@@ -1,5 +1,6 @@
 //! `milena records`.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
@@ -44,17 +45,16 @@ fn search(node: &Node, flags: &[&str]) -> String {
     Vec::from_iter(output.lines().map(summary)).join(" ")
 }
 
-fn start_following(node: &Node, topic: &str) -> (Child, impl Iterator<Item = String> + use<>) {
+fn command(node: &Node, flags: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-    command.args([
-        "records",
-        "--bootstrap-server",
-        &node.address,
-        "--topic",
-        topic,
-        "--follow",
-    ]);
-    let mut child = command
+    command.args(["records", "--bootstrap-server", &node.address]);
+    command.args(flags.split(' '));
+    command
+}
+
+fn start_following(node: &Node, flags: &str) -> (Child, impl Iterator<Item = String> + use<>) {
+    let mut child = command(node, flags)
+        .arg("--follow")
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -148,6 +148,11 @@ fn mistakes_are_explained() {
             "must be after --since",
         ),
         ("--topic t --follow --newest-first", 2, "newest-first"),
+        ("--topic t --until 1200", 2, "not a valid time"),
+        ("--topic t --since 2999-01-01T11:00", 2, "in the future"),
+        ("--topic t --since 2999-01-01T11:00Z", 0, "Found 0"),
+        ("--topic t --since 2000-01-01", 0, "are in UTC"),
+        ("--topic t --since 3d --until 2999-01-01", 0, "are in UTC"),
     ] {
         let (status, _, errors) = tool(&node, "records", &Vec::from_iter(flags.split(' ')));
         assert!(
@@ -155,6 +160,35 @@ fn mistakes_are_explained() {
             "{flags}: {errors}"
         );
     }
+}
+
+#[test]
+fn a_full_disk_is_reported() {
+    let node = NodeDir::new().start();
+    Wire::connect(&node.address).create_topic("t", 1, &[]);
+    produce(&node, [record("t", 0, now_ms(), "a")]);
+    let full = File::create("/dev/full").unwrap();
+    let output = command(&node, "--topic t").stdout(full).output().unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(errors.contains("Cannot write the output"), "{errors}");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn following_waits_for_an_offset_beyond_the_end() {
+    let node = NodeDir::new().start();
+    Wire::connect(&node.address).create_topic("t", 2, &[]);
+    let write = |partition| {
+        let records = ["a", "b"].map(|value| record("t", partition, now_ms(), value));
+        produce(&node, records);
+    };
+    write(0);
+    let (child, mut lines) = start_following(&node, "--topic t --offset 1");
+    assert!(lines.next().unwrap().contains("\t0:1\t"));
+    write(1);
+    assert!(lines.next().unwrap().contains("\t1:1\t"));
+    drop(lines);
+    assert_eq!(errors_of(child), "");
 }
 
 #[test]
@@ -222,8 +256,8 @@ fn following_ends_quietly_with_its_pipe_and_loudly_with_its_topic() {
     let node = NodeDir::new().start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     produce(&node, [record("t", 0, now_ms(), "old")]);
-    let (piped, mut lines) = start_following(&node, "t");
-    let (orphaned, mut other_lines) = start_following(&node, "t");
+    let (piped, mut lines) = start_following(&node, "--topic t");
+    let (orphaned, mut other_lines) = start_following(&node, "--topic t");
     assert!(lines.next().unwrap().ends_with("\told"));
     assert!(other_lines.next().unwrap().ends_with("\told"));
 

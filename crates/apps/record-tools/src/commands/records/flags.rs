@@ -2,6 +2,7 @@
 
 use std::num::NonZeroUsize;
 
+use milena_base::{Timestamp, UtcTime};
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
     COMMAND_CONFIG, HELP, LOCAL_BOOTSTRAP_SERVER, Options, Spec, switch, value,
@@ -66,6 +67,8 @@ pub struct Command {
     pub prints_json: bool,
     pub schemas: Option<Resolver>,
     pub properties: Properties,
+    /// Whether a time without a zone was read as UTC.
+    pub assumes_utc: bool,
 }
 
 impl Command {
@@ -86,8 +89,25 @@ impl Command {
                 .map(|url| schemas::resolver_at(url, &properties))
                 .transpose()?,
             properties,
+            assumes_utc: assumes_utc(&options)?,
         })
     }
+}
+
+/// `--until` has the zone of `--since`.
+fn assumes_utc(options: &Options) -> Result<bool, String> {
+    let texts = [options.value("since")?, options.value("until")?];
+    let names_zone = texts.into_iter().flatten().find_map(times::names_zone);
+    Ok(names_zone == Some(false))
+}
+
+pub fn utc_notice() -> String {
+    let now = UtcTime::from_timestamp(Timestamp(now_millis()));
+    format!(
+        "Times without a zone are in UTC, where it is {} {} now.",
+        now.date(),
+        now.clock()
+    )
 }
 
 fn query(options: &Options) -> Result<Query, String> {
@@ -136,6 +156,16 @@ fn filter(options: &Options) -> Result<Filter, String> {
             "--until ({}) must be after --since ({}).",
             utc(until),
             utc(since)
+        ));
+    }
+    // It is probably a local time or one of yesterday, and the search would succeed without a match.
+    if since > Some(now_millis())
+        && let Some(text) = options.value("since")?
+        && times::names_zone(text) == Some(false)
+    {
+        return Err(format!(
+            "--since {text} is in the future. {} Add the date and a zone, such as \"2026-12-24 18:00 +01:00\".",
+            utc_notice()
         ));
     }
     Ok(Filter {

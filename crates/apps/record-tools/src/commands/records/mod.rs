@@ -41,7 +41,12 @@ async fn run(command: Command) -> Result<i32, SearchError> {
         prints_json,
         schemas,
         properties,
+        assumes_utc,
     } = command;
+    // This precedes the results, because a search that follows or is interrupted prints no summary.
+    if assumes_utc {
+        err(format_args!("{}\n", flags::utc_notice()));
+    }
     let client = connect::admin(&properties)?;
     let has_registry = schemas.is_some();
     let resources = Resources {
