@@ -43,18 +43,11 @@ fn checked_principal(ctx: &PageContext) -> Result<Principal, PageError> {
 
 fn checked_resource(ctx: &PageContext) -> Result<Resource<'_>, PageError> {
     let name = ctx.field("name");
-    Ok(match ResourceType::from_name(ctx.field("kind")) {
-        Some(ResourceType::Cluster) => Resource::Cluster,
-        _ if name.is_empty() => {
-            return Err(PageError::bad_request("Enter the name of the resource."));
-        }
-        Some(ResourceType::Topic) => Resource::Topic(name),
-        Some(ResourceType::Group) => Resource::Group(name),
-        Some(ResourceType::TransactionalId) => Resource::TransactionalId(name),
-        Some(ResourceType::DelegationToken) => Resource::DelegationToken(name),
-        Some(ResourceType::User) => Resource::User(name),
-        _ => return Err(PageError::bad_request("The resource type is unknown.")),
-    })
+    let kind = ResourceType::from_name(ctx.field("kind"));
+    if name.is_empty() && kind != Some(ResourceType::Cluster) {
+        return Err(PageError::bad_request("Enter the name of the resource."));
+    }
+    acls::resource(kind, name)
 }
 
 fn acl_id(index: usize) -> Uuid {

@@ -1,7 +1,9 @@
 //! Lists and adds ACLs.
 
+use std::fmt::Display;
+
 use maud::{Html, html};
-use milena_auth::{GROUP_PREFIX, Operation, Principal, pattern_warning};
+use milena_auth::{GROUP_PREFIX, Operation, Principal, Resource, pattern_warning};
 use milena_base::ErrorCode;
 use milena_base::acl::{AclHost, AclOperation, PatternType, Permission, ResourceType, WILDCARD};
 use milena_client::acls::{self, Acl};
@@ -215,6 +217,7 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let permission = ctx.field("permission");
     let pattern = ctx.field("pattern");
     let principal = parse_principal(ctx.field("principal"))?;
+    check_is_one_name(&principal)?;
     let creation = Acl {
         resource_type: require(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
@@ -233,10 +236,8 @@ async fn add_acl(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
             Permission::from_name(permission).map(Permission::code),
         )?,
     };
-    let warning =
-        PatternType::from_name(pattern).and_then(|pattern| pattern_warning(pattern, name));
     create(&mut ctx.client, &[creation]).await?;
-    ctx.redirect_with_warning("The ACL was added.", warning, PAGE.path)
+    ctx.redirect("The ACL was added.", PAGE.path)
 }
 
 /// Parses `User:alice` or `Group:ops`. No client has a principal of another type.
@@ -247,32 +248,65 @@ pub fn parse_principal(text: &str) -> Result<Principal, PageError> {
     })
 }
 
+pub fn resource(kind: Option<ResourceType>, name: &str) -> Result<Resource<'_>, PageError> {
+    Ok(match kind {
+        Some(ResourceType::Cluster) => Resource::Cluster,
+        Some(ResourceType::Topic) => Resource::Topic(name),
+        Some(ResourceType::Group) => Resource::Group(name),
+        Some(ResourceType::TransactionalId) => Resource::TransactionalId(name),
+        Some(ResourceType::DelegationToken) => Resource::DelegationToken(name),
+        Some(ResourceType::User) => Resource::User(name),
+        _ => return Err(PageError::bad_request("The resource type is unknown.")),
+    })
+}
+
+fn refuse(reason: impl Display) -> Result<(), PageError> {
+    Err(PageError::bad_request(format!(
+        "This ACL would never apply. {reason}"
+    )))
+}
+
+/// Brokers compare principals exactly, so `User: bob` and `User:team-*` match no user that was meant.
+fn check_is_one_name(principal: &Principal) -> Result<(), PageError> {
+    let (_, name) = principal.as_str().split_once(':').unwrap_or_default();
+    if name.starts_with(' ') {
+        return refuse("Remove the space after the colon of the principal.");
+    }
+    if name != WILDCARD && name.ends_with(WILDCARD) {
+        return refuse("A principal has no prefix pattern. Enter one name, or User:* for all.");
+    }
+    Ok(())
+}
+
 /// Fails for an ACL that brokers accept, but that no request can match.
 fn check_can_apply(acl: &Acl) -> Result<(), PageError> {
-    let refuse = |reason: String| {
-        Err(PageError::bad_request(format!(
-            "This ACL would never apply. {reason}"
-        )))
-    };
+    let name = acl.resource_name.as_str();
+    let operations = resource(ResourceType::from_code(acl.resource_type), name)?.operations();
+    let codes = Vec::from_iter(operations.iter().map(|operation| *operation as i8));
+    if acl.operation != AclOperation::All.code() && !codes.contains(&acl.operation) {
+        let names = Vec::from_iter(codes.into_iter().map(operation_name)).join(", ");
+        return refuse(format!(
+            "This resource type has only the operations {names}."
+        ));
+    }
     if AclHost::parse(&acl.host) == AclHost::Invalid {
         return refuse(format!(
             "The host {:?} is not an IP address, a CIDR range or *.",
             acl.host.as_str()
         ));
     }
-    let name = acl.resource_name.as_str();
     let pattern = PatternType::from_code(acl.pattern_type).unwrap_or(PatternType::Literal);
     let is_valid = match pattern {
         PatternType::Prefixed => check_topic_name(name).is_ok() || name == "." || name == "..",
         _ => name == WILDCARD || check_topic_name(name).is_ok(),
     };
+    if let Some(reason) = pattern_warning(pattern, name) {
+        return refuse(reason);
+    }
     if acl.resource_type == ResourceType::Topic.code() && !is_valid {
-        let invalid = || {
-            format!(
-                "No topic can be named {name:?}. Enter one name of letters, digits, '.', '_' and '-'."
-            )
-        };
-        return refuse(pattern_warning(pattern, name).unwrap_or_else(invalid));
+        return refuse(format!(
+            "No topic can be named {name:?}. Enter one name of letters, digits, '.', '_' and '-'."
+        ));
     }
     Ok(())
 }

@@ -192,17 +192,18 @@ async fn set_quota(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let limit = parse_limit(&key, ctx.field("value"))?;
     let before = describe_quotas(&mut ctx.client).await?;
     let Some(limit) = limit else {
-        let is_set = |entry: &EntryData| {
-            entity_of(entry) == entity && entry.values.iter().any(|it| *it.key == *key)
-        };
-        if !before.iter().any(is_set) {
-            return Err(PageError::not_found(format!(
+        let entries = before.iter().filter(|entry| entity_of(entry) == entity);
+        let mut values = entries.flat_map(|entry| &entry.values);
+        let removed = values.find(|it| *it.key == *key).ok_or_else(|| {
+            PageError::not_found(format!(
                 "Nothing was removed, because this entity has no quota {key}. To set one, enter a value."
-            )));
-        }
+            ))
+        })?;
         users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;
         wait_for_change(&mut ctx.client, &before).await;
-        return ctx.redirect(format!("The quota {key} was removed."), PAGE.path);
+        // The user may only have forgotten the value, and needs the former one to undo this.
+        let notice = format!("The quota {key} was removed. It was {}.", removed.value);
+        return ctx.redirect(notice, PAGE.path);
     };
     check_user_name(ctx.field("user"))?;
     users::alter_quotas(&mut ctx.client, &entity, &[(key.clone(), limit)], &[]).await?;

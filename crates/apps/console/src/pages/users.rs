@@ -29,6 +29,7 @@ const MECHANISMS: [(&str, &str); 2] = [
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     if ctx.form.is_some() {
         let user = ctx.field("user").to_owned();
+        check_is_new(&mut ctx.client, &user).await?;
         return set_password(&mut ctx, &user).await;
     }
     let mut all = users::credentials(&mut ctx.client, &[]).await?;
@@ -46,6 +47,17 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (password_form(&ctx, PAGE.path, user, field("User", "user", user, "alice"), &[]))
         },
     )
+}
+
+/// A replaced password cannot be restored, and the clients that have it can no longer log in.
+async fn check_is_new(client: &mut Client, user: &str) -> Result<(), PageError> {
+    if user.is_empty() || mechanisms_of(client, user).await?.is_empty() {
+        return Ok(());
+    }
+    Err(PageError::new(
+        409,
+        format!("The user {user} already exists. To change the password, open the user's page."),
+    ))
 }
 
 /// Fails for a principal in a field that takes only the name.
@@ -118,7 +130,7 @@ pub fn password_form(
     };
     html! {
         (form(ctx, action, Button::Normal("Set password"), fields, ctx.commands.line("kafka-configs", arguments, &values)))
-        p.soft { "The form also sets the password for each other mechanism that the user has. The command sets it for only one." }
+        @if !existing.is_empty() { p.soft { "The form also sets the password for each other mechanism that the user has. The command sets it for only one." } }
     }
 }
 

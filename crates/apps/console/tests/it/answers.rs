@@ -10,13 +10,9 @@ use crate::node::Node;
 use crate::{admin_and_alice, allow_alice, start_sasl_node, start_sasl_node_with};
 
 fn set_password(admin: &Browser, password: &str, mechanism: &str) {
-    let fields = [
-        ("user", "bob"),
-        ("password", password),
-        ("mechanism", mechanism),
-    ];
+    let fields = [("password", password), ("mechanism", mechanism)];
     admin
-        .submit_with_token("/users", &fields)
+        .submit_with_token("/users/bob", &fields)
         .assert_contains("The password of bob was set");
 }
 
@@ -32,6 +28,12 @@ fn a_new_password_replaces_the_old_one_for_each_mechanism() {
         (status == 303).then_some(bob)
     };
     set_password(&admin, "old", "SCRAM-SHA-256");
+    let namesake = [
+        ("user", "bob"),
+        ("password", "other"),
+        ("mechanism", "SCRAM-SHA-256"),
+    ];
+    assert_eq!(admin.submit_with_token("/users", &namesake).status, 409);
     let bob = log_in("old").unwrap();
     set_password(&admin, "new", "SCRAM-SHA-512");
     assert!(log_in("new").is_some() && log_in("old").is_none());
@@ -81,6 +83,7 @@ fn changes_that_can_never_apply_are_refused() {
         ("key", "producer_byte_rate"),
         ("value", "1 MiB/s"),
     ];
+    let preset = [("preset", "consumer"), ("topic", "t")];
     for (path, valid, wrong, reason) in [
         (
             "/rights",
@@ -107,6 +110,10 @@ fn changes_that_can_never_apply_are_refused() {
             "Enter only the name",
         ),
         ("/quotas", &quota, ("value", ""), "Nothing was removed"),
+        ("/rights", &acl, ("kind", "CLUSTER"), "only the operations"),
+        ("/rights", &acl, ("principal", "User: bob"), "the space"),
+        ("/rights", &acl, ("principal", "User:b*"), "no prefix"),
+        ("/users/bob", &preset, ("group", "b*"), "not a wildcard"),
     ] {
         admin
             .submit_with_token(path, &[&[wrong], valid].concat())
