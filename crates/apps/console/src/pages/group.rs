@@ -76,7 +76,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 }
 
 /// Other kinds of groups, such as those of Kafka Streams and Connect, are shown without their members.
-async fn describe_group(client: &mut Client, id: &str) -> Result<Group, Error> {
+pub async fn describe_group(client: &mut Client, id: &str) -> Result<Group, Error> {
     let error = match groups::describe(client, id).await {
         Err(error) if !error.is_retriable() => error,
         described => return described,
@@ -117,7 +117,7 @@ fn members_table(
         }
         vec![
             html! { (member.client_id) @if let Some(instance) = &member.instance_id { " " span.soft { (instance) } } },
-            html! { (member.host) },
+            html! { (member.host.trim_start_matches('/')) },
             html! { @for (topic, partitions) in topics { div { (topic) " " span.soft { (partitions.join(", ")) } } } },
             html! { (lag) },
             lag.time_lag_cell(),

@@ -4,6 +4,7 @@ use maud::html;
 use milena_client::groups;
 use milena_web::path;
 
+use super::group::describe_group;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::pluralize;
@@ -17,6 +18,14 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
+    let members = describe_group(&mut ctx.client, &id).await?.members.len();
+    if members > 0 {
+        let members = pluralize(members, "member");
+        return Err(PageError::new(
+            409,
+            format!("Nothing can be deleted while the group has {members}. Stop them first."),
+        ));
+    }
     let committed = groups::committed_offsets(&mut ctx.client, &id).await?;
     // A group has no id apart from its name. Its offsets show whether it was used since the preview.
     let offsets = Vec::from_iter(

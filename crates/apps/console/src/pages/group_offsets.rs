@@ -10,13 +10,13 @@ use milena_protocol::Str;
 use milena_web::{Pairs, path};
 
 use super::group::tabs;
-use super::records::filter::{parse_partition, parse_time};
+use super::records::filter::{parse_number, parse_partition, parse_time};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
     Quantity, dropdown, error_banner, field, format_approximate, format_count, name_field,
-    number_column, parse_amount, pluralize, search_form, table, text_column, time_element,
-    time_field,
+    number_column, parse_amount, plain_number, pluralize, search_form, table, text_column,
+    time_element, time_field,
 };
 use crate::plan::{self, Plan};
 use crate::queries::{self, OffsetSpec};
@@ -44,6 +44,22 @@ struct ResetPlan {
 }
 
 impl ResetPlan {
+    /// Fails if the reset would change nothing.
+    fn new(
+        offsets: BTreeMap<TopicPartition, (Option<i64>, i64)>,
+        skipped: Vec<TopicPartition>,
+    ) -> Result<ResetPlan, PageError> {
+        let reason = match (offsets.is_empty(), skipped.is_empty()) {
+            (false, _) => return Ok(ResetPlan { offsets, skipped }),
+            (true, false) => "none of these partitions has a leader",
+            (true, true) => "the group has no committed offset to shift in these partitions",
+        };
+        Err(PageError::new(
+            409,
+            format!("Nothing can be reset, because {reason}."),
+        ))
+    }
+
     /// The new offsets, as `orders:0:17,orders:1:25`. Topic names contain neither separator.
     fn encode(&self) -> String {
         let entries = self.offsets.iter();
@@ -156,11 +172,7 @@ async fn plan_reset(
     partitions.retain(|partition| target != "shift" || committed.contains_key(partition));
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
-    let number = || -> Result<i64, PageError> {
-        reset_value
-            .parse()
-            .map_err(|_| PageError::bad_request(format!("{reset_value:?} is not a number.")))
-    };
+    let number = || parse_number::<i64>(&reset_value, "number");
     let targets = match target {
         "earliest" => start_offsets.clone(),
         "latest" => end_offsets.clone(),
@@ -207,10 +219,7 @@ async fn plan_reset(
     };
     let offsets: BTreeMap<_, _> = targets.into_iter().filter_map(clamp).collect();
     partitions.retain(|partition| !offsets.contains_key(partition));
-    Ok(ResetPlan {
-        offsets,
-        skipped: partitions,
-    })
+    ResetPlan::new(offsets, partitions)
 }
 
 /// The partitions that the form names.
@@ -293,7 +302,7 @@ fn command(ctx: &PageContext, group: &str, time: Option<i64>) -> String {
     let arguments = format!(
         "--reset-offsets --group {{group}}[ --topic {{topic}}][:{{partition}}][!topic  --all-topics] {flag} --execute"
     );
-    let formatted_value = time.map_or_else(|| reset_value.to_owned(), crate::parts::format_utc);
+    let formatted_value = time.map_or_else(|| plain_number(reset_value), crate::parts::format_utc);
     ctx.commands.text(
         "kafka-consumer-groups",
         &arguments,

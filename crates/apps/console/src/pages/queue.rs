@@ -109,7 +109,7 @@ fn members_table(query: &Pairs, members: &[Member]) -> Html {
         };
         vec![
             html! { (member.client_id) },
-            html! { (member.client_host) },
+            html! { (member.client_host.trim_start_matches('/')) },
             partitions,
             html! { span.soft { (member.member_id) } },
         ]

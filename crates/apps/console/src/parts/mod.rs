@@ -38,4 +38,4 @@ pub use tiles::tiles;
 pub use timeline::{
     Series, format_byte_rate, format_latency, produce_latency_chart, throughput_chart, timeline,
 };
-pub use units::{Quantity, parse_amount};
+pub use units::{Quantity, parse_amount, plain_number};

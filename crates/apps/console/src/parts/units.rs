@@ -72,6 +72,15 @@ fn split_term(text: &str) -> Option<(f64, &str, &str)> {
     ))
 }
 
+/// Turns a number as tables show it, such as `−1,000`, into `-1000`. Other texts keep their commas.
+pub fn plain_number(text: &str) -> String {
+    let text = text.replace('−', "-");
+    match split_term(text.trim_start_matches('-')) {
+        Some((_, "", "")) => text.replace(',', ""),
+        _ => text,
+    }
+}
+
 /// Parses `1,024`, `1.5 GiB` or `1 day 12 hours`. A number without a unit has the quantity's own.
 pub fn parse_amount(text: &str, quantity: Quantity) -> Option<i64> {
     let mut rest = text.trim();

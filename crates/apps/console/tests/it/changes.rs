@@ -96,6 +96,25 @@ fn a_reset_uses_its_time_or_refuses_it() {
 }
 
 #[test]
+fn a_change_without_a_subject_has_no_preview() {
+    let (_node, browser) = start();
+    let shift = browser.get("/groups/g/offsets?topic=t&to=shift&at=1");
+    shift.assert_contains("no committed offset to shift");
+    assert_eq!(browser.get("/groups/g/deletion").status, 404);
+}
+
+#[test]
+fn an_offset_can_be_entered_as_tables_show_it() {
+    let (_node, browser) = start();
+    let preview = |at: &str| browser.get(&format!("/groups/g/offsets?topic=t&to=offset&at={at}"));
+    preview("1,000").assert_contains("--to-offset 1000 ");
+    preview("%E2%88%921").assert_contains("--to-offset -1 ");
+    assert_eq!(preview("1,5").status, 400);
+    let records = browser.get("/topics/t/records?from=offset&at=1,000");
+    records.assert_contains("--offset 1000");
+}
+
+#[test]
 fn a_repeated_form_shows_its_first_result() {
     let (node, browser) = start();
     let new_topic = browser.get("/new-topic");

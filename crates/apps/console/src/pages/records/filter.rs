@@ -11,7 +11,7 @@ use milena_search::{Filter, IntegerParts, Order, Query, SearchText, Start, times
 
 use crate::page::PageContext;
 use crate::page_error::PageError;
-use crate::parts::{checkbox, dropdown, field, time_field};
+use crate::parts::{checkbox, dropdown, field, plain_number, time_field};
 
 const START_POSITIONS: [(&str, &str); 5] = [
     ("newest", "Newest"),
@@ -113,7 +113,8 @@ pub fn parse_partition(text: &str) -> Result<Option<i32>, PageError> {
 }
 
 pub fn parse_number<T: FromStr>(text: &str, name: &str) -> Result<T, PageError> {
-    text.parse()
+    plain_number(text)
+        .parse()
         .map_err(|_| PageError::bad_request(format!("{text:?} is not a valid {name}.")))
 }
 
