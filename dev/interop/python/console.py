@@ -14,6 +14,9 @@ WAIT_S = 20
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 TAB, ENTER = "\ue004", "\ue007"
 MARKUP = "<img src=x onerror=\"document.title='harmed'\">"
+PICK_DATE = """const picker = document.querySelector('[type=datetime-local]');
+    picker.value = arguments[0];
+    picker.dispatchEvent(new Event('input', {bubbles: true}))"""
 # The zone is not UTC, and its distance from UTC is no whole number of hours.
 ZONE = "Asia/Kolkata"
 ARGUMENTS = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking",
@@ -246,11 +249,15 @@ def inputs(browser):
     browser.type("topic", "ord")
     browser.until(lambda: browser.run("return document.querySelector('[name=topic]').list?.options[0]?.value") == "orders")
     browser.type("topic", "orders")
-    browser.run("""const picker = document.querySelector('[type=datetime-local]');
-        picker.value = '2031-02-03T04:05';
-        picker.dispatchEvent(new Event('input', {bubbles: true}))""")
+    browser.run(PICK_DATE, "2031-02-03T04:05")
     browser.click("Preview")
     browser.sees("at or after 2031-02-03 04:05:00.000 +05:30")
+    browser.open("/topics/orders/records")
+    assert browser.run("return document.querySelector('.record-search').offsetHeight") < 70, "the search has two lines"
+    browser.run(PICK_DATE, "2001-02-03T04:05:06")
+    browser.click("Show")
+    browser.sees("--since '2001-02-03 04:05:06 +05:30'")
+    browser.sees("5 records found")
     browser.open("/new-topic")
     browser.type("topic", "clicks")
     browser.click("Create")

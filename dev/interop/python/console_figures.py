@@ -12,6 +12,7 @@ import urllib.request
 
 from confluent_kafka import Consumer, Producer
 from console import Chromium, reloads_until
+from console_changes import changes
 from console_clients import clients
 from console_cluster import TIMEOUT_S, Cluster, wait
 from console_repair import repair
@@ -399,6 +400,7 @@ def main():
             for step in (schemas, security, uncommitted, refresh):
                 step(cluster, browser)
             repair(cluster, browser, screenshot)
+            changes(cluster, browser, screenshot)
             for step in (emptying, moves):
                 step(cluster, browser)
             clients(cluster, browser, screenshot)
