@@ -4,6 +4,7 @@ use maud::html;
 use milena_client::topics;
 use milena_web::path;
 
+use super::topic_retention::no_effect_warning;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, dropdown, field, form};
@@ -84,12 +85,9 @@ async fn create_topic(ctx: &mut PageContext) -> Result<PageResponse, PageError> 
     let replicas = number_or_default(ctx, "replicas")?;
     let mut configs = Vec::from(CONFIG_FIELDS.map(|(name, key)| (key, ctx.field(name))));
     configs.retain(|(_, value)| !value.is_empty());
-    let has_limit = configs
+    let warning = configs
         .iter()
-        .any(|(key, value)| key.starts_with("retention.") && *value != "-1");
-    let warning = (has_limit && ctx.field("cleanup") == "compact").then(|| {
-        "Its retention has no effect until its cleanup policy includes delete.".to_owned()
-    });
+        .find_map(|(key, value)| no_effect_warning(ctx.field("cleanup"), key, value));
     let topic = topics::new_topic(&name, partitions, replicas, &configs);
     let timeout_ms = ctx.client.request_timeout_ms();
     topics::create(&mut ctx.client, &topic, timeout_ms).await?;

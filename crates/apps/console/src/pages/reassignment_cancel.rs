@@ -118,7 +118,7 @@ fn consequence(scope: Scope, key: &TopicPartition, ongoing: &Reassignment, moves
             }
             p { "If the move has a throttle, that stays until " code { "kafka-reassign-partitions.sh --verify" } " is run with its file." }
         } @else {
-            p.lead { "The move of " (key.to_string()) " is part of it, so it ends as a whole, with " (pluralize(moves, "move")) " in progress." }
+            p.lead { "The move of " (key.to_string()) " cannot be canceled alone. The whole operation ends, with " (pluralize(moves, "move")) " in progress." }
             p {
                 "Unfinished copies are deleted, and the throttles are removed. Replicas that have already moved do not return."
                 @if let Scope::Decommission(id) = scope { " The cordon is lifted, so broker " (id) " accepts replicas again." }

@@ -206,6 +206,10 @@ async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse
     let change = configs::set_or_delete(&key, value.as_deref());
     let resources = vec![configs::resource(TOPIC, topic, vec![change])];
     configs::alter(&mut ctx.client, Target::Controller, resources, None).await?;
+    let configs = queries::topic_configs(&mut ctx.client, topic).await.ok();
+    let warning = configs.zip(value.as_deref()).and_then(|(configs, value)| {
+        topic_retention::no_effect_warning(configs.value("cleanup.policy")?, &key, value)
+    });
     let notice = match value {
         None => format!("{key} was reset to the default."),
         Some(value) if let Some(meaning) = config_meaning(&key, &value) => {
@@ -213,5 +217,5 @@ async fn alter_config(ctx: &mut PageContext, topic: &str) -> Result<PageResponse
         }
         Some(value) => format!("{key} was set to {value}."),
     };
-    ctx.redirect(notice, &path(&["topics", topic, TAB]))
+    ctx.redirect_with_warning(&notice, warning, &path(&["topics", topic, TAB]))
 }

@@ -43,6 +43,13 @@ impl Retention {
     }
 }
 
+/// A warning for a retention limit that the cleanup policy ignores.
+pub fn no_effect_warning(policy: &str, key: &str, value: &str) -> Option<String> {
+    let is_limit = key.starts_with("retention.") && value != "-1";
+    (is_limit && policy == "compact")
+        .then(|| "Its retention has no effect until its cleanup policy includes delete.".into())
+}
+
 /// The tiles of a topic's overview.
 pub fn figures(configs: &Configs) -> [(&'static str, Html); 2] {
     let Retention { millis, bytes, .. } = Retention::of(configs);

@@ -104,6 +104,23 @@ fn a_change_without_a_subject_has_no_preview() {
 }
 
 #[test]
+fn a_retention_that_the_cleanup_policy_ignores_is_pointed_out() {
+    let (_node, browser) = start();
+    browser.submit_with_token("/new-topic", &[("topic", "c"), ("cleanup", "compact")]);
+    let is_ignored = |path| {
+        let fields = [("key", "retention.ms"), ("value", "30 days")];
+        browser
+            .submit_with_token(path, &fields)
+            .text
+            .contains("Its retention has no effect")
+    };
+    assert_eq!(
+        [CONFIGURATION, "/topics/c/configuration"].map(is_ignored),
+        [false, true]
+    );
+}
+
+#[test]
 fn an_offset_can_be_entered_as_tables_show_it() {
     let (_node, browser) = start();
     let preview = |at: &str| browser.get(&format!("/groups/g/offsets?topic=t&to=offset&at={at}"));
