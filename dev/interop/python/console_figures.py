@@ -15,6 +15,7 @@ from console import Chromium, reloads_until
 from console_changes import changes
 from console_clients import clients
 from console_cluster import TIMEOUT_S, Cluster, wait
+from console_limited_user import limited_user
 from console_repair import repair
 
 ORDERS = (40, 30, 20)
@@ -410,6 +411,7 @@ def main():
             outage(cluster, browser)
         finally:
             browser.end()
+    limited_user(binary, screenshots, screenshot)
 
 
 if __name__ == "__main__":
