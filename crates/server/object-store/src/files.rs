@@ -15,6 +15,7 @@ use milena_disk::{Disk, File, OpenMode, OsDisk};
 use milena_tiered::store::{
     ObjectInfo, Selection, Store, StoreError, StoreResult, Upload, is_backup_key,
 };
+use tokio::task::{JoinError, JoinHandle};
 
 use crate::runtime::random;
 
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const STAGED_IDLE_MAX: Duration = Duration::from_hours(24);
 const STAGED_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 /// Flushing a whole segment at once would stall the flushes of logs on the same device.
-const UNFLUSHED_BYTES_MAX: u64 = 16 << 20;
+const FLUSH_BYTES: u64 = 16 << 20;
 /// How often a rename is tried if its directory is removed concurrently.
 const RENAMES_MAX: usize = 10;
 
@@ -331,6 +332,7 @@ impl Store for FileStore {
                     staged,
                     path,
                     written: 0,
+                    flush: None,
                 }) as Box<dyn Upload>)
             })
             .await
@@ -432,21 +434,37 @@ struct FileUpload {
     staged: PathBuf,
     path: PathBuf,
     written: u64,
+    /// The latest periodic flush. The writer prepares the next bytes meanwhile.
+    flush: Option<JoinHandle<Result<(), StoreError>>>,
 }
 
-impl Upload for FileUpload {
-    fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()> {
+impl FileUpload {
+    async fn await_flush(&mut self) -> Result<(), StoreError> {
+        let Some(flush) = self.flush.take() else {
+            return Ok(());
+        };
+        let interrupted = |error: JoinError| StoreError::Unavailable(error.to_string());
+        flush.await.map_err(interrupted)?
+    }
+
+    async fn append(&mut self, bytes: Bytes) -> Result<(), StoreError> {
         let file = self.file.clone();
         let position = self.written;
         self.written += bytes.len() as u64;
-        let flushes = self.written / UNFLUSHED_BYTES_MAX > position / UNFLUSHED_BYTES_MAX;
-        Box::pin(self.store.run(move |_| {
-            file.write_all_at(&[&bytes], position)?;
-            if flushes { file.sync_data() } else { Ok(()) }
-        }))
+        let write = move |_: &Root| file.write_all_at(&[&bytes], position);
+        self.store.run(write).await?;
+
+        if self.written / FLUSH_BYTES > position / FLUSH_BYTES {
+            self.await_flush().await?;
+            let file = self.file.clone();
+            let store = self.store.clone();
+            let flush = async move { store.run(move |_| file.sync_data()).await };
+            self.flush = Some(tokio::spawn(flush));
+        }
+        Ok(())
     }
 
-    fn complete(self: Box<Self>) -> StoreResult<'static, ()> {
+    async fn commit(self: Box<Self>) -> Result<(), StoreError> {
         let store = self.store.clone();
         let work = move |root: &Root| {
             let committed = self
@@ -455,7 +473,24 @@ impl Upload for FileUpload {
                 .and_then(|()| root.commit_staged(&self.staged, &self.path));
             committed.inspect_err(|_| drop(std::fs::remove_file(&self.staged)))
         };
-        Box::pin(async move { store.run(work).await })
+        store.run(work).await
+    }
+}
+
+impl Upload for FileUpload {
+    fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()> {
+        Box::pin(self.append(bytes))
+    }
+
+    fn complete(mut self: Box<Self>) -> StoreResult<'static, ()> {
+        Box::pin(async move {
+            // The kernel reports a failed write to only one sync.
+            if let Err(error) = self.await_flush().await {
+                drop(self.abort().await);
+                return Err(error);
+            }
+            self.commit().await
+        })
     }
 
     fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
