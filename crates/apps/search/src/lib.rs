@@ -24,6 +24,7 @@ mod schemas;
 mod search;
 mod text;
 pub mod times;
+pub mod units;
 mod window;
 
 pub use filter::Filter;

@@ -5,6 +5,8 @@ use time::macros::format_description;
 use time::parsing::Parsed;
 use time::{Date, OffsetDateTime, Time, UtcOffset};
 
+use crate::units::{Quantity, parse_amount};
+
 type Description = &'static [BorrowedFormatItem<'static>];
 
 const DATE: Description = format_description!(
@@ -19,18 +21,12 @@ const ZONE: Description = format_description!(
     version = 2,
     "[offset_hour sign:mandatory][optional [[optional [:]][offset_minute]]]"
 );
-const AGE_UNITS_MS: [(char, i64); 4] = [
-    ('s', 1000),
-    ('m', 60_000),
-    ('h', 3_600_000),
-    ('d', 86_400_000),
-];
 /// As milliseconds, a smaller number would be before 1974. As seconds, a larger one would be after the year 5000.
 const EPOCH_SECONDS_END: i64 = 100_000_000_000;
 /// A smaller number would be before 1973. It is an age without its unit, or a date or time without its separators.
 const EPOCH_SECONDS_MIN: i64 = 100_000_000;
 
-/// Parses `15m`, `2026-12-24 18:00:05.250 +09:00`, or seconds or milliseconds since 1970. The error is a sentence.
+/// Parses `15m`, `2 hours`, `2026-12-24 18:00:05.250 +09:00`, or seconds or milliseconds since 1970. The error is a sentence.
 pub fn parse(text: &str, now_ms: i64) -> Result<i64, String> {
     parse_on(text, now_ms, None).map(millis)
 }
@@ -71,12 +67,9 @@ fn epoch_millis(text: &str) -> Option<i64> {
 }
 
 fn age_millis(text: &str) -> Option<i64> {
-    let (unit, unit_ms) = AGE_UNITS_MS
-        .into_iter()
-        .find(|(unit, _)| text.ends_with(*unit))?;
-    let number: i64 = text.strip_suffix(unit)?.parse().ok()?;
     // Other tools write an age as -15m. A time in the future would skip every record.
-    number.checked_abs()?.checked_mul(unit_ms)
+    let age = text.strip_prefix('-').unwrap_or(text);
+    parse_amount(age, Quantity::Duration(1)).filter(|_| age.ends_with(char::is_alphabetic))
 }
 
 /// Whether a date or a time of day names its zone. `None` for an age or a number, which needs none.
@@ -153,6 +146,7 @@ mod tests {
         for (text, millis) in [
             ("15m", now - 900_000),
             ("-15m", now - 900_000),
+            ("1 day 12 hours", now - 3 * DAY_MS / 2),
             ("2d", now - 2 * DAY_MS),
             ("951782400123", 951_782_400_123),
             ("0", 0),

@@ -14,9 +14,8 @@ use super::records::filter::{parse_number, parse_partition, parse_time};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
-    Quantity, dropdown, error_banner, field, format_approximate, format_count, name_field,
-    number_column, parse_amount, plain_number, pluralize, search_form, table, text_column,
-    time_element, time_field,
+    dropdown, error_banner, field, format_approximate, format_count, name_field, number_column,
+    plain_number, pluralize, search_form, table, text_column, time_element, time_field,
 };
 use crate::plan::{self, Plan};
 use crate::queries::{self, OffsetSpec};
@@ -124,16 +123,6 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-/// Also accepts an age as a group's page shows it, such as `2 hours`.
-fn entered_time(text: &str) -> Result<i64, PageError> {
-    let age =
-        parse_amount(text, Quantity::Duration(1)).filter(|_| text.ends_with(char::is_alphabetic));
-    age.map_or_else(
-        || parse_time(text, now_millis()),
-        |age| Ok(now_millis() - age),
-    )
-}
-
 fn target_form(ctx: &PageContext, group: &str, error: Option<&PageError>) -> Html {
     let fields = html! {
         (name_field("Topic", "topic", ctx.field("topic"), "all with offsets", "topics"))
@@ -180,7 +169,7 @@ async fn plan_reset(
             let mut found = queries::offsets(
                 client,
                 &partitions,
-                OffsetSpec::AtTimestamp(entered_time(&reset_value)?),
+                OffsetSpec::AtTimestamp(parse_time(&reset_value, now_millis())?),
             )
             .await?;
             // If all records are older, the end offset is used.
@@ -316,7 +305,7 @@ fn command(ctx: &PageContext, group: &str, time: Option<i64>) -> String {
 }
 
 fn to_plan(ctx: &PageContext, group: &str, reset: &ResetPlan) -> Plan {
-    let time = entered_time(ctx.field("at"))
+    let time = parse_time(ctx.field("at"), now_millis())
         .ok()
         .filter(|_| ctx.field("to") == "time");
     let mut fields = Vec::from(

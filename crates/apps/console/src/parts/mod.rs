@@ -13,7 +13,6 @@ mod table;
 mod tabs;
 mod tiles;
 mod timeline;
-mod units;
 
 pub use amounts::{
     format_approximate, format_bytes, format_count, format_duration, format_ids, format_utc,
@@ -32,10 +31,10 @@ pub use form::{
 };
 pub use frame::{Layout, error_banner};
 pub use json::{colored_json, foldable_json};
+pub use milena_search::units::{Quantity, parse_amount, plain_number};
 pub use table::{Column, Table, number_column, table, text_column};
 pub use tabs::tabs;
 pub use tiles::tiles;
 pub use timeline::{
     Series, format_byte_rate, format_latency, produce_latency_chart, throughput_chart, timeline,
 };
-pub use units::{Quantity, parse_amount, plain_number};

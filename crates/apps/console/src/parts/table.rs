@@ -7,9 +7,9 @@
 use std::cmp::Ordering;
 
 use maud::{Html, html};
+use milena_search::units::leading_amount;
 use milena_web::Pairs;
 
-use super::units::leading_amount;
 use super::{format_count, pluralize};
 
 const ROWS_PER_PAGE: usize = 100;
