@@ -43,6 +43,7 @@ def visit_as_reader(browser: Chromium, screenshot: Screenshot) -> None:
     for path in [*links, "/brokers/1", "/topics/orders/records", "/topics/orders"]:
         browser.open(path)
         assert browser.run(CELLS, ".trouble") == [], f"{path}: {browser.text()}"
+        assert path != "/brokers/1" or "unknown:" not in browser.text(), browser.text()
     screenshot(browser, "limited-user")
     browser.sees("Records")
     hidden = ("Produce", "Configuration", "Add partitions", "Empty or delete")

@@ -6,6 +6,8 @@ use std::time::Duration;
 use maud::{Html, html};
 use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir, Partition};
+use milena_base::ErrorCode;
+use milena_client::Error;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
 use milena_web::{Pairs, path};
 
@@ -44,31 +46,42 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .filter(|(_, _, partition)| partition.replicas.contains(&broker.id));
     let hosted: Vec<HostedPartition<'_>> = hosted.collect();
     let describe_arguments = "--describe --all --entity-type brokers --entity-name {broker}";
+    let shows_dirs = !is_forbidden(&broker.log_dirs);
+    let shows_configs = !is_forbidden(&broker.configs);
     let body = html! {
         nav.tabs aria-label="This broker" {
-            a href="#directories" { "Log directories" }
-            a href="#configuration" { "Configuration" }
+            @if shows_dirs { a href="#directories" { "Log directories" } }
+            @if shows_configs { a href="#configuration" { "Configuration" } }
             a href="#partitions" { "Partitions" }
         }
         (summary_tiles(broker, &hosted))
         (damage_sections(&ctx.query, &broker.damage))
-        div.charts.grid { (throughput_chart(&load)) (produce_latency_chart(&load, "Produce p99")) }
-        @for omission in load.omission_notices() { p.soft { (omission) } }
-        h2 id="directories" { "Log directories" }
-        @match &broker.log_dirs {
-            Ok(dirs) => (log_dirs_table(&ctx.query, dirs)),
-            Err(error) => p.soft { "The log directories are unknown: " (explain(error)) },
+        @if shows_dirs {
+            div.charts.grid { (throughput_chart(&load)) (produce_latency_chart(&load, "Produce p99")) }
+            @for omission in load.omission_notices() { p.soft { (omission) } }
+            h2 id="directories" { "Log directories" }
+            @match &broker.log_dirs {
+                Ok(dirs) => (log_dirs_table(&ctx.query, dirs)),
+                Err(error) => p.soft { "The log directories are unknown: " (explain(error)) },
+            }
         }
-        h2 id="configuration" { "Configuration" }
-        @match &broker.configs {
-            Ok(configs) => (configs_table(&ctx.query, configs.0.values())),
-            Err(error) => p.soft { "The configuration is unknown: " (explain(error)) },
+        @if shows_configs {
+            h2 id="configuration" { "Configuration" }
+            @match &broker.configs {
+                Ok(configs) => (configs_table(&ctx.query, configs.0.values())),
+                Err(error) => p.soft { "The configuration is unknown: " (explain(error)) },
+            }
+            (ctx.commands.line("kafka-configs", describe_arguments, &[("broker", &name)]))
         }
-        (ctx.commands.line("kafka-configs", describe_arguments, &[("broker", &name)]))
         h2 id="partitions" { "Partitions" }
         (partitions_table(&ctx.query, broker, hosted))
     };
     PageResponse::page(format!("Broker {name}"), body)
+}
+
+fn is_forbidden<T>(part: &Result<T, Error>) -> bool {
+    let code = part.as_ref().err().and_then(Error::code);
+    code == Some(ErrorCode::ClusterAuthorizationFailed)
 }
 
 fn summary_tiles(broker: &Broker, hosted: &[HostedPartition<'_>]) -> Html {
