@@ -65,7 +65,8 @@ class Damage:
         reports = {
             "log": self.node.log.read_text(),
             "doctor": self.testbed.doctor(),
-            "dashboard": self.node.page("console.listener", "/"),
+            # A finding links the names of its partitions.
+            "dashboard": re.sub(r"</?a\b[^>]*>", "", self.node.page("console.listener", "/")),
         }
 
         for topic in self.to_repair:
