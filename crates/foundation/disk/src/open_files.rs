@@ -88,14 +88,19 @@ impl OpenFiles {
             .max(limits.guaranteed)
     }
 
-    /// Whether files that cannot be closed have taken all descriptors outside the reserve. A caller that collects open
-    /// files, such as a fetch, should stop.
+    /// Whether files have taken all descriptors outside the reserve. A caller that collects open files, such as a fetch,
+    /// should then stop. It thus opens no file, which would evict others, so this wakes the background thread instead.
     pub fn is_exhausted(&self) -> bool {
-        self.limits.get().is_some_and(|(limits, _)| {
-            let total = limits.shared.saturating_add(limits.guaranteed);
-            let used = self.count() + self.connections.load(Ordering::Relaxed);
-            used >= total.saturating_add(limits.backlog)
-        })
+        let Some((limits, wake_closer)) = self.limits.get() else {
+            return false;
+        };
+        let total = limits.shared.saturating_add(limits.guaranteed);
+        let used = self.count() + self.connections.load(Ordering::Relaxed);
+        let is_exhausted = used >= total.saturating_add(limits.backlog);
+        if is_exhausted {
+            wake_closer();
+        }
+        is_exhausted
     }
 
     /// Number of open files.
