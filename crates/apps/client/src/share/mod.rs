@@ -7,6 +7,7 @@ mod acks;
 mod acquired;
 mod backlog;
 mod config;
+mod describe;
 mod fetch;
 mod member;
 mod start_offsets;
@@ -21,6 +22,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 pub use acks::{AckResult, Acknowledge};
 pub use backlog::{Backlog, BacklogRecords, Backlogs, available_backlogs, backlogs};
 pub use config::ShareConfig;
+pub use describe::{Description, describe_each};
 pub use start_offsets::{Offsets, offsets_of_each};
 
 use crate::consumer::ConsumerRecord;

@@ -2,11 +2,11 @@
 
 use maud::{Html, html};
 use milena_base::ErrorCode;
-use milena_client::batches::{Batched, Parsed, Recipient, Route, call_one, only};
-use milena_client::share::{Backlog, BacklogRecords, Backlogs};
-use milena_client::{Connection, Error, now_millis};
-use milena_protocol::share_group_describe_response::{DescribedGroup, Member};
-use milena_protocol::{ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str, TopicPartition};
+use milena_client::batches::only;
+use milena_client::now_millis;
+use milena_client::share::{self, Backlog, BacklogRecords, Backlogs};
+use milena_protocol::TopicPartition;
+use milena_protocol::share_group_describe_response::Member;
 use milena_web::{Pairs, path};
 
 use super::queues::BACKLOG_HEADINGS;
@@ -26,8 +26,8 @@ pub const PAGE: Page = Page {
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let id = ctx.params[0].clone();
-    let group = call_one(&mut ctx.client, &DescribeQueue, Str::copy(&id))
-        .await
+    let group = only(share::describe_each(&mut ctx.client, &[&id]).await)
+        .map(|description| description.group)
         .map_err(|error| match error.code() {
             Some(ErrorCode::GroupIdNotFound) => {
                 PageError::not_found(format!("The queue {id} does not exist."))
@@ -65,39 +65,6 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             (line)
         },
     )
-}
-
-struct DescribeQueue;
-
-impl Batched for DescribeQueue {
-    type Key = Str;
-    type Output = DescribedGroup;
-    type Request = ShareGroupDescribeRequest;
-    const CALL: &'static str = "describeShareGroups";
-
-    fn route(&self, id: &Str) -> Route {
-        Route::Group(id.clone())
-    }
-
-    fn request(&self, ids: &[Str], _: &Connection) -> ShareGroupDescribeRequest {
-        ShareGroupDescribeRequest {
-            group_ids: ids.to_vec(),
-            ..Default::default()
-        }
-    }
-
-    fn parse(
-        &self,
-        _: &[Str],
-        response: ShareGroupDescribeResponse,
-        _: &Recipient,
-    ) -> Parsed<Str, DescribedGroup> {
-        let check = |group: DescribedGroup| {
-            let checked = Error::check(group.error_code, group.error_message.as_deref());
-            (group.group_id.clone(), checked.map(|()| group))
-        };
-        Ok(response.groups.into_iter().map(check).collect())
-    }
 }
 
 fn members_table(query: &Pairs, members: &[Member]) -> Html {

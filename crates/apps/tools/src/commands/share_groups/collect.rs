@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::BrokerId;
-use milena_client::batches::{Batched, Parsed, Recipient, Route, call_each};
 use milena_client::consumer::TopicPartition;
-use milena_client::groups::{ByGroup, at_coordinator, coordinator_of, keys, missing};
-use milena_client::share::Offsets;
-use milena_client::{Client, Connection, Error, Node, Target};
+use milena_client::groups::{ByGroup, at_coordinator};
+use milena_client::share::{self, Description, Offsets};
+use milena_client::{Client, Error, Node, Target};
 use milena_protocol::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use milena_protocol::share_group_describe_response::{self, DescribedGroup};
-use milena_protocol::{
-    DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str,
-};
+use milena_protocol::share_group_describe_response;
+use milena_protocol::{DeleteShareGroupOffsetsRequest, Str};
 
 /// A described share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,51 +35,15 @@ pub struct Member {
 
 /// Describes groups without their offsets. A group that does not exist has an error.
 pub async fn describe_each(client: &mut Client, ids: &[&str]) -> ByGroup<Group> {
-    call_each(client, &Describe, keys(ids)).await
+    let described = share::describe_each(client, ids).await.into_iter();
+    described.map(|(id, it)| (id, it.map(group))).collect()
 }
 
-struct Describe;
-
-impl Batched for Describe {
-    type Key = Str;
-    type Output = Group;
-    type Request = ShareGroupDescribeRequest;
-    const CALL: &'static str = "describeShareGroups";
-
-    fn route(&self, id: &Str) -> Route {
-        Route::Group(id.clone())
-    }
-
-    fn request(&self, ids: &[Str], _: &Connection) -> ShareGroupDescribeRequest {
-        ShareGroupDescribeRequest {
-            group_ids: ids.to_vec(),
-            ..Default::default()
-        }
-    }
-
-    fn parse(
-        &self,
-        _: &[Str],
-        response: ShareGroupDescribeResponse,
-        from: &Recipient,
-    ) -> Parsed<Str, Group> {
-        let groups = response.groups.iter();
-        Ok(groups
-            .map(|it| (it.group_id.clone(), group(it, from)))
-            .collect())
-    }
-
-    fn omitted(&self, id: &Str) -> Error {
-        missing(id)
-    }
-}
-
-fn group(group: &DescribedGroup, from: &Recipient) -> Result<Group, Error> {
-    Error::check(group.error_code, group.error_message.as_deref())?;
+fn group(Description { group, coordinator }: Description) -> Group {
     let members = group.members.iter();
-    Ok(Group {
+    Group {
         id: group.group_id.to_string(),
-        coordinator: coordinator_of(from),
+        coordinator,
         state: group.group_state.to_string(),
         epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
@@ -90,7 +51,7 @@ fn group(group: &DescribedGroup, from: &Recipient) -> Result<Group, Error> {
             .map(|entry| (entry.member_id.to_string(), member(entry)))
             .collect(),
         offsets: BTreeMap::new(),
-    })
+    }
 }
 
 fn member(member: &share_group_describe_response::Member) -> Member {
