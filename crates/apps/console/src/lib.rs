@@ -34,7 +34,6 @@ mod shared_snapshots;
 mod site;
 mod submissions;
 
-use milena_client::peek;
 use std::io;
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Parses the times that users enter into milliseconds since 1970. The default zone is UTC.
+//! Parses the times that users enter into milliseconds since 1970, and prints them. The default zone is UTC.
 
+use milena_base::{Timestamp, UtcTime};
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::parsing::Parsed;
@@ -105,6 +106,12 @@ fn calendar_time(text: &str, day: Option<OffsetDateTime>) -> Option<OffsetDateTi
     };
     let clock = clock.map_or(Ok(Time::MIDNIGHT), Time::try_from).ok()?;
     Some(OffsetDateTime::new_in_offset(date, clock, zone))
+}
+
+/// `2026-12-20T23:48:28.123Z`, which [`parse`] accepts.
+pub fn format_utc(millis: i64) -> String {
+    let time = UtcTime::from_timestamp(Timestamp(millis));
+    format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
 }
 
 fn from_millis(millis: i64) -> Option<OffsetDateTime> {

@@ -18,7 +18,6 @@ use super::records::single::StoredRecord;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, empty_state, form};
-use crate::peek;
 use crate::queries::{self, OffsetSpec};
 
 const SEGMENT: &str = "next-record";
@@ -98,7 +97,7 @@ async fn next_record(
     if !is_aborted || ctx.query.get(READ_COMMITTED).is_none() {
         return Ok(next);
     }
-    let search = peek::after_aborted(&mut ctx.client, partition, offset);
+    let search = milena_client::peek::after_aborted(&mut ctx.client, partition, offset);
     let Ok(Some(offset)) = timeout(ABORTED_TIMEOUT, search).await else {
         return Err(PageError::new(
             504,

@@ -1,7 +1,8 @@
 //! Formats numbers and times for display.
 
 use maud::{Html, html};
-use milena_base::{BrokerId, Timestamp, UtcTime};
+use milena_base::{BrokerId, Timestamp};
+pub use milena_search::times::format_utc;
 
 /// `1.5 GiB`.
 pub fn format_bytes(bytes: i64) -> String {
@@ -73,12 +74,6 @@ pub fn time_element(millis: i64) -> Html {
     }
     let text = format_utc(millis);
     html! { time datetime=(text) { (text.replace('T', " ").replace('Z', " UTC")) } }
-}
-
-/// `2026-12-20T23:48:28.123Z`.
-pub fn format_utc(millis: i64) -> String {
-    let time = UtcTime::from_timestamp(Timestamp(millis));
-    format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
 }
 
 #[cfg(test)]

@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 
-use milena_base::{Timestamp, UtcTime, one_line};
+use milena_base::{Timestamp, one_line};
 use milena_client::dead_letter::header_number;
 use milena_search::display::{Format, hex, is_hex, readable};
+use milena_search::times::format_utc;
 use milena_search::{Found, TransactionOutcome};
 
 /// Appends the time, `PARTITION:OFFSET`, the key, the value and the headers, separated by tabs.
@@ -52,6 +53,5 @@ pub fn utc(millis: i64) -> String {
     if Timestamp(millis) == Timestamp::NONE {
         return "no timestamp".into();
     }
-    let time = UtcTime::from_timestamp(Timestamp(millis));
-    format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
+    format_utc(millis)
 }
