@@ -58,6 +58,16 @@ impl<T: Ord + Clone, K, H> ShardContext<'_, T, K, H> {
         }
     }
 
+    /// The state for a list or a description. While the load is not committed, this is the latest state, because the
+    /// committed one may lack what an earlier coordinator has acknowledged.
+    pub fn described_state<S: Shard>(&self, shard: &S) -> S::Snapshot {
+        if self.is_load_committed() {
+            self.committed_state(shard)
+        } else {
+            shard.snapshot()
+        }
+    }
+
     /// Whether [`ShardContext::committed_state`] has all that earlier coordinators may have acknowledged.
     pub fn is_load_committed(&self) -> bool {
         self.currency.is_load_committed()

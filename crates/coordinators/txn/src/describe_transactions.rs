@@ -41,7 +41,7 @@ impl ShardOperation<TxnShard> for DescribeTransaction {
         reply_handle: ReplyHandle<Described>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let described = describe(&context.committed_state(shard), self.0);
+        let described = describe(&context.described_state(shard), self.0);
         context.reply(reply_handle, described);
         None
     }

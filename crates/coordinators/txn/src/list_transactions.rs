@@ -107,7 +107,7 @@ impl ShardOperation<TxnShard> for ListShardTransactions {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let listed = list(&context.committed_state(shard), &self.0, context.now.wall.0);
+        let listed = list(&context.described_state(shard), &self.0, context.now.wall.0);
         context.reply(reply_handle, Ok(listed));
         None
     }

@@ -640,3 +640,24 @@ fn a_failed_load_is_repeated_in_the_same_epoch() {
     harness.step(loaded_event(1, 0, 0));
     assert_eq!(harness.step(elected_event(1)), []);
 }
+
+#[test]
+fn a_description_includes_the_loaded_records_above_the_high_watermark() {
+    let mut harness = Harness::new();
+    harness.step(elected_event(1));
+    harness.step(Event::Records {
+        shard: SHARD,
+        epoch: Epoch(1),
+        records: vec![record_at(0, "a", 1), record_at(1, "b", 2)],
+        high_watermark: Offset(1),
+    });
+    harness.step(loaded_event(1, 2, 1));
+    let (id, effects) = harness.dispatch(ToyOperation::Describe("b"));
+    assert_eq!(effects, [reply(id, ToyResponse::Value(Some(2)))]);
+
+    harness.report_high_watermark(2);
+    harness.dispatch(ToyOperation::Put("b", 3));
+    harness.report_appended(2);
+    let (id, effects) = harness.dispatch(ToyOperation::Describe("b"));
+    assert_eq!(effects, [reply(id, ToyResponse::Value(Some(2)))]);
+}

@@ -28,6 +28,7 @@ pub enum ToyOperation {
     PutUnencodable,
     Get(&'static str),
     GetUncommitted(&'static str),
+    Describe(&'static str),
     /// Writes a record unless one was appended after the request.
     Confirm,
     SetTimer(u64),
@@ -97,6 +98,11 @@ impl ShardOperation<Toy> for ToyOperation {
             ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
                 let value = context.committed_state(shard).get(key).copied();
+                context.reply(reply_handle, ToyResponse::Value(value));
+                return None;
+            }
+            ToyOperation::Describe(key) => {
+                let value = context.described_state(shard).get(key).copied();
                 context.reply(reply_handle, ToyResponse::Value(value));
                 return None;
             }

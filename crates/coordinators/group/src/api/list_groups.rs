@@ -103,7 +103,7 @@ impl ShardOperation<GroupShard> for ListShardGroups {
         reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = context.committed_state(shard);
+        let committed = context.described_state(shard);
         let mut rebalances = self
             .include_rebalances
             .then(|| context.history.by_group(context.now.mono));

@@ -17,7 +17,7 @@ use crate::shard::{CommittedState, GroupShard, Write};
 pub(super) trait GroupRead: Send + 'static {
     type Entry: Failable + Send + 'static;
 
-    /// Whether an error is better than a state from before an acknowledged write.
+    /// Whether an error is better than a state that may not be committed.
     const REQUIRES_COMMITTED_LOAD: bool = false;
 
     fn group_id(&self) -> &str;
@@ -89,7 +89,7 @@ impl<R: GroupRead> ShardOperation<GroupShard> for ShardReads<R> {
             );
             return None;
         }
-        let committed = context.committed_state(shard);
+        let committed = context.described_state(shard);
         let entries = self.0.into_iter().map(|read| read.read(shard, &committed));
         context.reply(reply_handle, ShardEntries(entries.collect()));
         None
