@@ -37,6 +37,8 @@
 //! The grace period begins when the last wait without a limit ends. Otherwise a long wait for one broker would use up
 //! the time of the next one, and the election would end just before that broker could report.
 //!
+//! A candidate that has missed a deletion applies it before it is elected (`missed_deletions`).
+//!
 //! The table does not apply to unclean elections, which wait only briefly for the reports of live replicas. An
 //! operator can therefore end any wait with `kafka-leader-election`.
 //!
@@ -45,6 +47,7 @@
 mod heartbeat_reports;
 mod history;
 mod logs;
+mod missed_deletions;
 mod notices;
 mod queries;
 mod rounds;
@@ -58,6 +61,7 @@ use milena_metadata::Partition;
 use crate::Controller;
 use crate::partition_change::is_isr_in_doubt;
 pub use logs::{EpochEnd, LogEnd, UNCOMMITTED_ENDS_MAX};
+use missed_deletions::MissedDeletion;
 use notices::Waiting;
 use queries::QueriedBroker;
 pub use queries::{LogEndQuery, QueriedPartition};
@@ -100,6 +104,8 @@ struct Leaderless {
     /// The log ends by broker, each with the broker epoch of the response. That epoch changes when the broker restarts,
     /// possibly with a shorter log.
     log_ends: BTreeMap<BrokerId, (i64, LogEnd)>,
+    /// What the election waits for, once all other waits have ended.
+    missed_deletion: Option<MissedDeletion>,
 }
 
 /// A row of the table in the module's description.
@@ -129,6 +135,8 @@ enum Outcome {
         /// The replicas to name to the operator.
         awaited: Vec<BrokerId>,
     },
+    /// The candidate is elected once it has stored this deletion.
+    Delete(MissedDeletion),
 }
 
 /// The replicas that had all committed records before their crash, beginning with the last leader. It is empty if they
@@ -242,6 +250,9 @@ impl Election<'_> {
             "a comparison of logs bypasses an eligible replica of {:?}",
             self.partition
         );
+        if let Some(deletion) = self.missed_deletion(candidate) {
+            return Outcome::Delete(deletion);
+        }
         let mut required = last_known_eligible(self.partition).iter();
         Outcome::Elect {
             leader: candidate,

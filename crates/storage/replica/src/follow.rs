@@ -120,6 +120,13 @@ impl Partition {
         Ok(())
     }
 
+    /// Deletes the records below the log start offset of other replicas, while the partition has no leader. That offset
+    /// also proves that they were committed.
+    pub fn adopt_deletion(&self, leader_epoch: Epoch, start: Offset) -> Result<(), AppendFailure> {
+        self.adopt_offsets(&mut self.lock(), leader_epoch, (start, start))
+            .map(drop)
+    }
+
     /// Adopts the leader's high watermark and log start offset, capped at this log's end. Returns whether the high
     /// watermark advanced.
     fn adopt_offsets(

@@ -33,18 +33,21 @@ impl Controller {
                 .add_report(key, log.current_leader_epoch, broker, report);
             self.timers.compare_logs_at(now);
         }
-        self.unreported_logs(broker)
+        self.queried_logs(broker)
     }
 
-    fn unreported_logs(&self, broker: BrokerId) -> Vec<QueriedLog> {
+    fn queried_logs(&self, broker: BrokerId) -> Vec<QueriedLog> {
         let partitions = self.log_comparison.partitions.iter();
         let queried = partitions.filter_map(|(key, leaderless)| {
             let partition = self.state.partition(*key)?;
             let mut unreported = self.unreported(partition, leaderless);
-            unreported.any(|id| id == broker).then_some(QueriedLog {
+            let deletion = leaderless.missed_deletion.filter(|it| it.replica == broker);
+            let is_queried = deletion.is_some() || unreported.any(|id| id == broker);
+            is_queried.then(|| QueriedLog {
                 topic_id: key.topic_id,
                 partition_index: key.partition,
                 current_leader_epoch: partition.leader_epoch,
+                required_start_offset: deletion.map_or(0, |it| it.start_offset),
             })
         });
         queried.collect()

@@ -35,6 +35,7 @@ impl LogComparison {
             known.log_ends.clear();
             known.queried_at.clear();
             known.grace_since = None;
+            known.missed_deletion = None;
         }
         true
     }
@@ -146,6 +147,11 @@ impl Controller {
                 }
                 // This round has reached its limit, so the next one elects the leader.
                 Outcome::Elect { .. } => next_check = now,
+                Outcome::Delete(deletion) => {
+                    leaderless.missed_deletion = Some(deletion);
+                    let notice_at = waiting.add(key, &[deletion.replica], waiting_since, now);
+                    next_check = next_check.min(notice_at.unwrap_or(Instant::NEVER));
+                }
                 Outcome::Wait { until, awaited } => {
                     let grace_since = leaderless.grace_since.unwrap_or(now);
                     leaderless.grace_since = (until != Instant::NEVER).then_some(grace_since);
@@ -177,6 +183,7 @@ impl Controller {
             .queried_at
             .retain(|replica, _| unreported.contains(replica));
 
+        leaderless.missed_deletion = None;
         leaderless.longest = self.longest_log(key, partition, leaderless);
         let Some(first_live) = self.live_replicas(partition).next() else {
             leaderless.waiting_since = None;

@@ -50,9 +50,33 @@ fn a_replica_that_ends_below_the_start_of_another_is_not_elected() {
 
 #[test]
 fn an_emptied_log_loses_to_later_records_but_not_to_deleted_ones() {
-    assert_eq!(elected_among("1=2/500 2=2/1001 3=-1/1000..1000"), 2);
+    assert_eq!(elected_among("1=2/500 2=2/1000..1001 3=-1/1000..1000"), 2);
     assert_eq!(elected_among("1=2/1000 2=2/1000 3=-1/1000..1000"), 3);
     assert_eq!(elected_among("1=2/1000 2=2/400..1000 3=2/1000"), 2);
+}
+
+#[test]
+fn a_replica_that_has_missed_a_deletion_stores_it_before_it_leads() {
+    for last_leader in ["3=-1/1000..1000", "3=2/1000..1100"] {
+        let mut cluster = Cluster::after_crash(&format!("1=2/500 2=2/1200 {last_leader}"));
+        assert!(cluster.wait(60, ALL).contains("waits for node 2"));
+        assert_eq!(cluster.leader(), -1);
+        assert_eq!(cluster.0.harness.apply_deletion(1), None);
+        assert_eq!(cluster.0.harness.apply_deletion(2), Some(1000));
+        assert_eq!(cluster.leader(), 2);
+    }
+}
+
+#[test]
+fn only_the_start_of_the_last_known_eligible_replicas_proves_a_deletion() {
+    assert_eq!(elected_among("1=2/900..1000 2=2/1200 3=2/1100"), 2);
+}
+
+#[test]
+fn a_broker_that_cannot_be_told_of_a_deletion_is_elected_with_its_records() {
+    let mut cluster = Cluster::after_crash("1=2/500 2=2/1200 3=2/1000..1100");
+    cluster.wait(5, "heartbeat 1; heartbeat 2 kafka; heartbeat 3");
+    assert_eq!(cluster.leader(), 2);
 }
 
 #[test]

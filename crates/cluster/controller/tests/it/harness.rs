@@ -11,7 +11,11 @@ use milena_controller::{
     RequestContext, Voters,
 };
 use milena_metadata::{FEATURES, Image, Loader, MetadataVersion, Provenance, VersionedRecord};
-use milena_protocol::{FeatureLevelRecord, MetadataRecord};
+use milena_protocol::broker_heartbeat_request::ReportedLog;
+use milena_protocol::broker_heartbeat_response::QueriedLog;
+use milena_protocol::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, FeatureLevelRecord, MetadataRecord,
+};
 use milena_quota::Allowance;
 
 pub const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
@@ -206,6 +210,40 @@ impl Harness {
             self.controller.on_log_ends(query, &log_ends, self.now);
         }
         !queries.is_empty()
+    }
+
+    /// Sends a heartbeat with these logs, and returns those that the response queries.
+    fn report(&mut self, broker_id: i32, logs: Vec<ReportedLog>) -> Vec<QueriedLog> {
+        let registered = self.controller.image().cluster.broker(BrokerId(broker_id));
+        let request = BrokerHeartbeatRequest {
+            broker_id,
+            broker_epoch: registered.unwrap().epoch,
+            current_metadata_offset: self.end.0 - 1,
+            log_ends: Some(logs),
+            ..BrokerHeartbeatRequest::default()
+        };
+        response_of::<BrokerHeartbeatResponse>(self.send(request, 2)).queried_logs
+    }
+
+    /// Applies the deletion that the controller requires of a broker, and returns its offset.
+    pub fn apply_deletion(&mut self, broker: i32) -> Option<i64> {
+        let queried = self.report(broker, Vec::new()).pop()?;
+        let id = TopicIdPartition::new(queried.topic_id, queried.partition_index);
+        let log = self.log_ends.get_mut(&(broker, id)).unwrap();
+        log.start_offset = queried.required_start_offset;
+        let reported = ReportedLog {
+            topic_id: id.topic_id,
+            partition_index: id.partition,
+            current_leader_epoch: queried.current_leader_epoch,
+            last_epoch: log.epoch,
+            log_start_offset: log.start_offset,
+            log_end_offset: log.offset,
+            high_watermark: log.high_watermark,
+            ..ReportedLog::default()
+        };
+        self.report(broker, vec![reported]);
+        self.advance(Duration::from_secs(1));
+        Some(queried.required_start_offset)
     }
 
     /// The end of a broker's log. It stays the same until the broker registers again.

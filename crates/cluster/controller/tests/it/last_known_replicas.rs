@@ -118,14 +118,16 @@ fn another_replica_wins_only_with_proof_that_it_has_all_committed_records() {
 
 #[test]
 fn a_replica_that_has_missed_a_deletion_wins_only_with_further_committed_records() {
-    for (logs, leader) in [
-        ("1=0/70..100 2=0/70..100 3=0/101@100", 1),
-        ("1=0/70..100 2=0/70..100 3=0/101@101", 3),
+    for (logs, deletion, leader) in [
+        ("1=0/70..100 2=0/70..100 3=0/101@100", None, 1),
+        ("1=0/70..100 2=0/70..100 3=0/101@101", Some(70), 3),
+        ("1=0/70..100 2=0/40..100 3=0/101@101", Some(40), 3),
         // One of the eligible replicas starts as low, so no deletion was acknowledged.
-        ("1=0/70..100 2=0/100 3=0/101@100", 3),
+        ("1=0/70..100 2=0/100 3=0/101@100", None, 3),
     ] {
         let mut cluster = Cluster::after_crashes(logs);
         cluster.wait(5, ALL);
+        assert_eq!(cluster.0.harness.apply_deletion(3), deletion, "{logs}");
         assert_eq!(cluster.leader(), leader, "{logs}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use milena_base::{Instant, Offset, TopicIdPartition, TopicPartition};
+use milena_base::{Epoch, Instant, Offset, TopicIdPartition, TopicPartition};
 use milena_log::Flush;
 use milena_metadata::Image;
 use milena_protocol::AlterReplicaLogDirsRequest;
@@ -22,6 +22,12 @@ pub enum HousekeepingTask {
     /// Snapshots in a coordinator's log replace its records below this offset.
     Prune {
         partition: TopicIdPartition,
+        before: Offset,
+    },
+    /// The controller elects this replica once it has deleted the records below this offset, as the others have.
+    ApplyMissedDeletion {
+        partition: TopicIdPartition,
+        leader_epoch: Epoch,
         before: Offset,
     },
     /// A log in the directory with this index has raised its log start offset, which has to be stored.

@@ -99,7 +99,9 @@ fn route(
     let dirs = partitions.dirs.indexes();
     let mut to_dir = |dir: DirIndex, task| deliver(1 + dir.0, task);
     match task {
-        HousekeepingTask::Flush { partition, .. } | HousekeepingTask::Prune { partition, .. } => {
+        HousekeepingTask::Flush { partition, .. }
+        | HousekeepingTask::Prune { partition, .. }
+        | HousekeepingTask::ApplyMissedDeletion { partition, .. } => {
             // Otherwise the partition was deleted meanwhile.
             if let Some(dir) = dir_of(&partition) {
                 to_dir(dir, task);

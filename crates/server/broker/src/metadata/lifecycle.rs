@@ -344,7 +344,7 @@ impl Lifecycle {
             health.on_heartbeat_response(response, now);
         }
         if let Some(reports) = &mut self.log_reports {
-            reports.queried.clone_from(&response.queried_logs);
+            reports.on_queried(&response.queried_logs, out);
         }
         self.failed_dirs.on_acknowledged();
         self.state = match self.state {

@@ -1,16 +1,17 @@
 //! Tests that deleted records do not return: DeleteRecords waits for the followers, and a move keeps the log start.
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Offset, Uuid};
-use milena_broker::mailbox::Action;
+use milena_broker::mailbox::{Action, HousekeepingTask};
 use milena_disk::SimDisk;
 use milena_protocol::assign_replicas_to_dirs_request as assign;
+use milena_protocol::broker_heartbeat_request::ReportedLog;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::{AssignReplicasToDirsRequest, BrokerHeartbeatRequest, DeleteRecordsRequest};
 
 use crate::hung_directories::{DIRS, move_replica};
 use crate::keys::{
     CONTROLLER_LISTENER, LONG_SESSION_CONFIG, OTHER_BROKER, create_topic_on, register_other_broker,
-    timed_request,
+    register_process, timed_request,
 };
 use crate::memory::TOPIC;
 use crate::power::{
@@ -154,6 +155,75 @@ fn the_response_waits_for_the_checkpoint_that_a_kill_leaves() {
         hosted(&node, TOPIC).partition.offsets().log_start,
         Offset(2)
     );
+}
+
+/// The other broker leads alone, crashes, and returns with a log that starts and ends at this offset.
+fn crash_other_broker(node: &mut TestNode, offset: i64) {
+    let heartbeat = |node: &mut TestNode, request| {
+        let request = BrokerHeartbeatRequest {
+            broker_id: OTHER_BROKER,
+            broker_epoch: follower_epoch(node),
+            current_metadata_offset: node.parts.broker.view.published_offset().0,
+            ..request
+        };
+        node.listener = CONTROLLER_LISTENER;
+        let response = send(node, 1, &request);
+        node.advance_ms(100);
+        response
+    };
+    let stopping = BrokerHeartbeatRequest {
+        want_shut_down: true,
+        ..Default::default()
+    };
+    assert!((0..100).any(|_| heartbeat(node, stopping.clone()).should_shut_down));
+    register_process(node, OTHER_BROKER, None, Uuid::from_parts(5, 6), true);
+    node.advance_ms(100);
+
+    let partition = &hosted(node, TOPIC).partition;
+    let log = ReportedLog {
+        topic_id: partition.id.topic_id,
+        current_leader_epoch: partition.role().leader_epoch.0,
+        last_epoch: -1,
+        log_start_offset: offset,
+        log_end_offset: offset,
+        high_watermark: offset,
+        ..Default::default()
+    };
+    let reporting = BrokerHeartbeatRequest {
+        log_ends: Some(vec![log]),
+        ..Default::default()
+    };
+    heartbeat(node, reporting);
+}
+
+#[test]
+fn a_replica_that_has_missed_a_deletion_stores_it_before_it_leads() {
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, LONG_SESSION_CONFIG);
+    register_other_broker(&mut node, true);
+    create_topic_on(&mut node, TOPIC, 1, &[1, OTHER_BROKER]);
+    (0..3).for_each(|_| _ = produce(&mut node, "k", None));
+    report_log_start(&mut node, 0);
+    drop(node);
+    disk.kill();
+
+    let mut node = start(&disk, LONG_SESSION_CONFIG);
+    node.holds = |action| {
+        matches!(
+            action,
+            Action::Housekeeping(HousekeepingTask::ApplyMissedDeletion { .. })
+        )
+    };
+    crash_other_broker(&mut node, 2);
+    node.advance_ms(10_000);
+    let partition = &hosted(&node, TOPIC).partition;
+    assert!(!partition.role().is_leader);
+
+    while node.run_held() {}
+    node.advance_ms(10_000);
+    assert!(partition.role().is_leader);
+    assert_eq!(partition.reader().stored_start(), Offset(2));
+    assert_eq!(partition.offsets().log_end, Offset(3));
 }
 
 #[test]

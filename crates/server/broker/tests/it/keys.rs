@@ -40,6 +40,17 @@ pub fn register_other_broker(node: &mut TestNode, is_serving: bool) {
 }
 
 pub fn register_broker(node: &mut TestNode, id: i32, rack: Option<&'static str>, is_serving: bool) {
+    register_process(node, id, rack, Uuid::from_parts(5, 5), is_serving);
+}
+
+/// With a new `incarnation_id`, the broker returns from a crash.
+pub fn register_process(
+    node: &mut TestNode,
+    id: i32,
+    rack: Option<&'static str>,
+    incarnation_id: Uuid,
+    is_serving: bool,
+) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
         name: name.into(),
@@ -49,7 +60,7 @@ pub fn register_broker(node: &mut TestNode, id: i32, rack: Option<&'static str>,
     let registration = BrokerRegistrationRequest {
         broker_id: id,
         cluster_id: CLUSTER.into(),
-        incarnation_id: Uuid::from_parts(5, 5),
+        incarnation_id,
         listeners: vec![broker_registration_request::Listener {
             name: "PLAINTEXT".into(),
             host: format!("n{id}").into(),

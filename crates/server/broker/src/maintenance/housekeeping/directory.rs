@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
+use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition, reached};
 use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_replica::AppendFailure;
 use tracing::{debug, info, warn};
@@ -168,6 +168,11 @@ impl DirHousekeeper {
             HousekeepingTask::Prune { partition, before } => {
                 self.prune(partition, before, now, out)
             }
+            HousekeepingTask::ApplyMissedDeletion {
+                partition,
+                leader_epoch,
+                before,
+            } => self.apply_missed_deletion(partition, leader_epoch, before, out),
             HousekeepingTask::LogStartRaised(_) => {
                 self.request(DirJob::Checkpoint(CheckpointKind::LogStarts), out)
             }
@@ -282,6 +287,20 @@ impl DirHousekeeper {
         self.broker
             .waiting
             .on_high_watermark_moved(id, &hosted, out);
+    }
+
+    /// If the replica has a later epoch or has failed, the controller no longer waits for this.
+    fn apply_missed_deletion(
+        &mut self,
+        id: TopicIdPartition,
+        leader_epoch: Epoch,
+        before: Offset,
+        out: &mut Outbox,
+    ) {
+        let hosted = self.broker.partitions.hosted_if_open(id);
+        if hosted.is_some_and(|it| it.partition.adopt_deletion(leader_epoch, before).is_ok()) {
+            self.request(DirJob::Checkpoint(CheckpointKind::LogStarts), out);
+        }
     }
 
     /// Opens some of the remaining logs. Those that fail to open are left to the publisher.

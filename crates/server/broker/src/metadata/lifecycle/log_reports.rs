@@ -3,19 +3,21 @@
 //! The controller compares them to elect a leader (`log_comparison.rs` in `controller`). The offsets and epochs are in
 //! memory and need no lock, so a disk that hangs does not delay the heartbeat.
 
-use milena_base::{Epoch, TopicIdPartition};
+use milena_base::{Epoch, Offset, TopicIdPartition};
 use milena_controller::{EpochEnd, LogEnd};
 use milena_protocol::broker_heartbeat_request::{ReportedLog, UncommittedEnd};
 use milena_protocol::broker_heartbeat_response::QueriedLog;
 use milena_replica::Partition;
 
 use crate::broker::Broker;
+use crate::events::maintenance::HousekeepingTask;
+use crate::events::reply::Outbox;
 use crate::partitions::epoch_search::{Probe, describe_local_log};
 
 pub(super) struct LogReports {
     broker: Broker,
     /// The logs that the last response has named.
-    pub queried: Vec<QueriedLog>,
+    queried: Vec<QueriedLog>,
 }
 
 impl LogReports {
@@ -24,6 +26,17 @@ impl LogReports {
             broker,
             queried: Vec::new(),
         }
+    }
+
+    pub fn on_queried(&mut self, logs: &[QueriedLog], out: &mut Outbox) {
+        for log in logs.iter().filter(|it| it.required_start_offset > 0) {
+            out.post(HousekeepingTask::ApplyMissedDeletion {
+                partition: TopicIdPartition::new(log.topic_id, log.partition_index),
+                leader_epoch: Epoch(log.current_leader_epoch),
+                before: Offset(log.required_start_offset),
+            });
+        }
+        self.queried = logs.to_vec();
     }
 
     /// The controller queries again for a log that this omits.
@@ -38,6 +51,9 @@ impl LogReports {
         // In an earlier leader epoch, the replica may still append records.
         let leader_epoch = queried.current_leader_epoch;
         hosted.partition.replica_for(leader_epoch).ok()?;
+        if hosted.partition.reader().stored_start() < Offset(queried.required_start_offset) {
+            return None;
+        }
 
         let log = describe(&hosted.partition, leader_epoch);
         let uncommitted_ends = log.uncommitted_ends.iter().map(|end| UncommittedEnd {
