@@ -19,7 +19,7 @@ use super::flush::write_epochs;
 use super::{Deletion, Log, Segments, Shared};
 use crate::error::{Fault, unless_full};
 use crate::names::FileKind;
-use crate::segment::{Segment, deleted_name, rename_to_deleted};
+use crate::segment::{Segment, deleted_name, rename_file_to_deleted, rename_to_deleted};
 
 /// How a removal depends on the leader epoch checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,15 +108,15 @@ impl SegmentRemoval {
 fn rename_log(shared: &Shared, segment: &Arc<Segment>) -> io::Result<()> {
     shared.unflushed.remove(std::slice::from_ref(segment));
     segment.close_files();
-    let disk = &shared.env.disk;
+    let disk = &*shared.env.disk;
     shared.env.change_files(|dir| {
         let path = FileKind::Log.path(dir, segment.base());
-        match disk.rename(&path, &deleted_name(&path)) {
-            // An empty segment may never have got its files.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && segment.is_planned() => Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => disk.sync_dir(dir),
+        let renamed = rename_file_to_deleted(disk, &path)?;
+        // An empty segment may never have got its files.
+        if renamed.is_none() && segment.is_planned() {
+            return Ok(());
         }
+        disk.sync_dir(dir)
     })
 }
 

@@ -12,7 +12,7 @@ use crate::names::FileKind;
 use crate::producers::{
     ProducerEntry, ProducerState, SNAPSHOT_BYTES_MAX, format_snapshot, parse_snapshot,
 };
-use crate::segment::{Env, deleted_name};
+use crate::segment::{Env, rename_file_to_deleted};
 
 /// Snapshot files that are not synced yet, by offset. Each has a number, since a file may be written again while a
 /// flush is still syncing the old one.
@@ -143,12 +143,7 @@ impl ProducerSnapshots {
         }
         self.unsynced.remove(offset);
         let path = FileKind::ProducerSnapshot.path(&env.dir(), offset);
-        let target = deleted_name(&path);
-        match env.disk.rename(&path, &target) {
-            Ok(()) => Ok(Some(target)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
+        rename_file_to_deleted(&*env.disk, &path)
     }
 
     /// Offset of the newest snapshot up to `end`.

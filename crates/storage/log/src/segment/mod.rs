@@ -638,14 +638,18 @@ pub(crate) fn rename_to_deleted(
     let mut renamed = Vec::new();
     for kind in kinds {
         let path = kind.path(&env.dir(), base);
-        let target = deleted_name(&path);
-        match env.disk.rename(&path, &target) {
-            Ok(()) => renamed.push(target),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        renamed.extend(rename_file_to_deleted(&*env.disk, &path)?);
     }
     Ok(renamed)
+}
+
+/// Returns the new name, or `None` if the file does not exist.
+pub(crate) fn rename_file_to_deleted(disk: &dyn Disk, path: &Path) -> io::Result<Option<PathBuf>> {
+    let target = deleted_name(path);
+    match disk.rename(path, &target) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        renamed => renamed.map(|()| Some(target)),
+    }
 }
 
 /// Removes the files from [`Log::take_due_deletions`](crate::Log::take_due_deletions). It needs no lock. A missing file
