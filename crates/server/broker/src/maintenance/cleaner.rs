@@ -13,7 +13,7 @@
 //!    tombstones that it has kept for other replicas may now be removed.
 //! 2. The dirtiest candidates are prepared (`candidate.rs`) and claimed, and their cleanings begin.
 //! 3. Each tick runs one step of one cleaning, within the I/O rate. A step needs no partition lock. When a new segment
-//!    is ready, it replaces the old ones under that lock.
+//!    is ready, it replaces the old ones under that lock, and the next step renames their files.
 //! 4. After the last segment, the checkpoint is raised and written, and the claim is released.
 //!
 //! A cleaning is *abandoned* if its log is truncated, deleted or moved, or is no longer compacted. The segments that it
@@ -508,7 +508,8 @@ impl Cleaner {
             cleaning,
             ..
         } = job;
-        let abandoned = cleaning.abandon();
+        let swapped = hosted.partition.with_log(Log::complete_swap);
+        let abandoned = cleaning.abandon().and(swapped.unwrap_or(Ok(())));
         self.on_error(&hosted, error, out);
         lock(&self.shared.claims).release(id);
         if let Err(fault) = abandoned {

@@ -43,7 +43,7 @@ use milena_base::{Offset, Timestamp};
 use milena_records::{Batch, BatchHeader};
 
 use crate::error::Fault;
-use crate::log::{Log, Segments};
+use crate::log::{FileSwap, Log, Segments};
 use crate::options::LogOptions;
 use crate::reader::{LogReader, aborted_between, floor};
 use crate::segment::{AppendedBatch, Appender, Env, Segment};
@@ -95,7 +95,7 @@ impl std::error::Error for CleanError {}
 pub enum CleanStep {
     /// The step has read and written this many bytes. There is more to do.
     Worked { bytes: u64 },
-    /// A new segment is complete and durable. [`Log::replace_segments`] has to replace the old segments by it.
+    /// A new segment is durable, or its files have replaced the old ones. [`Log::replace_segments`] has to follow.
     Ready,
     /// The cleaning is complete. The log is clean below this offset, which belongs into the checkpoint.
     Done { cleaned_to: Offset },
@@ -137,6 +137,8 @@ pub struct Cleaning {
     /// The check of the current pass.
     markers: MarkerCheck,
     phase: Phase,
+    /// The swap whose files the next step renames.
+    swap: Option<Arc<FileSwap>>,
     stats: CleanStats,
     /// Keeps repairs from beginning.
     _registration: Arc<()>,
@@ -190,9 +192,7 @@ impl Log {
         if self.shared.is_repairing() {
             return Err(CleanError::LogChanged);
         }
-        // The directory has to be durable first. If a power cut left a `.swap` file of an earlier cleaning beside a
-        // `.cleaned` file of this one, the next start would take the `.swap` file for incomplete and remove it.
-        self.sync_file_names().map_err(CleanError::Fault)?;
+        self.complete_swap().map_err(CleanError::Fault)?;
         let view = self.shared.segments.load_full();
         let env = Arc::clone(&self.shared.env);
         let producers = self.producers.entries().map(|entry| {
@@ -224,6 +224,7 @@ impl Log {
             rules,
             transactions: Transactions::default(),
             phase: Phase::Finished,
+            swap: None,
             stats: CleanStats::default(),
             _registration: Arc::clone(&self.shared.cleanings),
         };
@@ -260,6 +261,10 @@ impl Cleaning {
     pub fn step(&mut self) -> Result<CleanStep, CleanError> {
         if self.is_outdated() {
             return Err(CleanError::LogChanged);
+        }
+        if let Some(swap) = &self.swap {
+            swap.run(|| {});
+            return Ok(CleanStep::Ready);
         }
         let before = self.stats;
         let stepped = self.try_step();
@@ -488,6 +493,13 @@ impl Cleaning {
     }
 
     fn begin_group(&mut self, group: Range<usize>) -> io::Result<Copying> {
+        if self.stats.segments_after == 0 {
+            // If a power cut left a `.swap` file of an earlier cleaning beside a `.cleaned` file of this one, the next
+            // start would take the `.swap` file for incomplete and remove it.
+            let names = &self.reader.shared.unflushed.dir;
+            self.env
+                .change_files(|dir| names.sync_if_changed(|| self.env.sync_dir(dir)))?;
+        }
         let base = self.view[group.start].base();
         self.stats.segments_before += group.len() as u64;
         self.stats.segments_after += 1;

@@ -11,9 +11,14 @@ use crate::log::Log;
 impl Log {
     /// Replaces the old segments by the one that the last step has completed. Returns `false` if the log has lost some
     /// of the old segments or records meanwhile, or if a file of the new one is missing. The caller then abandons the
-    /// cleaning. This waits until the new names are durable.
+    /// cleaning, and calls [`Log::complete_swap`].
+    ///
+    /// This takes no sync. The next step renames the files and is [`Ready`](super::CleanStep::Ready) again, so that
+    /// another call ends the swap.
     pub fn replace_segments(&mut self, cleaning: &mut Cleaning, now: Now) -> Result<bool, Fault> {
         self.check_writable()?;
+        cleaning.swap = None;
+        self.complete_swap()?;
         if cleaning.is_outdated() {
             return Ok(false);
         }
@@ -35,7 +40,7 @@ impl Log {
             let pinned = segment.pin_files();
             self.guard(pinned)?;
         }
-        self.swap_segments(swap, None, now)?;
+        cleaning.swap = Some(self.begin_swap(swap, now));
         Ok(true)
     }
 }

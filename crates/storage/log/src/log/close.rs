@@ -51,6 +51,7 @@ impl Log {
     pub fn is_dirty(&self) -> bool {
         self.recovery_point() < self.log_end()
             || self.removal.is_some()
+            || self.swap.is_some()
             || self.needs_sync()
             || self.indexes_dirty
             || !self.is_id_written

@@ -329,6 +329,7 @@ impl Log {
     }
 
     fn drop_oldest(&mut self, count: usize, removal: Removal) -> Result<(), Fault> {
+        self.complete_swap()?;
         let mut segments = Segments::clone(&self.shared.segments.load());
         let removed: Segments = segments.drain(..count).collect();
         let start = segments

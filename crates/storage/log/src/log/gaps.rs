@@ -61,7 +61,7 @@ impl Log {
     }
 
     /// The new name is durable after the next flush.
-    pub(super) fn rename_gap_marker(&mut self, offset: Offset) -> Result<(), Fault> {
+    fn rename_gap_marker(&mut self, offset: Offset) -> Result<(), Fault> {
         let kept = self.keep_purge_offset();
         self.guard(kept)?;
 
@@ -86,13 +86,14 @@ impl Log {
         Ok(())
     }
 
-    /// Allows gaps up to `offset`, unless they are allowed already. Without the file, all gaps are.
+    /// Allows gaps up to `offset`, unless they are allowed already. Without the file, all gaps are. This is durable after
+    /// the next sync of the directory.
     pub(crate) fn allow_gaps(&mut self, offset: Offset) -> Result<(), Fault> {
-        if self.shared.holes.is_gap_allowed_before(offset) {
-            Ok(())
-        } else {
-            self.write_gaps_allowed_to(offset)
+        if !self.shared.holes.is_gap_allowed_before(offset) {
+            self.rename_gap_marker(offset)?;
+            self.shared.holes.set_gaps_allowed_to(offset);
         }
+        Ok(())
     }
 
     /// Whether a new segment at `base` would follow a gap. Even one at the log end offset can, if the log was truncated

@@ -60,6 +60,7 @@ use purge::PurgeOffset;
 pub use removal::SegmentRemoval;
 pub use repair::{RepairError, RepairStep, SegmentRepair};
 pub use scanning::SegmentScan;
+pub(crate) use swap::FileSwap;
 use tiered::Tiers;
 pub use tiered::{ClosedSegment, RemoteState, SegmentSummary};
 use unflushed::Unflushed;
@@ -208,6 +209,8 @@ pub struct Log {
     last_flush: Instant,
     /// Segments that have left the list, but still have their files.
     removal: Option<Arc<SegmentRemoval>>,
+    /// Segments that were replaced in the list, but still have their files.
+    swap: Option<Arc<FileSwap>>,
     pub(crate) deletions: Vec<Deletion>,
     kept_tails: Vec<kept_tails::KeptTail>,
     /// The last segment for which timestamps in the future were reported.

@@ -755,6 +755,7 @@ impl Parts {
             indexed_to: self.indexed_to,
             last_flush: now,
             removal: None,
+            swap: None,
             deletions: Vec::new(),
             kept_tails: Vec::new(),
             reported_future: None,

@@ -69,6 +69,9 @@ impl Log {
         at: usize,
         staged: &[StagedIndex],
     ) -> Result<(), Fault> {
+        if !staged.is_empty() {
+            self.complete_swap()?;
+        }
         let damaged = Arc::clone(&self.shared.segments.load()[at]);
         for index in staged {
             let path = damaged.report_index(index.kind).file;

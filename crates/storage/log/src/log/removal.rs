@@ -7,7 +7,7 @@
 //!
 //! That takes a sync for each segment. The writer therefore only drops the segments from its list, and leaves the log
 //! files to a [`SegmentRemoval`]. Until that has run, a crash brings the records back. Whatever relies on their absence
-//! first completes the removal under the lock: a truncation, the swap of a cleaned segment, and a clean stop.
+//! first completes the removal: a truncation, the swap of a cleaned segment, and a clean stop.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -66,6 +66,14 @@ impl SegmentRemoval {
     pub fn step(&self) -> Result<(), Fault> {
         self.try_step()
             .map_err(|error| self.shared.env.fault(error))
+    }
+
+    /// Runs the remaining steps.
+    pub(super) fn run(&self) -> io::Result<()> {
+        while !self.is_done() {
+            self.try_step()?;
+        }
+        Ok(())
     }
 
     fn try_step(&self) -> io::Result<()> {
@@ -145,10 +153,11 @@ impl Log {
         }));
     }
 
-    /// Runs the remaining steps of a removal, and ends it. This waits for the disk.
+    /// Runs the remaining steps of a swap and of a removal, and ends them. This waits for the disk.
     pub(crate) fn complete_removal(&mut self, now: Instant) -> Result<(), Fault> {
-        while let Some(removal) = self.removal.clone().filter(|it| !it.is_done()) {
-            self.guard(removal.try_step())?;
+        self.complete_swap()?;
+        if let Some(removal) = self.removal.clone() {
+            self.guard(removal.run())?;
         }
         self.end_removal(now)
     }
@@ -162,11 +171,10 @@ impl Log {
             self.on_start_stored(removal.start);
         }
         self.rename_other_files(&removal.segments, now)?;
-        if removal.segments.len() > 1 && !self.shared.holes.is_gap_allowed_before(removal.start) {
+        if removal.segments.len() > 1 {
             // If a disk ignores syncs and brings one of these segments back, a recovery must not end the log there. Until
             // they are deleted, however, a gap among them means that unflushed records were lost.
-            self.rename_gap_marker(removal.start)?;
-            self.shared.holes.set_gaps_allowed_to(removal.start);
+            self.allow_gaps(removal.start)?;
         }
         Ok(())
     }

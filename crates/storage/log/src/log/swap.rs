@@ -6,18 +6,22 @@
 //!
 //! After a crash in step 1, the old segments are still there. After that, the next start finds a complete `.swap` file
 //! and finishes the replacement.
+//!
+//! These steps take up to three syncs, for which no append should wait. The writer therefore only changes its list of
+//! segments, and leaves the files to a [`FileSwap`]. Until that has run, a crash brings the old segments back. Whatever
+//! changes the files of closed segments first completes the swap under the lock.
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use milena_base::{Now, Offset};
+use milena_base::{Instant, Now, Offset, reached};
 
-use super::kept_tails::KeptTail;
-use super::{Deletion, Log, Segments, Shared};
+use super::{Deletion, Log, SegmentRemoval, Segments, Shared};
 use crate::error::Fault;
-use crate::names::{CLEANED, FileKind, SWAP};
-use crate::segment::{Env, Segment, rename_to_deleted, set_abort_mark, suffixed};
+use crate::names::{FileKind, SWAP};
+use crate::segment::{Segment, rename_file_to_deleted, set_abort_mark};
 
 /// A swap that is possible for as long as its caller holds the partition's lock.
 pub(crate) struct Swap {
@@ -26,6 +30,80 @@ pub(crate) struct Swap {
     target: Arc<Segment>,
     /// The base offset of the segment after them.
     pub next_base: Offset,
+}
+
+/// The disk's part of a swap. Any thread can run it, and several can do so at once.
+#[derive(Debug)]
+pub(crate) struct FileSwap {
+    shared: Arc<Shared>,
+    old: Segments,
+    target: Arc<Segment>,
+    /// It comes first, because the new segment may lack the tombstones of records that a crash could still bring back.
+    removal: Option<Arc<SegmentRemoval>>,
+    /// When the old files are deleted.
+    due: Instant,
+    /// The new paths of the old files, or `None` if the swap has not run.
+    outcome: Mutex<Option<io::Result<Vec<PathBuf>>>>,
+}
+
+impl FileSwap {
+    /// Renames the files, unless that has happened, and waits for the disk. [`Log::complete_swap`] reports a failure.
+    /// `before_deletion` is called once the new segment is durable.
+    pub(crate) fn run(&self, before_deletion: impl FnOnce()) {
+        self.outcome().get_or_insert_with(|| {
+            self.commit()?;
+            before_deletion();
+            self.replace_old_files()
+        });
+    }
+
+    /// Runs the swap if necessary. Later runs do nothing.
+    fn finish(&self) -> io::Result<Vec<PathBuf>> {
+        self.run(|| {
+            reached("the files of a cleaned segment are swapped under the partition's lock")
+        });
+        let outcome = self.outcome().replace(Ok(Vec::new()));
+        outcome.expect("the swap has run")
+    }
+
+    fn outcome(&self) -> MutexGuard<'_, Option<io::Result<Vec<PathBuf>>>> {
+        self.outcome.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn commit(&self) -> io::Result<()> {
+        if let Some(removal) = &self.removal {
+            removal.run()?;
+        }
+        let env = &self.shared.env;
+        env.change_files(|dir| {
+            // The gap marker may have a new name.
+            self.shared
+                .unflushed
+                .dir
+                .sync_if_changed(|| env.sync_dir(dir))?;
+            self.target.set_suffix(dir, SWAP)?;
+            env.disk.sync_dir(dir)
+        })
+    }
+
+    fn replace_old_files(&self) -> io::Result<Vec<PathBuf>> {
+        let env = &self.shared.env;
+        env.change_files(|dir| {
+            let mut paths = Vec::new();
+            for segment in &self.old {
+                for kind in FileKind::OF_SEGMENT {
+                    let path = kind.path(dir, segment.base());
+                    paths.extend(rename_file_to_deleted(&*env.disk, &path)?);
+                }
+            }
+            // The deletions are durable before `.swap` loses its suffix. Otherwise a power cut could bring an old segment
+            // back beside the new one, and both would hold the same offsets.
+            env.disk.sync_dir(dir)?;
+            self.target.set_suffix(dir, "")?;
+            self.shared.unflushed.dir.mark_changed();
+            Ok(paths)
+        })
+    }
 }
 
 impl Shared {
@@ -57,74 +135,61 @@ impl Log {
         }))
     }
 
-    /// `kept` is the new name of the first old log file, if that is not to be deleted.
-    pub(crate) fn swap_segments(
-        &mut self,
-        swap: Swap,
-        kept: Option<KeptTail>,
-        now: Now,
-    ) -> Result<(), Fault> {
-        // The new segment may lack the tombstones of records that a crash could still bring back.
-        self.complete_removal(now.mono)?;
-        let mut segments = Segments::clone(&self.shared.segments.load());
+    /// Puts the new segment into the list. The files of the old ones must be pinned, because their readers would
+    /// otherwise open the new one's.
+    pub(crate) fn begin_swap(&mut self, swap: Swap, now: Now) -> Arc<FileSwap> {
         let target = swap.target;
-        let swapped = self.swap_files(&segments[swap.old.clone()], &target, kept, now);
-        if swapped.is_err() {
+        let furthest = target.base() + (i64::from(i32::MAX) + 1);
+        target.set_next_offset(swap.next_base.min(furthest));
+
+        let mut segments = Segments::clone(&self.shared.segments.load());
+        let old = Segments::from_iter(segments.splice(swap.old, [Arc::clone(&target)]));
+        self.shared.unflushed.remove(&old);
+        self.shared.segments.store(Arc::new(segments));
+        let files = Arc::new(FileSwap {
+            shared: Arc::clone(&self.shared),
+            old,
+            target,
+            removal: self.removal.clone(),
+            due: now.mono + self.options.file_delete_delay,
+            outcome: Mutex::default(),
+        });
+        self.swap = Some(Arc::clone(&files));
+        files
+    }
+
+    /// Ends the swap of a cleaning, if there is one. This waits for the disk, unless the cleaning has renamed the files.
+    pub fn complete_swap(&mut self) -> Result<(), Fault> {
+        let Some(swap) = self.swap.take() else {
+            return Ok(());
+        };
+        let renamed = swap.finish().map_err(|error| {
             // The files may have changed halfway, so the log accepts no more records.
             self.broken
                 .get_or_insert_with(|| "putting a new segment in place failed".into());
-        }
-        swapped?;
+            self.shared.env.fault(error)
+        })?;
 
-        let furthest = target.base() + (i64::from(i32::MAX) + 1);
-        target.set_next_offset(swap.next_base.min(furthest));
-        segments.splice(swap.old, [target]);
-        self.shared.segments.store(Arc::new(segments));
-        Ok(())
-    }
-
-    fn swap_files(
-        &mut self,
-        old: &[Arc<Segment>],
-        target: &Segment,
-        kept: Option<KeptTail>,
-        now: Now,
-    ) -> Result<(), Fault> {
+        // The directory may have been renamed meanwhile.
         let env = Arc::clone(&self.shared.env);
-        self.shared.unflushed.remove(old);
-        let base = target.base();
-        let renamed = rename(&env, target, CLEANED, SWAP);
-        self.guard(renamed)?;
-        let synced = env.disk.sync_dir(&env.dir());
-        self.guard(synced)?;
-
-        if let Some(kept) = kept {
-            self.keep_damaged_file(kept);
-        }
-        let mut paths = Vec::new();
-        for segment in old {
+        let names = renamed.iter().filter_map(|path| path.file_name());
+        let mut paths = Vec::from_iter(names.map(|name| env.dir().join(name)));
+        let base = swap.target.base();
+        for segment in &swap.old {
             segment.remove_abort_mark();
-            let renamed = rename_to_deleted(&env, segment.base(), &FileKind::OF_SEGMENT);
-            paths.extend(self.guard(renamed)?);
             if segment.base() != base {
                 let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());
                 paths.extend(self.guard(snapshot)?);
             }
         }
-
-        // The deletions are durable before `.swap` loses its suffix. Otherwise a power cut could bring an old segment
-        // back beside the new one, and both would hold the same offsets.
-        let synced = env.disk.sync_dir(&env.dir());
-        self.guard(synced)?;
-        let renamed = rename(&env, target, SWAP, "");
-        self.guard(renamed)?;
-        target.mark_swapped();
-        if target.has_aborts() {
+        if swap.target.has_aborts() {
             set_abort_mark(&env, base, true);
         }
         self.shared.unflushed.dir.mark_changed();
-        let due = now.mono + self.options.file_delete_delay;
-        self.deletions.push(Deletion { due, paths });
+        self.deletions.push(Deletion {
+            due: swap.due,
+            paths,
+        });
         Ok(())
     }
 }
@@ -147,14 +212,4 @@ fn has_all_files(segment: &Segment) -> io::Result<bool> {
         }
     }
     Ok(true)
-}
-
-/// Changes the suffix of a segment's files. A missing file is an error, because the old segments are deleted next.
-fn rename(env: &Env, segment: &Segment, from: &str, to: &str) -> io::Result<()> {
-    for kind in segment.file_kinds() {
-        let plain = kind.path(&env.dir(), segment.base());
-        env.disk
-            .rename(&suffixed(&plain, from), &suffixed(&plain, to))?;
-    }
-    Ok(())
 }

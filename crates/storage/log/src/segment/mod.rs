@@ -19,7 +19,7 @@ mod write;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use milena_base::{Offset, Timestamp};
 use milena_disk::{CachedFile, Disk, File, OpenMode, Stat, open_empty};
@@ -58,8 +58,9 @@ pub(crate) struct Segment {
     /// Whether the segment has no files yet. They are created when they are needed, since many partitions never get a
     /// record.
     is_planned: AtomicBool,
-    /// Whether this is the output of a cleaning, whose files have the suffix `.cleaned`.
-    is_cleaned: AtomicBool,
+    /// The suffix of the files of a cleaning's output, until that has replaced the old ones. The lock is held while a
+    /// name is used, and is taken after that of the directory.
+    suffix: RwLock<&'static str>,
     /// Whether the offset index has a temporary name ([`rebuild`]).
     is_rebuilding: AtomicBool,
     /// Whether the log file is longer than its batches (`preallocate`). The rest is zeros, until the segment is closed.
@@ -103,7 +104,7 @@ impl Segment {
             env: Arc::clone(env),
             base,
             is_planned: AtomicBool::new(false),
-            is_cleaned: AtomicBool::new(false),
+            suffix: RwLock::new(""),
             is_rebuilding: AtomicBool::new(false),
             is_preallocated: AtomicBool::new(false),
             end: AtomicU64::new(0),
@@ -155,8 +156,10 @@ impl Segment {
 
     /// Creates the files for the output of a cleaning. They replace those of an interrupted cleaning.
     pub(crate) fn create_cleaned(env: &Arc<Env>, base: Offset) -> io::Result<Segment> {
-        let segment = Segment::from_files(env, base, FileLens::default(), base);
-        segment.is_cleaned.store(true, Ordering::Release);
+        let segment = Segment {
+            suffix: RwLock::new(CLEANED),
+            ..Segment::from_files(env, base, FileLens::default(), base)
+        };
         segment.remove_cleaned()?;
         for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex] {
             let file = segment.open_as(kind, OpenMode::CreateNew)?;
@@ -168,7 +171,8 @@ impl Segment {
     /// Removes the files of a cleaning's output.
     pub(crate) fn remove_cleaned(&self) -> io::Result<()> {
         for kind in FileKind::OF_SEGMENT {
-            let remove = |dir: &Path| self.env.disk.remove_file(&self.path_in(dir, kind));
+            let remove =
+                |dir: &Path| self.with_path(dir, kind, |path| self.env.disk.remove_file(path));
             match self.env.change_files(remove) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -177,9 +181,25 @@ impl Segment {
         Ok(())
     }
 
-    /// Notes that the files of a cleaning's output now have the names of a segment.
-    pub(crate) fn mark_swapped(&self) {
-        self.is_cleaned.store(false, Ordering::Release);
+    /// Renames the files of a cleaning's output. A missing file is an error, because the old segments are deleted next.
+    pub(crate) fn set_suffix(&self, dir: &Path, to: &'static str) -> io::Result<()> {
+        let mut suffix = self.suffix.write().unwrap_or_else(PoisonError::into_inner);
+        for kind in self.file_kinds() {
+            let plain = kind.path(dir, self.base);
+            self.env
+                .disk
+                .rename(&suffixed(&plain, *suffix), &suffixed(&plain, to))?;
+        }
+        *suffix = to;
+        Ok(())
+    }
+
+    fn has_suffix(&self) -> bool {
+        !self
+            .suffix
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_empty()
     }
 
     fn cached_file(&self, kind: FileKind) -> &CachedFile {
@@ -235,7 +255,7 @@ impl Segment {
     /// Returns `None` if the file does not exist.
     pub(crate) fn stat(&self, kind: FileKind) -> io::Result<Option<Stat>> {
         self.env
-            .with_dir_locked(|dir| self.env.disk.stat(&self.path_in(dir, kind)))
+            .with_dir_locked(|dir| self.with_path(dir, kind, |path| self.env.disk.stat(path)))
     }
 
     /// Size of the offset index and of the time index.
@@ -318,18 +338,20 @@ impl Segment {
     }
 
     pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
-        self.path_in(&self.env.dir(), kind)
+        self.with_path(&self.env.dir(), kind, Path::to_path_buf)
     }
 
-    fn path_in(&self, dir: &Path, kind: FileKind) -> PathBuf {
+    /// Calls `body` with the path of a file, which a swap cannot rename meanwhile.
+    fn with_path<T>(&self, dir: &Path, kind: FileKind, body: impl FnOnce(&Path) -> T) -> T {
+        let suffix = self.suffix.read().unwrap_or_else(PoisonError::into_inner);
         let path = kind.path(dir, self.base);
-        if self.is_cleaned.load(Ordering::Acquire) {
-            suffixed(&path, CLEANED)
+        body(&if !suffix.is_empty() {
+            suffixed(&path, *suffix)
         } else if kind == FileKind::OffsetIndex && self.is_rebuilding.load(Ordering::Acquire) {
             staged_name(&path)
         } else {
             path
-        }
+        })
     }
 
     fn open(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
@@ -338,14 +360,14 @@ impl Segment {
 
     pub(crate) fn open_as(&self, kind: FileKind, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.env.with_dir_locked(|dir| {
-            let path = self.path_in(dir, kind);
+            let open = |mode| self.with_path(dir, kind, |path| self.env.disk.open(path, mode));
             if self.env.is_discarded() {
-                return self.env.disk.open(&path, OpenMode::Read);
+                return open(OpenMode::Read);
             }
             if self.is_planned() {
                 self.create_planned_files(dir)?;
             }
-            self.env.disk.open(&path, mode)
+            open(mode)
         })
     }
 

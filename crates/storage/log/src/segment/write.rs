@@ -270,8 +270,7 @@ impl Segment {
     pub(crate) fn set_written_at(&self, time: Timestamp) {
         let env = &self.env;
         let _ = env.change_files(|dir| {
-            env.disk
-                .set_modified(&self.path_in(dir, FileKind::Log), time)
+            self.with_path(dir, FileKind::Log, |path| env.disk.set_modified(path, time))
         });
     }
 
@@ -291,7 +290,7 @@ impl Segment {
         self.txns_len
             .store(length + TXN_ENTRY_BYTES as u32, Ordering::Release);
         // A cleaned segment gets its mark when it replaces the old ones.
-        if length == 0 && !self.is_cleaned.load(Ordering::Acquire) {
+        if length == 0 && !self.has_suffix() {
             super::set_abort_mark(&self.env, self.base, true);
         }
         Ok(())

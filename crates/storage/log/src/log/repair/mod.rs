@@ -124,6 +124,7 @@ impl Log {
         }
 
         // As for a cleaning, no `.swap` file of an earlier one may return beside the new `.cleaned` files.
+        self.complete_swap()?;
         self.sync_file_names()?;
         let is_above_marker = !self.shared.holes.is_gap_allowed_before(base + 1);
         let subject = Subject {
@@ -167,7 +168,9 @@ impl Log {
         subject.segment.pin_existing_files()?;
         repair.target = None;
         let kept = KeptTail::damaged(subject.segment.base()..subject.end, now.wall);
-        self.swap_segments(swap, Some(kept), now)?;
+        let files = self.begin_swap(swap, now);
+        files.run(|| self.keep_damaged_file(kept));
+        self.complete_swap()?;
         Ok(self.sync_file_names()?)
     }
 }

@@ -7,6 +7,7 @@ mod power;
 mod purges;
 mod rules;
 mod snapshots;
+mod swaps;
 mod txn_indexes;
 mod workload;
 
