@@ -7,13 +7,11 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use milena_protocol::Request;
 
-use super::{Batched, Recipient};
+use super::{Batched, ITEMS_IN_FLIGHT_MAX, Recipient};
 use crate::{Client, Connection, Error, Target};
 
 /// The window of one node. A broker executes these requests one at a time, and all must fit in `request.timeout.ms`.
 const REQUESTS_IN_FLIGHT_MAX: usize = 100;
-/// No further request is sent to a node that has this many unanswered items.
-const ITEMS_IN_FLIGHT_MAX: usize = 5_000;
 
 type Response<B> = <<B as Batched>::Request as Request>::Response;
 type Outcome<B> = (<B as Batched>::Key, Result<<B as Batched>::Output, Error>);

@@ -26,6 +26,8 @@ use crate::{Client, Connection, Error, Node};
 
 /// The default size of a chunk. A controller accepts 10,000 records for one request, and an item can need several.
 pub const ITEMS_MAX: usize = 1_000;
+/// No further request is sent to a node that has this many unanswered items.
+pub const ITEMS_IN_FLIGHT_MAX: usize = 5_000;
 
 /// The result of each item.
 pub type Results<K, T> = BTreeMap<K, Result<T, Error>>;

@@ -1,12 +1,12 @@
 //! Requests for configs of resources.
 
 use milena_base::BrokerId;
-use milena_client::batches::ITEMS_MAX;
+use milena_client::batches::ITEMS_IN_FLIGHT_MAX;
 use milena_client::configs::{self, Detail, set_or_delete};
-use milena_client::{Client, Error, Target};
+use milena_client::{Client, Error, Target, groups};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
-use milena_protocol::{ListConfigResourcesRequest, ListGroupsRequest, Str};
+use milena_protocol::{ListConfigResourcesRequest, Str};
 
 /// The code of a resource type; `None` for entities that are not config resources (users, clients, ips).
 pub fn kind_of(entity_type: &str) -> Option<i8> {
@@ -45,15 +45,19 @@ pub async fn describe(
     configs::describe(client, target, kind, name, Detail::Synonyms).await
 }
 
-/// Calls `on_described` for each resource in order, up to the first that fails. Only one request's descriptions are
-/// in memory.
+/// Calls `on_described` for each resource in order, up to the first that fails. Only the descriptions of one round
+/// trip are in memory.
 pub async fn describe_each(
     client: &mut Client,
     kind: i8,
     names: &[String],
     mut on_described: impl FnMut(&str, &[DescribeConfigsResourceResult]),
 ) -> Result<(), Error> {
-    let chunk_size = if is_broker(kind) { 1 } else { ITEMS_MAX };
+    let chunk_size = if is_broker(kind) {
+        1
+    } else {
+        ITEMS_IN_FLIGHT_MAX
+    };
     for chunk in names.chunks(chunk_size) {
         let target = target(client, kind, &chunk[0]).await?;
         let keys = chunk.iter().map(|name| Str::copy(name)).collect();
@@ -126,7 +130,8 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
             client.nodes().keys().map(BrokerId::to_string).collect()
         }
         ConfigResource::GROUP => {
-            let mut names = groups(client).await?;
+            let groups = groups::list_all(client).await?;
+            let mut names = Vec::from_iter(groups.into_iter().map(|group| group.id));
             names.extend(list(client, kind).await?);
             names
         }
@@ -134,24 +139,5 @@ pub async fn names(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> 
     };
     names.sort();
     names.dedup();
-    Ok(names)
-}
-
-async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
-    client.cluster("listGroups", false).await?;
-    let mut names = Vec::new();
-    for id in client.node_ids() {
-        let request = ListGroupsRequest::default();
-        let response = client
-            .call("listGroups", Target::Node(id), &request)
-            .await?;
-        Error::check(response.error_code, None)?;
-        names.extend(
-            response
-                .groups
-                .iter()
-                .map(|group| group.group_id.to_string()),
-        );
-    }
     Ok(names)
 }
