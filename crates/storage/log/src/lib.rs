@@ -62,8 +62,8 @@ pub use failed_sync::{FAILED_SYNC_FILE, record_failed_sync};
 pub use invalid_bytes::InvalidBytes;
 pub use log::kept_tails::{KeptTail, RemovedRecords};
 pub use log::{
-    CheckOutcome, Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened,
-    RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRemoval,
+    CheckOutcome, Closed, ClosedSegment, Dropped, FileSwap, Flush, Log, LogAppended, OpenHints,
+    Opened, RemoteState, RepairError, RepairStep, RetentionResult, SegmentCheck, SegmentRemoval,
     SegmentRepair, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};

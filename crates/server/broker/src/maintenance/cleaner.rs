@@ -392,7 +392,11 @@ impl Cleaner {
         job.steps += 1;
         let step_result = if is_still_cleanable {
             let _scope = job.hosted.partition.scope();
-            contain_panic(|| job.cleaning.step())
+            if job.cleaning.is_swapping() {
+                job.cleaning.step()
+            } else {
+                contain_panic(|| job.cleaning.step())
+            }
         } else {
             Err(CleanError::LogChanged)
         };
@@ -508,8 +512,9 @@ impl Cleaner {
             cleaning,
             ..
         } = job;
+        let removed = cleaning.abandon();
         let swapped = hosted.partition.with_log(Log::complete_swap);
-        let abandoned = cleaning.abandon().and(swapped.unwrap_or(Ok(())));
+        let abandoned = removed.and(swapped.unwrap_or(Ok(())));
         self.on_error(&hosted, error, out);
         lock(&self.shared.claims).release(id);
         if let Err(fault) = abandoned {

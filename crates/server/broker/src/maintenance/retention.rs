@@ -16,6 +16,14 @@ pub(super) fn apply(
     now: Now,
     out: &mut Outbox,
 ) -> Result<RetentionResult, Fault> {
+    // Dropping a segment would otherwise wait for these syncs under the partition's lock.
+    if let Some(swap) = hosted
+        .partition
+        .with_log(|log| log.pending_swap())
+        .flatten()
+    {
+        swap.run();
+    }
     let high_watermark = hosted.partition.high_watermark();
     let io_guard = broker.partitions.begin_io(hosted);
     let result = hosted

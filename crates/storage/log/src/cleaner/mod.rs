@@ -251,6 +251,11 @@ impl Cleaning {
         matches!(&self.phase, Phase::Copying { current: Some(it), .. } if it.purge_offset.is_some())
     }
 
+    /// Whether the next step renames the files of a swap.
+    pub fn is_swapping(&self) -> bool {
+        self.swap.is_some()
+    }
+
     /// Whether a truncation has removed records that this cleaning covers. Other records can have their offsets now,
     /// even in the same segment, so neither the map nor the copies are valid.
     pub fn is_outdated(&self) -> bool {
@@ -263,7 +268,7 @@ impl Cleaning {
             return Err(CleanError::LogChanged);
         }
         if let Some(swap) = &self.swap {
-            swap.run(|| {});
+            swap.run();
             return Ok(CleanStep::Ready);
         }
         let before = self.stats;
@@ -279,8 +284,11 @@ impl Cleaning {
         })
     }
 
-    /// Abandons the cleaning and removes its incomplete files.
+    /// Abandons the cleaning and removes its incomplete files. Those of a swap that has begun are renamed instead.
     pub fn abandon(self) -> Result<(), Fault> {
+        if let Some(swap) = &self.swap {
+            swap.run();
+        }
         match self.phase {
             Phase::Copying {
                 current: Some(current),

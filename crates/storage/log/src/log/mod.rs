@@ -60,7 +60,7 @@ use purge::PurgeOffset;
 pub use removal::SegmentRemoval;
 pub use repair::{RepairError, RepairStep, SegmentRepair};
 pub use scanning::SegmentScan;
-pub(crate) use swap::FileSwap;
+pub use swap::FileSwap;
 use tiered::Tiers;
 pub use tiered::{ClosedSegment, RemoteState, SegmentSummary};
 use unflushed::Unflushed;

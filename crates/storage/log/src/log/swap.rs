@@ -13,7 +13,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use milena_base::{Instant, Now, Offset, reached};
@@ -34,7 +34,7 @@ pub(crate) struct Swap {
 
 /// The disk's part of a swap. Any thread can run it, and several can do so at once.
 #[derive(Debug)]
-pub(crate) struct FileSwap {
+pub struct FileSwap {
     shared: Arc<Shared>,
     old: Segments,
     target: Arc<Segment>,
@@ -48,42 +48,48 @@ pub(crate) struct FileSwap {
 
 impl FileSwap {
     /// Renames the files, unless that has happened, and waits for the disk. [`Log::complete_swap`] reports a failure.
-    /// `before_deletion` is called once the new segment is durable.
-    pub(crate) fn run(&self, before_deletion: impl FnOnce()) {
-        self.outcome().get_or_insert_with(|| {
-            self.commit()?;
-            before_deletion();
-            self.replace_old_files()
-        });
+    pub fn run(&self) {
+        drop(self.run_with(|| {}));
     }
 
-    /// Runs the swap if necessary. Later runs do nothing.
-    fn finish(&self) -> io::Result<Vec<PathBuf>> {
-        self.run(|| {
-            reached("the files of a cleaned segment are swapped under the partition's lock")
-        });
-        let outcome = self.outcome().replace(Ok(Vec::new()));
-        outcome.expect("the swap has run")
+    /// Calls `before_deletion` once the new segment is durable. An error precedes all renames, so the call can be
+    /// repeated.
+    pub(super) fn run_with(&self, before_deletion: impl FnOnce()) -> io::Result<()> {
+        let mut outcome = self.outcome();
+        if outcome.is_none() {
+            self.prepare()?;
+            *outcome = Some(self.commit().and_then(|()| {
+                before_deletion();
+                self.replace_old_files()
+            }));
+        }
+        Ok(())
     }
 
     fn outcome(&self) -> MutexGuard<'_, Option<io::Result<Vec<PathBuf>>>> {
         self.outcome.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn commit(&self) -> io::Result<()> {
+    fn prepare(&self) -> io::Result<()> {
         if let Some(removal) = &self.removal {
             removal.run()?;
         }
-        let env = &self.shared.env;
-        env.change_files(|dir| {
-            // The gap marker may have a new name.
-            self.shared
-                .unflushed
-                .dir
-                .sync_if_changed(|| env.sync_dir(dir))?;
+        // The gap marker may have a new name.
+        self.shared.env.change_files(|dir| self.sync_names(dir))
+    }
+
+    fn commit(&self) -> io::Result<()> {
+        self.shared.env.change_files(|dir| {
             self.target.set_suffix(dir, SWAP)?;
-            env.disk.sync_dir(dir)
+            self.shared.unflushed.dir.mark_changed();
+            self.sync_names(dir)
         })
+    }
+
+    /// A failure also fails concurrent flushes, to which the kernel would not report it again.
+    fn sync_names(&self, dir: &Path) -> io::Result<()> {
+        let names = &self.shared.unflushed.dir;
+        names.sync_if_changed(|| self.shared.env.disk.sync_dir(dir))
     }
 
     fn replace_old_files(&self) -> io::Result<Vec<PathBuf>> {
@@ -98,7 +104,8 @@ impl FileSwap {
             }
             // The deletions are durable before `.swap` loses its suffix. Otherwise a power cut could bring an old segment
             // back beside the new one, and both would hold the same offsets.
-            env.disk.sync_dir(dir)?;
+            self.shared.unflushed.dir.mark_changed();
+            self.sync_names(dir)?;
             self.target.set_suffix(dir, "")?;
             self.shared.unflushed.dir.mark_changed();
             Ok(paths)
@@ -158,12 +165,22 @@ impl Log {
         files
     }
 
+    /// The swap that the next change of closed segments would have to wait for.
+    pub fn pending_swap(&self) -> Option<Arc<FileSwap>> {
+        self.swap.clone()
+    }
+
     /// Ends the swap of a cleaning, if there is one. This waits for the disk, unless the cleaning has renamed the files.
     pub fn complete_swap(&mut self) -> Result<(), Fault> {
-        let Some(swap) = self.swap.take() else {
+        let Some(swap) = self.swap.clone() else {
             return Ok(());
         };
-        let renamed = swap.finish().map_err(|error| {
+        let under_lock =
+            || reached("the files of a cleaned segment are swapped under the partition's lock");
+        self.guard(swap.run_with(under_lock))?;
+        self.swap = None;
+        let outcome = swap.outcome().replace(Ok(Vec::new()));
+        let renamed = outcome.expect("the swap has run").map_err(|error| {
             // The files may have changed halfway, so the log accepts no more records.
             self.broken
                 .get_or_insert_with(|| "putting a new segment in place failed".into());

@@ -42,6 +42,10 @@ impl DirChanges {
                 "an earlier sync failed: {reason}"
             )));
         }
+        // The sync that this one has waited for may have covered its changes.
+        if count <= self.durable.load(Ordering::Acquire) {
+            return Ok(());
+        }
         sync().inspect_err(|error| *failure = is_permanent(error).then(|| error.to_string()))?;
         self.durable.fetch_max(count, Ordering::AcqRel);
         Ok(())

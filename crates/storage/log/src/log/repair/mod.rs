@@ -166,10 +166,14 @@ impl Log {
 
         // A reader that opened a file by its name during the swap would find none, and take its records for deleted.
         subject.segment.pin_existing_files()?;
+        // The swap must not be left to a later call, which would not keep the damaged file.
+        self.complete_removal(now.mono)?;
+        self.sync_file_names()?;
         repair.target = None;
         let kept = KeptTail::damaged(subject.segment.base()..subject.end, now.wall);
         let files = self.begin_swap(swap, now);
-        files.run(|| self.keep_damaged_file(kept));
+        let swapped = files.run_with(|| self.keep_damaged_file(kept));
+        self.guard(swapped)?;
         self.complete_swap()?;
         Ok(self.sync_file_names()?)
     }

@@ -103,3 +103,13 @@ fn a_clean_stop_completes_the_swap() {
     let (log, _) = fixture.open_after_crash(Offset(5), Offset::ZERO);
     assert_eq!(dump(&log), CLEANED);
 }
+
+#[test]
+fn an_abandoned_cleaning_renames_its_files_without_the_lock() {
+    let disk = SimDisk::new(1);
+    let (_fixture, mut log, cleaning) = half_swapped(&disk);
+    cleaning.abandon().unwrap();
+    let before = syncs(&disk);
+    log.complete_swap().unwrap();
+    assert_eq!(syncs(&disk), before);
+}
