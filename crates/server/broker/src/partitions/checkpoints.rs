@@ -93,8 +93,8 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Res
     )
 }
 
-/// A log that starts at its first segment needs no line, because the deletion of segments is durable. An empty
-/// follower does, because its first batch can begin before its start, and then gets an earlier segment.
+/// A log that starts at its first segment on the disk needs no line. An empty follower does, because its first batch can
+/// begin before its start, and then gets an earlier segment.
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let advanced_rows = rows.iter().filter(|row| {
         let start = row.offsets.log_start;
@@ -135,7 +135,7 @@ fn current_row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     let high_watermark = hosted.partition.high_watermark();
     let offsets = hosted.partition.with_log(|log| Closed {
         log_start: log.log_start(),
-        first_segment_base: log.first_segment_base(),
+        first_segment_base: log.first_stored_base(),
         recovery_point: log.recovered_from(),
         is_tiered: log.options().tiering.is_some(),
         is_complete: false,

@@ -157,6 +157,35 @@ fn the_response_waits_for_the_checkpoint_that_a_kill_leaves() {
     );
 }
 
+#[test]
+fn a_checkpoint_keeps_a_deletion_until_its_segments_are_gone() {
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, "");
+    create_topic_on(&mut node, TOPIC, 1, &[1]);
+    let partition = &hosted(&node, TOPIC).partition;
+    for _ in 0..3 {
+        produce(&mut node, "k", None);
+        partition.with_log(|log| log.roll(node.now).unwrap());
+    }
+    node.holds = |action| matches!(action, Action::Housekeeping(_));
+    let connection = node.connect();
+    let sequence = node.send(connection, 2, &request(2, 5000));
+    // The cleaner has dropped the segments, but has not renamed their files yet.
+    let dropped = partition.with_log(|log| log.begin_retention(node.now, Offset(3)).unwrap());
+    assert_eq!(dropped.unwrap().segments, 2);
+
+    while node.run_held() {}
+    let response = node.response::<DeleteRecordsRequest>(connection, sequence, 2);
+    assert_eq!(response.unwrap().topics[0].partitions[0].error_code, 0);
+    drop(node);
+    disk.kill();
+    let node = start(&disk, "");
+    assert_eq!(
+        hosted(&node, TOPIC).partition.offsets().log_start,
+        Offset(2)
+    );
+}
+
 /// The other broker leads alone, crashes, and returns with a log that starts and ends at this offset.
 fn crash_other_broker(node: &mut TestNode, offset: i64) {
     let heartbeat = |node: &mut TestNode, request| {

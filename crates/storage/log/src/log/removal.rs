@@ -129,6 +129,12 @@ fn rename_log(shared: &Shared, segment: &Arc<Segment>) -> io::Result<()> {
 }
 
 impl Log {
+    /// The base offset of the first segment that a crash can bring back.
+    pub fn first_stored_base(&self) -> Offset {
+        let dropped = self.removal.as_ref().and_then(|it| it.segments.first());
+        dropped.map_or(self.first_segment_base(), |segment| segment.base())
+    }
+
     /// Adds segments that were just dropped from the list. An earlier removal must not have been handed out.
     pub(super) fn plan_removal(&mut self, dropped: Segments, epochs_need: EpochsNeed) {
         let (mut segments, earlier_need) = match self.removal.take() {
