@@ -21,7 +21,12 @@ impl Controller {
     ) -> Vec<QueriedLog> {
         let broker = BrokerId(request.broker_id);
         let queried = self.log_comparison.brokers.entry(broker).or_default();
-        queried.lacks_heartbeat_reports = request.log_ends.is_none();
+        let lacks_reports = request.log_ends.is_none();
+        if std::mem::replace(&mut queried.lacks_heartbeat_reports, lacks_reports) != lacks_reports
+            && self.log_comparison.is_needed()
+        {
+            self.timers.compare_logs_at(now);
+        }
         let Some(reported) = &request.log_ends else {
             return Vec::new();
         };
@@ -63,6 +68,7 @@ fn log_end(log: &ReportedLog) -> LogEnd {
         epoch: log.last_epoch,
         offset: log.log_end_offset,
         start_offset: log.log_start_offset,
+        recorded_start: log.recorded_start_offset,
         high_watermark: log.high_watermark,
         has_lost_records: log.has_lost_records,
         uncommitted_ends: uncommitted_ends.collect(),

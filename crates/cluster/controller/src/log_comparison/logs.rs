@@ -43,6 +43,8 @@ pub struct LogEnd {
     pub offset: i64,
     /// The log start offset.
     pub start_offset: i64,
+    /// The start that the broker has recorded for a deletion, or 0. Apache Kafka's brokers never report it.
+    pub recorded_start: i64,
     /// The offsets below this one were committed. After a crash, it can be lower than it was.
     pub high_watermark: i64,
     /// Whether the broker knows that this log lacks records that it once had. Apache Kafka's brokers never report this.

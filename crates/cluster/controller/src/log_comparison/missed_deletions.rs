@@ -32,15 +32,15 @@ impl Election<'_> {
         })
     }
 
-    /// The offset below which all last known eligible replicas have deleted their records. Each of them has stored
-    /// every acknowledged deletion, so the lowest start suffices, and one replica's lost segment deletes nothing.
+    /// The offset below which all last known eligible replicas have recorded a deletion. Their log start offsets prove
+    /// none, because these replicas have lost records, and may have lost their first segments too.
     fn confirmed_start(&self) -> Option<i64> {
         let comparison = &self.controller.log_comparison;
         let starts = last_known_eligible(self.partition).iter().map(|replica| {
             // An older copy of a disk may have offsets that an unclean election has reused.
             let is_trusted = !comparison.is_distrusted(self.key, *replica);
             let log = self.log_end(*replica).filter(|_| is_trusted);
-            log.map(|log| log.start_offset)
+            log.map(|log| log.recorded_start)
         });
         starts.min().flatten()
     }

@@ -12,7 +12,7 @@ use milena_protocol::MetadataRecord;
 
 use super::notices::Waiting;
 use super::queries::UnreportedLogs;
-use super::{Election, Leaderless, LogComparison, Outcome};
+use super::{Election, Leaderless, LogComparison, Outcome, REPLICA_TIMEOUT};
 use crate::Controller;
 use crate::decision::RecordList;
 use crate::elections::ELECTIONS_PER_TICK_MAX;
@@ -149,7 +149,9 @@ impl Controller {
                 Outcome::Elect { .. } => next_check = now,
                 Outcome::Delete(deletion) => {
                     leaderless.missed_deletion = Some(deletion);
-                    let notice_at = waiting.add(key, &[deletion.replica], waiting_since, now);
+                    // This normally takes two heartbeats, of which the operator need not know.
+                    let late_at = *leaderless.grace_since.get_or_insert(now) + REPLICA_TIMEOUT;
+                    let notice_at = waiting.add(key, &[deletion.replica], late_at, now);
                     next_check = next_check.min(notice_at.unwrap_or(Instant::NEVER));
                 }
                 Outcome::Wait { until, awaited } => {

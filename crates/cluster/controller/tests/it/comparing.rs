@@ -73,6 +73,15 @@ fn only_the_start_of_the_last_known_eligible_replicas_proves_a_deletion() {
 }
 
 #[test]
+fn a_lost_first_segment_proves_no_deletion() {
+    let mut cluster = Cluster::after_crash("1=2/500 2=2/1200 3=2/1000..1100");
+    let logs = cluster.0.harness.log_ends.values_mut();
+    logs.for_each(|log| log.recorded_start = 0);
+    cluster.wait(5, ALL);
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
 fn a_broker_that_cannot_be_told_of_a_deletion_is_elected_with_its_records() {
     let mut cluster = Cluster::after_crash("1=2/500 2=2/1200 3=2/1000..1100");
     cluster.wait(5, "heartbeat 1; heartbeat 2 kafka; heartbeat 3");

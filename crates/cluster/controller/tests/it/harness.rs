@@ -24,6 +24,7 @@ pub const EMPTY: LogEnd = LogEnd {
     epoch: -1,
     offset: 0,
     start_offset: 0,
+    recorded_start: 0,
     high_watermark: 0,
     has_lost_records: false,
     uncommitted_ends: Vec::new(),

@@ -756,6 +756,7 @@ impl Script {
                 epoch: epoch.parse().unwrap(),
                 offset: end.parse().unwrap(),
                 start_offset: start.parse().unwrap(),
+                recorded_start: start.parse().unwrap(),
                 high_watermark: high_watermark.parse().unwrap(),
                 has_lost_records: false,
                 uncommitted_ends: earlier.collect(),

@@ -302,7 +302,10 @@ fn look_up_offset(
 
     let mut response =
         partition_response(requested.partition_index, found, caller, partitions, out)?;
-    response.has_lost_records = requester == LookupRequester::Debugger && hosted.has_lost_records();
+    if requester == LookupRequester::Debugger {
+        response.has_lost_records = hosted.has_lost_records();
+        response.recorded_start_offset = hosted.partition.reader().recorded_start().0;
+    }
     Ok(PartitionLookup::Local(response))
 }
 

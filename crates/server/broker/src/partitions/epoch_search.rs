@@ -18,6 +18,7 @@ pub(crate) const EMPTY_LOG: LogEnd = LogEnd {
     start_offset: 0,
     high_watermark: 0,
     has_lost_records: false,
+    recorded_start: 0,
     uncommitted_ends: Vec::new(),
 };
 
@@ -140,6 +141,7 @@ impl EpochSearch {
             start_offset: self.start_offset,
             high_watermark: self.high_watermark,
             has_lost_records: false,
+            recorded_start: 0,
             uncommitted_ends: Vec::new(),
         };
         let previous = self.lower_end;

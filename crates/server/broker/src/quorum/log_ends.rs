@@ -3,7 +3,8 @@
 //! No single request returns the start offset, the end offset and the last leader epoch of a replica that is not the
 //! leader. A query therefore has three steps, which Apache Kafka's brokers support as well:
 //!
-//! 1. ListOffsets with the debugging replica id returns the log end offset. Milena also reports a loss of records there.
+//! 1. ListOffsets with the debugging replica id returns the log end offset. Milena also reports a loss of records there,
+//!    and the start that its checkpoint has.
 //! 2. A second ListOffsets returns the log start offset.
 //! 3. A Fetch that names a leader epoch returns the end offset of that epoch, or an error if the log has no such epoch
 //!    or a later one (KIP-595). A few of these fetches, which read no records, find the last epoch by binary search.
@@ -58,6 +59,8 @@ struct PendingQuery {
     results: BTreeMap<TopicIdPartition, LogEnd>,
     /// The replicas that have lost records. This is added to the results at the end.
     lost: BTreeSet<TopicIdPartition>,
+    /// These are added likewise.
+    recorded_starts: BTreeMap<TopicIdPartition, i64>,
 }
 
 /// The queries that are in progress, by the call id of the request in flight.
@@ -80,6 +83,7 @@ impl LogEndQueries {
             searches: BTreeMap::new(),
             results: BTreeMap::new(),
             lost: BTreeSet::new(),
+            recorded_starts: BTreeMap::new(),
         };
         self.send(pending, request, i16::MAX, now, out);
     }
@@ -174,6 +178,7 @@ impl PendingQuery {
     fn finish(mut self) -> QueryResult {
         for (id, log) in &mut self.results {
             log.has_lost_records = self.lost.contains(id);
+            log.recorded_start = self.recorded_starts.get(id).copied().unwrap_or(0);
         }
         (self.query, self.results)
     }
@@ -206,6 +211,8 @@ impl PendingQuery {
                 if let Some(id) = ids.get(&(topic.name.clone(), partition.partition_index)) {
                     offsets.insert(*id, partition.offset);
                     self.lost.extend(partition.has_lost_records.then_some(*id));
+                    self.recorded_starts
+                        .insert(*id, partition.recorded_start_offset);
                 }
             }
         }
@@ -417,6 +424,7 @@ mod tests {
                     .first()
                     .map_or(self.start, |_| self.high_watermark.max(self.start)),
                 has_lost_records: self.has_lost_records(),
+                recorded_start: self.start / 2,
                 uncommitted_ends: self.uncommitted_ends(),
             }
         }
@@ -455,6 +463,7 @@ mod tests {
             partition_index: at as i32,
             offset: offset(log),
             has_lost_records: log.has_lost_records(),
+            recorded_start_offset: log.start / 2,
             ..ListOffsetsPartitionResponse::default()
         };
         ListOffsetsResponse {

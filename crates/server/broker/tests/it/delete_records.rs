@@ -214,6 +214,7 @@ fn crash_other_broker(node: &mut TestNode, offset: i64) {
         current_leader_epoch: partition.role().leader_epoch.0,
         last_epoch: -1,
         log_start_offset: offset,
+        recorded_start_offset: offset,
         log_end_offset: offset,
         high_watermark: offset,
         ..Default::default()

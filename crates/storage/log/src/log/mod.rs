@@ -88,6 +88,8 @@ pub(crate) struct Shared {
     log_start: AtomicI64,
     /// See [`LogReader::stored_start`].
     stored_start: AtomicI64,
+    /// See [`LogReader::recorded_start`].
+    recorded_start: Offset,
     /// The records from here to `log_start` were lost, not deleted ([`proven_start`]). It is usually the largest offset.
     missing_from: AtomicI64,
     log_end: AtomicI64,

@@ -645,6 +645,7 @@ impl LogLoader<'_> {
             generation: Generation::new(),
             log_start: AtomicI64::new(start.0),
             stored_start: AtomicI64::new(start.0),
+            recorded_start: self.hints.log_start.max(Offset::ZERO),
             missing_from: AtomicI64::new(Offset::MAX.0),
             log_end: AtomicI64::new(next.0),
             recovery_point: AtomicI64::new(recovery_point.0),

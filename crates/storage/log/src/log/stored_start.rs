@@ -25,6 +25,12 @@ impl LogReader {
         Offset(self.shared.stored_start.load(Ordering::Acquire))
     }
 
+    /// The log start offset that the checkpoint had when the log was opened, or 0. It proves a deletion, whereas the
+    /// log start offset also rises if the first segment is lost.
+    pub fn recorded_start(&self) -> Offset {
+        self.shared.recorded_start.min(self.log_start())
+    }
+
     /// Whether the log start offset has risen since its last checkpoint.
     pub fn has_unstored_start(&self) -> bool {
         self.stored_start() < self.log_start()

@@ -273,6 +273,7 @@ impl Cluster {
                     start_offset: 0,
                     high_watermark: 0,
                     has_lost_records: broker.has_lost_records,
+                    recorded_start: 0,
                     uncommitted_ends: Vec::new(),
                 };
                 let report =

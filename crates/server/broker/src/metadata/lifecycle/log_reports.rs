@@ -66,6 +66,7 @@ impl LogReports {
             current_leader_epoch: leader_epoch,
             last_epoch: log.epoch,
             log_start_offset: log.start_offset,
+            recorded_start_offset: hosted.partition.reader().recorded_start().0,
             log_end_offset: log.offset,
             high_watermark: log.high_watermark,
             has_lost_records: hosted.has_lost_records(),
