@@ -151,7 +151,7 @@ operators see during a failure.
 | A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
 | A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |
-| Several Produce requests are in flight on one connection | executes one at a time | executes the next one while less than 1 MiB of the node's requests wait, or few small ones, which [is faster, but lengthens a backlog](bench/README.md#the-cost-of-flow-control) |
+| Several Produce requests are in flight on one connection | executes one at a time | executes the next one while less than 1 MiB of the node's requests wait, or few small ones, which [is faster, but lengthens a backlog](docs/internals/performance.md#flow-control) |
 | A Produce request names a partition twice | keeps only the last batch | appends both |
 | The first producer ids of a new cluster | begin at 0, because a broker reserves ids for its first producer | depend on the broker, because each transaction coordinator reserves ids in advance |
 
