@@ -35,13 +35,16 @@ const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
 
 pub fn with_backups(node_dir: NodeDir, bucket: &Path) -> NodeDir {
     let delay = "remote.storage.deletion.delay.ms";
-    let node_dir = node_dir.with_default(delay, "0");
+    with_bucket(node_dir.with_default(delay, "0"), bucket)
+        .with("remote.storage.backup.interval.ms", "250")
+}
+
+pub fn with_bucket(node_dir: NodeDir, bucket: &Path) -> NodeDir {
     node_dir
         .with(
             "remote.storage.url",
             &format!("file://{}", bucket.display()),
         )
-        .with("remote.storage.backup.interval.ms", "250")
         .with("remote.log.manager.task.interval.ms", "100")
         .with("rlmm.config.remote.log.metadata.topic.num.partitions", "2")
         .with("offsets.topic.num.partitions", "1")

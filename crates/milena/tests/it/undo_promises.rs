@@ -21,7 +21,7 @@ use crate::recover_quorum::properties_file;
 use crate::replication::cluster::Cluster;
 use crate::restore::{
     commit, committed_offset, files, read, restore_ok, run, value, wait_for_backup, with_backups,
-    write,
+    with_bucket, write,
 };
 use crate::schema_registry::{register, with_registry};
 use crate::transactional::{Producer, TV2, now_ms};
@@ -119,6 +119,26 @@ impl Site {
             Vec::from_iter((0..records).map(value))
         );
     }
+}
+
+#[test]
+fn backups_that_were_enabled_dynamically_have_the_default_deadline() {
+    let bucket = tempfile::tempdir().unwrap();
+    let node_dir = with_bucket(NodeDir::new(), bucket.path());
+    let node = node_dir.start();
+    let mut site = Site {
+        wire: Wire::connect(&node.address),
+        node,
+        node_dir,
+        bucket,
+    };
+    let key = "remote.storage.backup.interval.ms";
+    assert_eq!(site.wire.alter_config(4, "", key, Some("250")).0, 0);
+    site.fill("orders", &TIERED, 5);
+    wait_for_backup(site.bucket.path());
+    site.delete("orders");
+    site.assert_returns("--topic orders", "orders");
+    site.assert_has("orders", 5);
 }
 
 #[test]

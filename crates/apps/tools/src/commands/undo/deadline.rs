@@ -84,10 +84,9 @@ async fn read_delay(client: &mut Client) -> Option<i64> {
                     .parse()
                     .ok()
             };
-            return Some(milena_config::deletion_delay_ms(
-                value(keys[0])?,
-                value(keys[1]).unwrap_or(-1),
-            ));
+            // A broker omits these keys unless they are set.
+            let [delay_ms, interval_ms] = keys.map(|key| value(key).unwrap_or(-1));
+            return Some(milena_config::deletion_delay_ms(delay_ms, interval_ms));
         }
     }
     None

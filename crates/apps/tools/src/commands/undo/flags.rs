@@ -71,7 +71,7 @@ pub const SPEC: Spec = Spec {
         value(
             "work-dir",
             "directory",
-            "Holds a temporary copy of a compacted topic. By default, the system's temporary directory.",
+            "Holds a temporary copy of a topic that is not tiered. By default, the system's temporary directory.",
         ),
     ],
 };
