@@ -15,7 +15,7 @@ use crate::marker;
 use crate::options::LogOptions;
 use crate::producers::{ProducerBatch, ProducerState};
 use crate::segment::scan::{BatchView, Step, read_batch};
-use crate::segment::{AbortedTxn, Env, Recovered, Segment};
+use crate::segment::{AbortedTxn, Checked, Env, Segment};
 
 /// The part of a batch in a file that matters for the producer state.
 pub(crate) fn producer_batch_of(
@@ -70,15 +70,14 @@ impl Rebuilt<'_> {
 
 /// Checks a segment, and rebuilds its indexes, the producer states and the leader epochs from its batches. Everything
 /// below `from` is durable and known.
-pub(crate) fn recover_segment(
+pub(crate) fn check_segment(
     segment: &Segment,
     from: Offset,
     options: &LogOptions,
     rebuilt: &mut Rebuilt<'_>,
-    before_cut: impl FnOnce(Offset, Option<BatchView>) -> io::Result<()>,
-) -> io::Result<Recovered> {
+) -> io::Result<Checked> {
     let interval = options.index_interval_bytes;
-    segment.recover(from, interval, before_cut, |segment, batch| {
+    segment.check_batches(from, interval, |segment, batch| {
         rebuilt.note_epoch(batch);
         if batch.last_offset < from {
             return Ok(());

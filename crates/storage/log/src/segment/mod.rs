@@ -40,7 +40,7 @@ use scan::{Scan, SmallWindow};
 use time_index::TimeIndex;
 pub use time_index::{TIME_ENTRY_BYTES, TimeEntry, parse_time_index};
 pub use txn_index::{AbortedTxn, TXN_ENTRY_BYTES, parse_txn_index};
-pub(crate) use write::{AppendedBatch, Appender, Recovered};
+pub(crate) use write::{AppendedBatch, Appender, Checked};
 
 /// The sizes of a segment's files, as the directory shows them.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,6 +1,7 @@
 //! The writer's side of a segment: appends, truncations, closing, and rebuilding the indexes.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +15,7 @@ use crate::segment::scan::{BatchView, Scan, Step};
 use crate::segment::time_index::TimeEntry;
 use crate::segment::txn_index::{AbortedTxn, TXN_ENTRY_BYTES, valid_txns_below};
 use crate::segment::{OFFSET_ENTRY_BYTES, Segment, TIME_ENTRY_BYTES};
-use milena_disk::OpenMode;
+use milena_disk::{File, OpenMode};
 use tracing::info;
 
 /// During a recovery, the progress is logged after this many bytes.
@@ -42,15 +43,33 @@ pub(crate) struct AppendedBatch {
     pub max_timestamp: Timestamp,
 }
 
-/// The result of a segment's recovery.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Recovered {
-    /// Number of bytes that were checked.
-    pub checked: u64,
-    /// Number of bytes at the end that were no valid batches.
-    pub cut_off: u64,
+/// The result of [`Segment::check_batches`].
+#[must_use = "the segment is unusable until it is sealed"]
+pub(crate) struct Checked {
+    file: Arc<dyn File>,
+    file_bytes: u64,
+    /// The positions of the valid batches that were checked.
+    valid: Range<u32>,
+    /// The offset after the last valid batch.
+    pub next: Offset,
+    /// The batch that has ended the check, if it is intact, but the indexes cannot hold its offsets.
+    pub too_far: Option<BatchView>,
+}
+
+impl Checked {
+    pub(crate) fn checked_bytes(&self) -> u64 {
+        self.file_bytes - u64::from(self.valid.start)
+    }
+
+    /// Number of bytes after the last valid batch.
+    pub(crate) fn invalid_bytes(&self) -> u64 {
+        self.file_bytes - u64::from(self.valid.end)
+    }
+
     /// Whether the indexes were kept up to the start of the check.
-    pub are_indexes_kept: bool,
+    pub(crate) fn are_indexes_kept(&self) -> bool {
+        self.valid.start > 0
+    }
 }
 
 /// The place where a recovery begins.
@@ -363,19 +382,17 @@ impl Segment {
         Ok(())
     }
 
-    /// Checks the batches and rebuilds the indexes from them. The file is truncated after the last valid batch.
-    /// Everything below `from` is durable, with its indexes. So the check begins shortly before `from`, and the index
-    /// entries up to there stay. `visit` gets each valid batch. `before_cut` prevents the truncation if it returns an
-    /// error. It gets the offset after the last valid batch, and the next batch if the indexes cannot hold its offsets.
+    /// Checks the batches and rebuilds the indexes from them, up to the first invalid one. Everything below `from` is
+    /// durable, with its indexes. So the check begins shortly before `from`, and the index entries up to there stay.
+    /// `visit` gets each valid batch. The log file does not change before [`Segment::cut_and_seal`].
     ///
     /// If the disk is full, the last entries stay in memory, and later batches get none. That only slows searches.
-    pub(crate) fn recover(
+    pub(crate) fn check_batches(
         &self,
         from: Offset,
         index_interval_bytes: u32,
-        before_cut: impl FnOnce(Offset, Option<BatchView>) -> io::Result<()>,
         mut visit: impl FnMut(&Segment, &BatchView) -> io::Result<()>,
-    ) -> io::Result<Recovered> {
+    ) -> io::Result<Checked> {
         let file = self.log_file()?;
         // An earlier process wrote the file, and may not have synced it.
         self.log.mark_written();
@@ -387,7 +404,7 @@ impl Segment {
         let mut end = start.position;
         let mut indexed_at = start.indexed_at;
         let mut logged_at = start.position;
-        let mut overflow = None;
+        let mut too_far = None;
         while let Step::Batch(batch) = scan.step()? {
             let in_order =
                 batch.base_offset >= next || batch.magic < 2 && batch.last_offset >= next;
@@ -395,7 +412,7 @@ impl Segment {
                 break;
             }
             let Some(relative_offset) = self.relative(batch.last_offset) else {
-                overflow = Some(batch);
+                too_far = Some(batch);
                 break;
             };
             visit(self, &batch)?;
@@ -426,19 +443,25 @@ impl Segment {
                 info!(log = %self.path(FileKind::Log).display(), "checked {checked} of {total} MiB");
             }
         }
-        if u64::from(end) < length {
-            before_cut(next, overflow)?;
-            file.set_len(u64::from(end))?;
+        Ok(Checked {
+            file,
+            file_bytes: length,
+            valid: start.position..end,
+            next,
+            too_far,
+        })
+    }
+
+    /// Truncates the log file after the last valid batch, and completes the indexes.
+    pub(crate) fn cut_and_seal(&self, checked: Checked) -> io::Result<()> {
+        if checked.invalid_bytes() > 0 {
+            checked.file.set_len(checked.valid.end.into())?;
         }
-        self.set_end(next, end);
+        self.set_end(checked.next, checked.valid.end);
         unless_full(self.seal())?;
         self.mark_indexes_written();
         self.clear_findings();
-        Ok(Recovered {
-            checked: length - u64::from(start.position),
-            cut_off: length - u64::from(end),
-            are_indexes_kept: start.position > 0,
-        })
+        Ok(())
     }
 
     /// Keeps the index entries below `from`, up to the last one of the offset index. Returns the place from which the

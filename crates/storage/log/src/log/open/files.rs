@@ -1,12 +1,15 @@
-//! The files in a partition's directory. Before they are listed, interrupted work is finished or removed: files that
-//! wait for their deletion, and the output of a cleaning.
+//! The first phase of opening a log: normalizes the files in its directory. Before they are listed, interrupted work is
+//! finished or removed: files that wait for their deletion, and the output of a cleaning or a split.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use milena_base::{Offset, reached};
 use milena_disk::DirEntry;
 
+use super::wide::Splitter;
+use crate::log::Segments;
 use crate::log::gaps::gaps_allowed_by;
 use crate::log::kept_tails::KeptTail;
 use crate::log::purge::purge_offset_in;
@@ -16,11 +19,13 @@ use crate::names::{
 };
 use crate::segment::scan::{Scan, Step};
 use crate::segment::{
-    Env, FileLens, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, parse_abort_mark,
+    Env, FileLens, OFFSET_ENTRY_BYTES, Segment, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, parse_abort_mark,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Listing {
+    /// Whether the directory was just created.
+    pub is_new: bool,
     pub segments: BTreeMap<Offset, FileLens>,
     pub snapshots: BTreeSet<Offset>,
     /// The segments that had a transaction index.
@@ -34,8 +39,77 @@ pub(super) struct Listing {
     pub purge_offset: Option<Offset>,
 }
 
+impl Listing {
+    /// Whether the segment at `base` lacks an index file.
+    pub fn lacks_index(&self, base: Offset) -> bool {
+        let lens = &self.segments[&base];
+        lens.offset_index.is_none() || lens.time_index.is_none() || self.lacks_txn_index(base)
+    }
+
+    /// Whether an index file of the segment at `base` is missing, or has an impossible length.
+    pub fn has_damaged_index(&self, base: Offset) -> bool {
+        !are_plausible(&self.segments[&base]) || self.lacks_txn_index(base)
+    }
+
+    fn lacks_txn_index(&self, base: Offset) -> bool {
+        self.segments[&base].txn_index == 0 && self.abort_marks.contains(&base)
+    }
+
+    /// Each closed segment ends where the next one begins.
+    fn to_segments(&self, env: &Arc<Env>) -> Segments {
+        let mut segments = Segments::new();
+        let mut next_bases = self.segments.keys().skip(1);
+        for (base, lens) in &self.segments {
+            if self.lacks_txn_index(*base) {
+                reached("a start rebuilds a transaction index that has vanished");
+            }
+            let furthest = *base + (i64::from(i32::MAX) + 1);
+            let next = next_bases
+                .next()
+                .map_or(*base, |next| (*next).min(furthest));
+            segments.push(Arc::new(Segment::from_files(env, *base, *lens, next)));
+        }
+        segments
+    }
+}
+
+/// Returns the files and the segments of a log. Its directory is created if it is missing.
+pub(super) fn normalize(env: &Arc<Env>, recovery_point: Offset) -> io::Result<(Listing, Segments)> {
+    // The clean-up completes each split, and the second part may need another one.
+    loop {
+        let listing = match clean_up_and_list(env) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                env.disk.create_dir_all(&env.dir())?;
+                Listing {
+                    is_new: true,
+                    ..Listing::default()
+                }
+            }
+            found => found?,
+        };
+        let segments = listing.to_segments(env);
+        if !split_first_wide(env, &segments, recovery_point)? {
+            return Ok((listing, segments));
+        }
+    }
+}
+
+/// Returns whether there was a closed segment to split.
+fn split_first_wide(
+    env: &Env,
+    segments: &[Arc<Segment>],
+    recovery_point: Offset,
+) -> io::Result<bool> {
+    for index in 0..segments.len() {
+        if Splitter::new(env, &segments[index..], recovery_point).split_if_wide()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Whether a segment's index files have a possible length.
-pub(super) fn are_plausible(lens: &FileLens) -> bool {
+fn are_plausible(lens: &FileLens) -> bool {
     let is_aligned = |len: u64, entry: usize| len.is_multiple_of(entry as u64);
     lens.offset_index
         .is_some_and(|len| is_aligned(len, OFFSET_ENTRY_BYTES))
@@ -46,7 +120,7 @@ pub(super) fn are_plausible(lens: &FileLens) -> bool {
         && lens.log <= i32::MAX as u64
 }
 
-pub(super) fn clean_up_and_list(env: &Env) -> io::Result<Listing> {
+fn clean_up_and_list(env: &Env) -> io::Result<Listing> {
     let mut entries = env.disk.list(&env.dir())?;
     let interrupted = |entry: &DirEntry| {
         [DELETED, CLEANED, SWAP]

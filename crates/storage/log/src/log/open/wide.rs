@@ -5,8 +5,8 @@
 //! offset far ahead. It therefore needs a second witness for the high offset, and anything else is left to the
 //! recovery.
 //!
-//! The two parts are written like the output of a cleaning, and the log is then loaded again. That completes the
-//! replacement, as it does after a crash, and builds the indexes. The second part may need another split.
+//! The two parts are written like the output of a cleaning, and the files are then normalized again. That completes the
+//! replacement, as it does after a crash, and the recovery builds the indexes.
 
 use std::io;
 use std::ops::Range;
@@ -18,30 +18,12 @@ use milena_disk::{File, open_empty, retryable_if_full};
 use milena_records::{Batch, Limits};
 use tracing::warn;
 
-use super::OpenHints;
 use crate::log::gaps::allow_gaps_before_load;
 use crate::names::{CLEANED, FileKind, SWAP};
 use crate::segment::scan::{BatchView, Scan, Step, invalid, read_batch};
 use crate::segment::{Env, Segment, remove_files, suffixed};
 
 const COPY_BYTES: u32 = 1 << 20;
-
-/// Interrupts the loading of a log after a split.
-#[derive(Debug)]
-struct WasSplit;
-
-impl std::fmt::Display for WasSplit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a segment was split")
-    }
-}
-
-impl std::error::Error for WasSplit {}
-
-/// Whether the error only means that the log has to be loaded again.
-pub(super) fn was_split(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<WasSplit>())
-}
 
 /// A segment, and what the rest of its log shows about its offsets.
 pub(super) struct Splitter<'a> {
@@ -56,26 +38,26 @@ impl<'a> Splitter<'a> {
     pub(super) fn new(
         env: &'a Env,
         segments: &'a [Arc<Segment>],
-        hints: OpenHints,
+        recovery_point: Offset,
     ) -> Splitter<'a> {
         Splitter {
             env,
             segment: &segments[0],
             next_base: segments.get(1).map(|next| next.base()),
-            recovery_point: hints.recovery_point,
+            recovery_point,
         }
     }
 
     /// Searches a closed segment that may be wide, and calls [`Splitter::split_before`]. Its indexes can look valid, in
     /// which case no recovery reads it.
-    pub(super) fn split_if_wide(&self) -> io::Result<()> {
+    pub(super) fn split_if_wide(&self) -> io::Result<bool> {
         if self.next_base.is_none_or(|next| !self.is_too_far(next - 1)) {
-            return Ok(());
+            return Ok(false);
         }
         match self.first_too_far() {
             Ok(Some(batch)) => self.split_before(&batch),
             Err(error) if !milena_disk::is_unreadable(&error) => Err(error),
-            _ => Ok(()),
+            _ => Ok(false),
         }
     }
 
@@ -93,11 +75,11 @@ impl<'a> Splitter<'a> {
         Ok(None)
     }
 
-    /// Splits the segment before its first batch that is too far from the base offset, and returns the error that
-    /// [`was_split`] recognizes. Returns `Ok` if that batch is damage. After any other error, no record is lost.
-    pub(super) fn split_before(&self, batch: &BatchView) -> io::Result<()> {
+    /// Splits the segment before its first batch that is too far from the base offset. Returns false instead if that
+    /// batch is damage. After an error, no record is lost.
+    pub(super) fn split_before(&self, batch: &BatchView) -> io::Result<bool> {
         if !self.is_genuine(batch)? {
-            return Ok(());
+            return Ok(false);
         }
         let file = self.segment.log_file()?;
         let base = first_offset(&*file, batch)?;
@@ -135,7 +117,7 @@ impl<'a> Splitter<'a> {
             "{} spans too many offsets, and is split at offset {base}.",
             head.display()
         );
-        Err(io::Error::other(WasSplit))
+        Ok(true)
     }
 
     /// Whether the next batch, the next segment or the recovery point confirms the offset of this batch.
