@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::{Offset, TopicPartition, reached};
-use milena_disk::{Disk, replace};
+use milena_disk::Disk;
 
 use crate::checkpoint::{format_offsets, parse_offsets};
 use crate::checkpoint_offsets::{Checkpoint, CheckpointOffsets};
 use crate::error::Fault;
-use crate::log_dir::read_text;
+use crate::text_files::{read_text, write_text};
 
 type Rows = BTreeMap<TopicPartition, Offset>;
 
@@ -52,7 +52,8 @@ impl CheckpointFiles {
         offsets.for_each(|line| all.push(line));
         let count = all.len();
         if count > 0 || lines.is_filled(checkpoint) {
-            self.replace(checkpoint, &format_offsets(all.into_iter()))?;
+            let text = format_offsets(all.into_iter());
+            write_text(&*self.disk, &self.dir, checkpoint.file(), &text)?;
         }
         lines.written(checkpoint, count);
         Ok(())
@@ -106,13 +107,8 @@ impl CheckpointFiles {
         if rows != before {
             reached("a checkpoint has a line that does not belong to its log");
             let text = format_offsets(rows.iter().map(|(name, offset)| (name, *offset)));
-            self.replace(checkpoint, &text)?;
+            write_text(&*self.disk, &self.dir, checkpoint.file(), &text)?;
         }
         Ok(rows.len())
-    }
-
-    fn replace(&self, checkpoint: Checkpoint, text: &str) -> Result<(), Fault> {
-        let path = self.dir.join(checkpoint.file());
-        replace(&*self.disk, &path, text.as_bytes()).map_err(|source| Fault::new(&self.dir, source))
     }
 }

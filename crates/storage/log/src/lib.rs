@@ -51,6 +51,7 @@ mod proof;
 mod reader;
 mod recorded_starts;
 mod segment;
+mod text_files;
 mod verify;
 
 pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, Cleaning};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::{Offset, Plant, Timestamp, TopicPartition, Uuid, planted, reached};
-use milena_disk::{DirLock, Disk, FileSystem, read_all, replace, retryable_if_full};
+use milena_disk::{DirLock, Disk, FileSystem, read_all, retryable_if_full};
 
 use crate::checkpoint::parse_offsets;
 use crate::checkpoint_files::CheckpointFiles;
@@ -20,14 +20,13 @@ use crate::log::{Log, OpenHints};
 use crate::meta_properties::{self, MetaProperties};
 use crate::names::{self, DirectoryKind};
 use crate::recorded_starts::{self, RecordedStart, RecordedStarts};
+use crate::text_files::{CHECKPOINT_BYTES_MAX, read_text, write_text};
 
 const LOCK: &str = ".lock";
 /// Kafka keeps the indexes of remote segments in this directory.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 /// The root of an ext4 volume has this directory.
 const LOST_AND_FOUND: &str = "lost+found";
-/// The largest checkpoint file, with about a million partitions.
-const CHECKPOINT_BYTES_MAX: u64 = 512 << 20;
 
 /// The directory of a partition within a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -640,7 +639,12 @@ impl LogDir {
 
     /// Writes the owner of the directory, durably.
     pub fn write_meta(&mut self, meta: MetaProperties, now: Timestamp) -> Result<(), Fault> {
-        self.write(meta_properties::FILE, &meta.format(now))?;
+        write_text(
+            &*self.disk,
+            &self.path,
+            meta_properties::FILE,
+            &meta.format(now),
+        )?;
         self.meta = Some(meta);
         Ok(())
     }
@@ -651,25 +655,10 @@ impl LogDir {
         let plain = clean_shutdown::format(broker_epoch);
         let starts = recorded_starts::format(&self.starts());
         let with_starts = clean_shutdown::format_with_starts(broker_epoch, Some(&starts));
-        match self.write(clean_shutdown::FILE, &with_starts) {
-            Err(fault) if fault.is_full() => self.write(clean_shutdown::FILE, &plain),
+        let write = |text| write_text(&*self.disk, &self.path, clean_shutdown::FILE, text);
+        match write(&with_starts) {
+            Err(fault) if fault.is_full() => write(&plain),
             written => written,
         }
     }
-
-    fn write(&self, name: &str, text: &str) -> Result<(), Fault> {
-        let written = replace(&*self.disk, &self.path.join(name), text.as_bytes());
-        written.map_err(|source| Fault::new(&self.path, source))
-    }
-}
-
-pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
-    let Some(bytes) = read_all(disk, path, CHECKPOINT_BYTES_MAX)? else {
-        return Ok(None);
-    };
-    let text = String::from_utf8(bytes).map_err(|_| {
-        let text = format!("{} is not UTF-8", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    })?;
-    Ok(Some(text))
 }
