@@ -11,8 +11,8 @@ use milena_base::{Epoch, Now, Offset, reached};
 use milena_log::{AppendError, Fault, Log, LogReader, ReadError, SourceLogStart};
 use milena_records::check_replicated;
 
-use crate::follow::truncation_point;
-use crate::{Divergence, Partition};
+use crate::Partition;
+use crate::divergence::{Comparison, compare, is_unverifiable, truncation_point};
 
 /// The maximum lag in bytes at which the copy may replace the log. Producers are blocked while the rest is copied.
 const LAST_BYTES_MAX: u32 = 256 * 1024;
@@ -81,8 +81,8 @@ pub fn copy_some(
     }
     if let Some(target) = divergence(from, copy) {
         reached("a log is truncated while it is copied to another directory");
-        // The log has forgotten the epochs below its start, so the copy may differ there too.
-        if target <= start {
+        // A copy has no high watermark, so none of its records counts as verified.
+        if is_unverifiable(target, Offset::NONE, start) {
             copy.truncate_fully_and_start_at(start, now)?;
         } else {
             copy.truncate_to(target, now)?;
@@ -135,12 +135,12 @@ pub fn copy_some(
 /// The offset to which the copy must be truncated, if it has batches that the log does not have. It may differ below
 /// that offset too, which the next call finds.
 fn divergence(from: &LogReader, copy: &Log) -> Option<Offset> {
-    let last_epoch = copy.reader().latest_epoch();
-    let Some((epoch, end_offset)) = last_epoch.and_then(|it| from.end_offset_for_epoch(it)) else {
-        return divergence_of_last_batch(from, &copy.reader());
-    };
-    let differs = Some(epoch) != last_epoch || end_offset < copy.log_end();
-    differs.then(|| truncation_point(copy, Divergence { epoch, end_offset }).0)
+    let last_epoch = copy.reader().latest_epoch().unwrap_or(Epoch::NONE);
+    match compare(from, last_epoch, copy.log_end()) {
+        Comparison::Prefix => None,
+        Comparison::Diverged(divergence) => Some(truncation_point(copy, divergence).0),
+        Comparison::UnknownEpoch => divergence_of_last_batch(from, &copy.reader()),
+    }
 }
 
 /// Like [`divergence`], if the log's history of epochs does not reach the copy's last one. Either a truncation has

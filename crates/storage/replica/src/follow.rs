@@ -10,6 +10,7 @@ use milena_log::{Flush, Log, RemoteState, RemovedRecords, SourceLogStart};
 use milena_records::ValidBatch;
 
 use crate::append::rejection;
+use crate::divergence::{is_unverifiable, truncation_point};
 use crate::fetcher::FetchPosition;
 use crate::partition::Inner;
 use crate::role::Role;
@@ -63,7 +64,7 @@ impl Partition {
         let offsets = (leader_high_watermark, leader_log_start);
         let mut high_watermark_moved = false;
         if leader_log_start == fetched_from {
-            self.drop_unverified_records(&mut inner, leader_epoch, now)?;
+            self.drop_unverified_records(&mut inner, leader_epoch, leader_log_start, now)?;
             // The leader has deleted all records that this log holds, and its first batch may begin before its log
             // start offset. This log must have the same start offset before it can accept that batch.
             high_watermark_moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
@@ -98,22 +99,18 @@ impl Partition {
     }
 
     /// Empties a log whose records the leader has all deleted, if they may differ from the leader's.
-    ///
-    /// The leader has also forgotten the epochs of those records, so it reports no divergence among them. Above the high
-    /// watermark, this log may have an earlier leader's records. A crash that lowers the log start offset would bring
-    /// them back, and a transaction whose marker they displace would stay open forever. The state of their producers may
-    /// be wrong too, and goes with them.
     fn drop_unverified_records(
         &self,
         inner: &mut Inner,
         leader_epoch: Epoch,
+        leader_log_start: Offset,
         now: Now,
     ) -> Result<(), AppendFailure> {
         let log = self.follower_log(inner, leader_epoch)?;
         let end = log.log_end();
-        let may_differ =
-            self.high_watermark() < end && log.reader().latest_epoch() < Some(leader_epoch);
-        if may_differ {
+        // Above the high watermark, this log may have an earlier leader's records.
+        let has_fetched = log.reader().latest_epoch() >= Some(leader_epoch);
+        if !has_fetched && is_unverifiable(end, self.high_watermark(), leader_log_start) {
             reached("a follower drops unverified records that the leader has deleted");
             log.truncate_fully_and_start_at(end, now)?;
         }
@@ -162,7 +159,7 @@ impl Partition {
         let records = self.check_truncation(&mut inner, target, divergence.end_offset);
         self.truncate_locked(&mut inner, position, target, records, now)?;
         if self.reader().log_end() == leader_log_start {
-            self.drop_unverified_records(&mut inner, position.leader_epoch, now)?;
+            self.drop_unverified_records(&mut inner, position.leader_epoch, leader_log_start, now)?;
             self.raise_high_watermark(&mut inner, leader_log_start);
         }
         Ok(Truncation {
@@ -343,20 +340,5 @@ fn inherit_missing_start(inner: &mut Inner, leader_epoch: Epoch, leader_log_star
         && let Some(log) = &mut inner.log
     {
         log.mark_missing_from(leader_log_start);
-    }
-}
-
-/// The truncation offset, and whether the log matches the leader's below it.
-pub(crate) fn truncation_point(log: &Log, divergence: Divergence) -> (Offset, bool) {
-    let log_end = log.log_end();
-    match log.reader().end_offset_for_epoch(divergence.epoch) {
-        // This log lacks the leader's epoch, and `epoch` is the latest one before it. The records after its end cannot
-        // be the leader's. Those before it may differ too, which the next fetch checks.
-        Some((epoch, end)) if epoch != divergence.epoch => {
-            reached("two logs diverge at a leader epoch that only one of them has");
-            (end.min(log_end), false)
-        }
-        Some((_, end)) => (end.min(divergence.end_offset).min(log_end), true),
-        None => (divergence.end_offset.min(log_end), true),
     }
 }

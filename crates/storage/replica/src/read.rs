@@ -8,11 +8,12 @@
 //! A follower's fetch also acknowledges the records below its offset. The lock is taken only to record that.
 
 use bytes::Bytes;
-use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
+use milena_base::{Epoch, ErrorCode, Now, Offset};
 use milena_disk::FileSlice;
 use milena_log::{Fault, LogReader, ReadError, ReadExtent};
 use milena_records::closing_marker;
 
+use crate::divergence::{Comparison, Divergence, compare};
 use crate::{FollowerFetch, FollowerFetchResult, Offsets, Partition, RoleView};
 
 /// The isolation level of a consumer.
@@ -63,13 +64,6 @@ pub struct PartitionRead {
     /// −1 disables the divergence check.
     pub last_fetched_epoch: i32,
     pub from: ReadFrom,
-}
-
-/// The leader epoch and end offset up to which the reader's log can be the same as this one (KIP-595).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Divergence {
-    pub epoch: Epoch,
-    pub end_offset: Offset,
 }
 
 /// The batches of a read, and the offsets of the partition.
@@ -280,8 +274,7 @@ impl Partition {
         }
     }
 
-    /// Returns where the client's log diverges from this one, if it does: this log either lacks the leader epoch of the
-    /// client's last record, or that epoch ends here before the client's fetch offset.
+    /// Returns where the client's log diverges from this one, if it does.
     fn divergence(
         &self,
         request: PartitionRead,
@@ -291,18 +284,16 @@ impl Partition {
             return Ok(None);
         }
 
-        let requested = Epoch(request.last_fetched_epoch);
-        let found = self.reader().end_offset_for_epoch(requested);
-        let Some((epoch, end_offset)) = found else {
-            return Err(ErrorCode::OffsetOutOfRange);
-        };
         if request.offset < log_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
 
-        let unknown = epoch < requested && !planted(Plant::Kip279);
-        let differs = unknown || end_offset < request.offset;
-        Ok(differs.then_some(Divergence { epoch, end_offset }))
+        let last_epoch = Epoch(request.last_fetched_epoch);
+        match compare(&self.reader(), last_epoch, request.offset) {
+            Comparison::Prefix => Ok(None),
+            Comparison::Diverged(divergence) => Ok(Some(divergence)),
+            Comparison::UnknownEpoch => Err(ErrorCode::OffsetOutOfRange),
+        }
     }
 }
 
