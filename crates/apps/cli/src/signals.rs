@@ -1,6 +1,5 @@
 //! Limits the time that a tool takes to finish its work after a stop signal.
 
-use std::sync::mpsc;
 use std::time::Duration;
 
 pub use milena_signals::StopSignals;
@@ -10,23 +9,21 @@ use crate::output;
 /// A tool has this long to finish after a signal. Docker kills a container after ten seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
-const INSTALLED: &str = "signal handlers can be installed";
 
 /// Starts to handle the stop signals. If the tool then cannot finish, because a broker or the reader of its output does
 /// not respond, the process exits after a timeout or on a second signal.
 pub fn listen_with_timeout() -> StopSignals {
     output::outlive_terminal();
-    let (sender, receiver) = mpsc::channel();
+    let mut for_tool = None;
     // The tool's own thread may be blocked in a write.
-    std::thread::spawn(move || {
-        milena_client::run(async {
-            // Both listen before the tool continues, or a signal could stop the tool without starting the timeout.
-            let own = StopSignals::register().expect(INSTALLED);
-            let _ = sender.send(StopSignals::register().expect(INSTALLED));
-            exit_if_stop_stalls(own).await;
-        });
+    let spawned = milena_signals::spawn_listener("signals", || {
+        // Both listen before the tool continues, or a signal could stop the tool without starting the timeout.
+        let own = StopSignals::register()?;
+        for_tool = Some(StopSignals::register()?);
+        Ok(exit_if_stop_stalls(own))
     });
-    receiver.recv().expect(INSTALLED)
+    spawned.expect("signal handlers can be installed");
+    for_tool.expect("it was registered")
 }
 
 async fn exit_if_stop_stalls(mut signals: StopSignals) {

@@ -1,5 +1,5 @@
 //! Decides which signals stop a process, for the server and the tools alike. What a stop does is up to the caller.
-//! Start at [`StopSignals`].
+//! Start at [`StopSignals`]. [`spawn_listener`] handles signals while the other threads may be blocked.
 //!
 //! The stop signals are SIGINT and SIGTERM. As in the JVM, SIGHUP is one too, unless the process inherits it as
 //! ignored, as under `nohup`.
@@ -13,6 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use libc::{SIGHUP, SIGINT, SIGTERM, c_int, sighandler_t};
+use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal within this time after another one is a copy of it.
@@ -62,6 +63,21 @@ impl StopSignals {
         {}
         while self.next().await == SIGHUP {}
     }
+}
+
+/// Handles signals on a thread of its own. `register` runs on the calling thread, but in the Tokio runtime of the new
+/// one, so its handlers are installed when this returns. The thread then runs the future that `register` has returned.
+pub fn spawn_listener<F>(name: &str, register: impl FnOnce() -> io::Result<F>) -> io::Result<()>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let context = runtime.enter();
+    let listen = register()?;
+    drop(context);
+
+    let thread = std::thread::Builder::new().name(name.into());
+    thread.spawn(move || runtime.block_on(listen)).map(drop)
 }
 
 fn stop_signals() -> impl Iterator<Item = c_int> {

@@ -1,15 +1,13 @@
 //! Logs what each thread and mailbox is doing when the process receives SIGQUIT, which makes a JVM print its threads.
 
-use std::future::Ready;
 use std::io::{self, Write};
-use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Level, enabled, error, warn};
 
 use crate::context::NodeContext;
-use crate::os::{platform, thread};
+use crate::os::platform;
 use crate::threads::network_threads::NetworkThreads;
 
 /// The node that this process runs, once it has threads.
@@ -18,21 +16,15 @@ static NODE: Mutex<Option<(Weak<NodeContext>, Weak<NetworkThreads>)>> = Mutex::n
 /// Handles SIGQUIT until the process exits. It has a thread of its own, so it also works during startup and shutdown,
 /// and if all other threads are blocked.
 pub fn log_threads_on_sigquit() -> io::Result<()> {
-    let (report, installed) = channel();
-    let listen = async move {
-        match signal(SignalKind::quit()) {
-            Ok(mut signals) => {
-                let _ = report.send(Ok(()));
-                while signals.recv().await.is_some() {
-                    // A panic is logged, and the next signal is handled again.
-                    let _ = std::panic::catch_unwind(log_threads);
-                }
+    milena_signals::spawn_listener("sigquit", || {
+        let mut signals = signal(SignalKind::quit())?;
+        Ok(async move {
+            while signals.recv().await.is_some() {
+                // A panic is logged, and the next signal is handled again.
+                let _ = std::panic::catch_unwind(log_threads);
             }
-            Err(error) => drop(report.send(Err(error))),
-        }
-    };
-    thread::spawn_runtime("sigquit", Vec::<Ready<()>>::new(), listen)?;
-    installed.recv().map_err(io::Error::other)?
+        })
+    })
 }
 
 /// Includes this node in the dump.

@@ -1,8 +1,7 @@
 //! Joins or founds a cluster through ZooKeeper before the node starts.
 
-use std::future::Ready;
 use std::net::IpAddr;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, Prng};
@@ -22,7 +21,7 @@ use super::probe::controller_probe;
 use super::wait_log::WaitLog;
 use super::{Membership, SignalGuard};
 use crate::os::clock::Clock;
-use crate::os::{host, limits, thread};
+use crate::os::{host, limits};
 
 /// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,28 +36,19 @@ const CONNECT_STEP: Duration = Duration::from_millis(500);
 /// A node that is stopped while it waits for its cluster exits with 0, as a running one does.
 fn exit_on_signals() -> std::io::Result<SignalGuard> {
     let (sender, dropped) = channel();
-    let (on_registered, registered) = mpsc::channel();
-    let listen = async move {
-        let mut signals = match StopSignals::register() {
-            Ok(signals) => signals,
-            Err(error) => {
-                let _ = on_registered.send(Err(error));
-                return;
+    milena_signals::spawn_listener("signals", || {
+        let mut signals = StopSignals::register()?;
+        Ok(async move {
+            tokio::select! {
+                // If both are ready, the signal may have arrived before the node listened, and only this task has it.
+                biased;
+                _ = signals.next() => {}
+                _ = dropped => return,
             }
-        };
-        let _ = on_registered.send(Ok(()));
-        tokio::select! {
-            // If both are ready, the signal may have arrived before the node listened, and only this task has it.
-            biased;
-            _ = signals.next() => {}
-            _ = dropped => return,
-        }
-        info!("stopped before joining a cluster");
-        std::process::exit(0);
-    };
-    thread::spawn_runtime("signals", Vec::<Ready<()>>::new(), listen)?;
-    // The node would otherwise begin to join while a signal still kills it, or is lost.
-    registered.recv().map_err(std::io::Error::other)??;
+            info!("stopped before joining a cluster");
+            std::process::exit(0);
+        })
+    })?;
     Ok(sender)
 }
 
