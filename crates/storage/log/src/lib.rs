@@ -41,6 +41,7 @@ mod folded_names;
 mod invalid_bytes;
 mod log;
 mod log_dir;
+mod loss_file;
 mod marker;
 pub mod meta_properties;
 pub mod names;
@@ -68,6 +69,7 @@ pub use log::{
     SegmentRepair, SegmentScan, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
+pub use loss_file::LossFile;
 pub use options::{Cleanup, LogOptions, Tiering};
 pub use producers::{
     AppendOrigin, BATCHES_REMEMBERED, BatchCheck, BatchMetadata, CompletedTxn, EndMarker,

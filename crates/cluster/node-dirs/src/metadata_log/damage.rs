@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use milena_base::{Epoch, Offset, Timestamp, reached};
 use milena_disk::{Disk, File, OpenMode, open_empty};
+use milena_log::LossFile;
 use milena_log::names::FileKind;
 use milena_raft::{Fault, OffsetAndEpoch};
 use milena_records::{BatchPrefix, LOG_OVERHEAD_BYTES, batches};
@@ -17,8 +18,6 @@ use milena_records::{BatchPrefix, LOG_OVERHEAD_BYTES, batches};
 use super::snapshots::{complete_snapshot, remove_if_exists};
 use super::{io_fault, segment_bases};
 
-/// The file in the metadata partition that shows a loss of flushed records. Only its existence matters.
-const RECORDS_LOST_FILE: &str = "records-lost";
 const READ_BYTES: u64 = 1 << 20;
 const BATCH_BYTES_MAX: u64 = 2 * milena_raft::BATCH_BYTES_MAX as u64;
 
@@ -267,17 +266,13 @@ fn copy(source: &dyn File, from: u64, target: &dyn File) -> io::Result<()> {
 
 /// Keeps the node out of elections, durably.
 pub(super) fn record_loss(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    disk.open(&dir.join(RECORDS_LOST_FILE), OpenMode::Create)?;
+    LossFile::RecordsLost.create(disk, dir)?;
     disk.sync_dir(dir)
-}
-
-pub(super) fn has_lost_records(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
-    Ok(disk.stat(&dir.join(RECORDS_LOST_FILE))?.is_some())
 }
 
 /// Lets the node take part in elections again, durably.
 pub(crate) fn clear_lost_records(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
-    remove_if_exists(disk, &dir.join(RECORDS_LOST_FILE))?;
+    remove_if_exists(disk, &LossFile::RecordsLost.path(dir))?;
     disk.sync_dir(dir).map_err(|error| io_fault(dir, error))
 }
 

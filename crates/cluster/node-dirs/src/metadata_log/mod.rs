@@ -24,7 +24,7 @@ use milena_base::{Epoch, Now, Offset, Plant, TopicPartition, Uuid, planted};
 use milena_disk::{Disk, read_all};
 use milena_log::{
     AppendError, AppendOrigin, Cleanup, DeletionRequest, Log, LogAppended, LogOptions, LogReader,
-    OpenHints, Opened, ReadError, names,
+    LossFile, OpenHints, Opened, ReadError, names,
 };
 use milena_raft::{
     Fault, METADATA_TOPIC, OffsetAndEpoch, QUORUM_STATE_FILE, QuorumState, ReplicatedLog,
@@ -162,7 +162,7 @@ impl MetadataLog {
         let mut damage = Damage::find(&*disk, &dir, recovery_point, flushed.get()).map_err(io)?;
         let loss = damage.as_ref().filter(|it| it.flushed_end.is_some());
         let has_lost_records =
-            loss.is_some() || damage::has_lost_records(&*disk, &dir).map_err(io)?;
+            loss.is_some() || LossFile::RecordsLost.exists(&*disk, &dir).map_err(io)?;
         if has_lost_records && !has_other_copy() {
             return Err(damage::only_copy_fault(&dir, loss));
         }

@@ -286,7 +286,7 @@ impl Publisher {
         }
     }
 
-    /// A follower is fetched by a shard of its log directory. A move copies only batches, so a loss is marked again.
+    /// A follower is fetched by a shard of its log directory. A move copies only batches, so a loss is stored again.
     fn on_replica_moved(&self, id: TopicIdPartition, out: &mut Outbox) {
         let hosted = self.broker.partitions.hosted_if_open(id);
         if let Some(hosted) = hosted.filter(|hosted| hosted.has_lost_records()) {

@@ -17,7 +17,7 @@ pub(crate) mod io_health;
 pub(crate) mod kept_tails;
 pub(crate) mod load_failure;
 mod log_starts;
-pub(crate) mod marks;
+mod loss_files;
 pub(crate) mod permit;
 mod reclaim;
 pub(crate) mod reserve;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use milena_base::{BrokerId, Epoch, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted};
 use milena_config::{TopicSettings, keys};
-use milena_log::Log;
+use milena_log::{Log, LossFile};
 use milena_metadata::Image;
 use milena_replica::Assignment;
 
@@ -24,7 +24,6 @@ use crate::events::tiering::{EmptyLeader, TieringEvent};
 use crate::partitions::condition::Defect;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::marks::Mark;
 use crate::view::topics;
 
 /// A log that was empty, and at offset 0, when it was opened, or that may have lost its end.
@@ -33,7 +32,7 @@ pub(super) struct EmptyLog {
     /// Whether it has lost at most its end.
     is_shorter: bool,
     is_new: bool,
-    has_marker: bool,
+    has_loss_file: bool,
     is_resumed: bool,
 }
 
@@ -64,43 +63,44 @@ impl Publisher {
         dir: DirIndex,
         name: &TopicPartition,
     ) -> bool {
-        let dirs = &self.broker.partitions.dirs;
+        let partitions = &self.broker.partitions;
+        let dirs = &partitions.dirs;
+        let path = || dirs.get(dir).log_dir.partition_path(name);
         let is_known = || {
             dirs.had_clean_shutdown()
                 && dirs.contains_partition(dir, name)
-                && !Mark::EndOffsetUnknown
-                    .is_in(&*dirs.disk, &dirs.get(dir).log_dir.partition_path(name))
+                && !partitions.has_loss_file(&path(), LossFile::EndOffsetUnknown)
         };
         self.broker.remote.storage.is_none()
             || !settings.remote_storage_enable && (!self.has_backups() || is_known())
     }
 
-    fn set_marker(&self, hosted: &Arc<Hosted>, exists: bool, out: &mut Outbox) {
+    fn set_loss_file(&self, hosted: &Arc<Hosted>, exists: bool, out: &mut Outbox) {
         let replica = hosted.clone();
         let update = move |broker: &Broker, _: &mut Outbox| {
             if exists {
                 broker
                     .partitions
-                    .write_mark(&replica, Mark::EndOffsetUnknown);
+                    .write_loss_file(&replica, LossFile::EndOffsetUnknown);
             } else {
                 broker
                     .partitions
-                    .remove_mark(&replica, Mark::EndOffsetUnknown);
+                    .remove_loss_file(&replica, LossFile::EndOffsetUnknown);
             }
         };
         self.call(DirCaller::Metadata, &[hosted.dir()], out, update);
     }
 
-    pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log, has_marker: bool) {
+    pub(super) fn note_if_empty(&mut self, id: TopicIdPartition, log: &Log, has_loss_file: bool) {
         if self.broker.remote.storage.is_none() || planted(Plant::EmptyLeaderAtZero) {
             return;
         }
-        let is_new = has_marker || log.needs_topic_id_write();
+        let is_new = has_loss_file || log.needs_topic_id_write();
         let needs_store = log.reader().is_tiered() || is_new && self.has_backups();
         if log.log_end() == Offset::ZERO && needs_store {
             let empty = EmptyLog {
                 is_new,
-                has_marker,
+                has_loss_file,
                 ..EmptyLog::default()
             };
             self.empty_logs.insert(id, empty);
@@ -134,8 +134,8 @@ impl Publisher {
     fn forget_empty_log(&mut self, hosted: &Arc<Hosted>, out: &mut Outbox) {
         hosted.condition.set(Defect::UnknownEnd, false);
         let log = self.empty_logs.remove(&hosted.partition.id);
-        if log.is_some_and(|log| log.has_marker) {
-            self.set_marker(hosted, false, out);
+        if log.is_some_and(|log| log.has_loss_file) {
+            self.set_loss_file(hosted, false, out);
         }
     }
 
@@ -177,8 +177,8 @@ impl Publisher {
         } else {
             TieringEvent::EmptyLeader
         };
-        if is_new_log && !std::mem::replace(&mut log.has_marker, true) {
-            self.set_marker(hosted, true, out);
+        if is_new_log && !std::mem::replace(&mut log.has_loss_file, true) {
+            self.set_loss_file(hosted, true, out);
         }
         if assignment.leader != node {
             return false;

@@ -12,17 +12,18 @@
 //! - The copy of an unfinished move has replaced the log.
 //! - The log is empty, and the metadata shows its directory as lost.
 //!
-//! Such a replica is marked (`partitions/marks.rs`). If the controller still considers it complete, the broker
-//! also registers again before it is unfenced, this time without a clean shutdown. Apache Kafka's controller
+//! Such a replica gets a loss file (`partitions/loss_files.rs`). If the controller still considers it complete, the
+//! broker also registers again before it is unfenced, this time without a clean shutdown. Apache Kafka's controller
 //! understands that too, but it applies to all replicas of the broker.
 //!
-//! A topic that was recreated while the broker was down leaves the same evidence. Its mark is harmless: the replica was
+//! A topic that was recreated while the broker was down leaves the same evidence. Its file is harmless: the replica was
 //! never in sync, so the broker does not register again, and it fetches like any new replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{Offset, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::LossFile;
 use milena_metadata::{Delta, Partition as Assigned};
 use tracing::warn;
 
@@ -34,7 +35,6 @@ use crate::partitions::condition::Defect;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::dirs::{Dir, Dirs};
 use crate::partitions::hosted::Hosted;
-use crate::partitions::marks::Mark;
 use crate::partitions::unfinished_copies::is_in_lost_dir;
 
 /// The maximum number of partitions that a warning names.
@@ -48,8 +48,8 @@ pub(super) enum Loss {
     ShorterLog,
     UnfinishedMove,
     LostDirectory,
-    /// An earlier process has marked the replica.
-    Marked,
+    /// An earlier process has left a loss file.
+    Stored,
 }
 
 impl Loss {
@@ -64,7 +64,7 @@ impl Loss {
                 "their logs are missing, and the copies of unfinished moves may lack the last records"
             }
             Loss::LostDirectory => "their log directory is lost",
-            Loss::Marked => "they have not been in sync since an earlier loss",
+            Loss::Stored => "they have not been in sync since an earlier loss",
         }
     }
 }
@@ -74,8 +74,8 @@ impl Loss {
 pub(super) struct Losses {
     /// The partitions to name in the log.
     names: BTreeMap<Loss, Vec<String>>,
-    /// The replicas to mark once their logs are open.
-    unmarked: BTreeSet<TopicIdPartition>,
+    /// The replicas that get a loss file once their logs are open.
+    unstored: BTreeSet<TopicIdPartition>,
     must_register_again: bool,
 }
 
@@ -158,8 +158,8 @@ impl Publisher {
         if assigned.replicas.len() == 1 {
             return; // no other replica could lead instead
         }
-        if loss != Loss::Marked {
-            self.losses.unmarked.insert(id);
+        if loss != Loss::Stored {
+            self.losses.unstored.insert(id);
         }
 
         let node = self.node_id();
@@ -170,31 +170,31 @@ impl Publisher {
         self.losses.must_register_again |= is_electable && was_clean;
     }
 
-    /// Marks a replica whose log was just opened, if this process or an earlier one has found a loss.
-    pub(super) fn mark_if_lost(
+    /// Gives a replica whose log was just opened its defect, if this process or an earlier one has found a loss.
+    pub(super) fn apply_loss(
         &mut self,
         hosted: &Arc<Hosted>,
         assigned: &Assigned,
-        was_marked: bool,
+        has_loss_file: bool,
         out: &mut Outbox,
     ) {
         let id = hosted.partition.id;
         let is_empty = hosted.partition.reader().log_end() == Offset::ZERO;
         if is_empty
             && is_in_lost_dir(assigned, self.node_id())
-            && !self.losses.unmarked.contains(&id)
+            && !self.losses.unstored.contains(&id)
         {
             self.note_loss(id, &hosted.partition.name, assigned, Loss::LostDirectory);
         }
 
-        let is_new_loss = self.losses.unmarked.remove(&id);
+        let is_new_loss = self.losses.unstored.remove(&id);
         hosted
             .condition
-            .set(Defect::LostRecords, is_new_loss || was_marked);
+            .set(Defect::LostRecords, is_new_loss || has_loss_file);
         if is_new_loss {
             self.store_loss(hosted.clone(), out);
-        } else if was_marked {
-            self.note_loss(id, &hosted.partition.name, assigned, Loss::Marked);
+        } else if has_loss_file {
+            self.note_loss(id, &hosted.partition.name, assigned, Loss::Stored);
         } else {
             self.broker.partitions.on_copy_complete(id, out);
         }
@@ -203,7 +203,9 @@ impl Publisher {
     pub(super) fn store_loss(&self, hosted: Arc<Hosted>, out: &mut Outbox) {
         let dir = hosted.dir();
         let write = move |broker: &Broker, _: &mut Outbox| {
-            broker.partitions.write_mark(&hosted, Mark::RecordsLost)
+            broker
+                .partitions
+                .write_loss_file(&hosted, LossFile::RecordsLost)
         };
         self.call(DirCaller::Metadata, &[dir], out, write);
     }

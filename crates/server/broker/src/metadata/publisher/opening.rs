@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::{Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached};
 use milena_log::names::DirectoryKind;
-use milena_log::{AppendError, Fault, LogOptions};
+use milena_log::{AppendError, Fault, LogOptions, LossFile};
 use milena_metadata::{Image, Partition as Assigned};
 
 use super::Publisher;
@@ -19,13 +19,12 @@ use crate::events::reply::Outbox;
 use crate::partitions::dir_calls::{DirCall, DirCaller};
 use crate::partitions::dirs::Dirs;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::marks::Mark;
 
 pub(super) struct OpenedLog {
     result: OpenResult,
     /// The leftovers of another topic with the same name, which were set aside.
     stray_dir: Option<StrayDir>,
-    /// The marks that an earlier process has left.
+    /// The loss files that an earlier process has left.
     is_end_unknown: bool,
     has_lost_records: bool,
 }
@@ -87,7 +86,7 @@ impl Publisher {
         let committed = log.high_watermark;
         let hosted = Arc::new(partitions.new_hosted(id, name, dir, log, &settings));
         self.check_log_end(&hosted, assigned, committed);
-        self.mark_if_lost(&hosted, assigned, opened.has_lost_records, out);
+        self.apply_loss(&hosted, assigned, opened.has_lost_records, out);
 
         self.unlocated.remove(id);
         self.unfinished_moves.remove(&id);
@@ -211,14 +210,14 @@ impl Publisher {
             let mut stray_dir = None;
             let _io_guard = is_new.then(|| dirs.get(dir).health.begin_io());
             let result = opening.run(dirs, preloaded.map(|it| *it.1), &mut stray_dir);
-            let has_mark = |mark: Mark| {
-                result
-                    .as_ref()
-                    .is_ok_and(|it| mark.is_in(&*dirs.disk, &it.log.dir()))
+            let has_file = |file| {
+                let opened = result.as_ref();
+                opened.is_ok_and(|it| broker.partitions.has_loss_file(&it.log.dir(), file))
             };
             OpenedLog {
-                is_end_unknown: broker.remote.storage.is_some() && has_mark(Mark::EndOffsetUnknown),
-                has_lost_records: has_mark(Mark::RecordsLost),
+                is_end_unknown: broker.remote.storage.is_some()
+                    && has_file(LossFile::EndOffsetUnknown),
+                has_lost_records: has_file(LossFile::RecordsLost),
                 result,
                 stray_dir,
             }

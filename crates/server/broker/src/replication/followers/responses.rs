@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition};
-use milena_log::EpochEntry;
+use milena_log::{EpochEntry, LossFile};
 use milena_protocol::fetch_response::{EpochStart, PartitionData};
 use milena_protocol::{FetchResponse, ListOffsetsResponse, Records, Str};
 use milena_records::check_replicated;
@@ -25,7 +25,6 @@ use crate::partitions::Partitions;
 use crate::partitions::condition::Defect;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::io_health::IoGuard;
-use crate::partitions::marks::Mark;
 use crate::partitions::truncations::LoweredCheckpoints;
 use crate::waiting::syncs::request_sync;
 
@@ -175,7 +174,7 @@ fn truncate(
             Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
                 if !is_electable(broker, hosted) =>
             {
-                mark_lost_records(broker, hosted, position);
+                record_loss(broker, hosted, position);
                 let reason = "truncated to the start of a damaged segment, in which the leader's log diverges";
                 (
                     partition.truncate_before_damage(position, divergence, now),
@@ -203,10 +202,12 @@ fn is_electable(broker: &Broker, hosted: &Hosted) -> bool {
 
 /// Precedes the removal of committed records. Until the replica is in sync, it then serves no consumer, and an election
 /// prefers the others.
-fn mark_lost_records(broker: &Broker, hosted: &Hosted, position: FetchPosition) {
+fn record_loss(broker: &Broker, hosted: &Hosted, position: FetchPosition) {
     if hosted.partition.role().leader_epoch == position.leader_epoch {
         hosted.condition.set(Defect::LostRecords, true);
-        broker.partitions.write_mark(hosted, Mark::RecordsLost);
+        broker
+            .partitions
+            .write_loss_file(hosted, LossFile::RecordsLost);
     }
 }
 
@@ -218,7 +219,7 @@ fn copy_again(
     leader_log_start: Offset,
     now: Now,
 ) -> Result<Truncation, AppendFailure> {
-    mark_lost_records(broker, hosted, position);
+    record_loss(broker, hosted, position);
     hosted
         .partition
         .copy_again(position, leader_log_start, now)?;
