@@ -47,7 +47,7 @@
 //! # Files
 //!
 //! - `topic/` replays and writes the metadata topic.
-//! - `tracking` follows each partition's role and configuration, and inspects it.
+//! - `tracking` follows each partition's role and configuration, and `inspection` finds its work.
 //! - `jobs` takes an upload or a deletion through its records and its work in the store. `abandoned` keeps the
 //!   uploads that have not finished.
 //! - `store` checks that the store is the cluster's, and `adoption` creates its marker.
@@ -63,6 +63,7 @@ pub(crate) mod backup;
 mod deleted;
 mod empty_logs;
 pub(crate) mod health;
+mod inspection;
 mod jobs;
 mod loss_reports;
 mod options;

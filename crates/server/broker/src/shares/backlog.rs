@@ -14,7 +14,8 @@ use milena_share::{Backlog, RecordCount, SharePartition};
 
 use super::Shares;
 use super::batches::timestamp_at;
-use super::leader::{load_deliveries, readable_end_offset, remote_start_lookup};
+use super::initial_state::{load_deliveries, remote_start_lookup};
+use super::leader::readable_end_offset;
 use crate::dir_index::DirIndex;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;

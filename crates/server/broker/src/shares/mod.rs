@@ -39,7 +39,7 @@
 //!
 //! # Files
 //!
-//! - `leader` loads, stores and closes one share partition.
+//! - `leader` loads, stores and closes one share partition, and `initial_state` builds what it has loaded.
 //! - `waiting_fetch` acquires records and waits for them, and `batches` finds their batches in the log.
 //! - `sessions` has the sessions, and `ack_result` joins the results of several partitions into one response.
 //! - `dead_letters/` writes dead letters, `backlog` counts unfinished records, and `group_rules` has the configuration.
@@ -49,6 +49,7 @@ pub(crate) mod backlog;
 mod batches;
 mod dead_letters;
 pub(crate) mod group_rules;
+mod initial_state;
 mod leader;
 pub(crate) mod sessions;
 pub(crate) mod waiting_fetch;
