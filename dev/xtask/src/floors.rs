@@ -20,6 +20,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "start",
             "api",
             "quorum metadata coordinators replication remote_uploads maintenance lag_sampler",
+            "continuation",
             "broker",
             "shares lag damage telemetry",
             "remote_reads",

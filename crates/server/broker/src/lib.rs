@@ -1,7 +1,7 @@
 //! The `broker` crate holds a node's logic: request handling, parked requests, applying committed metadata, and the
 //! mailboxes for the quorum, the coordinators and the broker lifecycle. Time is passed as an argument and effects go
-//! into an [`Outbox`](mailbox::Outbox); it opens no sockets, starts no threads and reads no clocks. Only remote reads
-//! and uploads are futures, which wait for the object store through the ports of `tiered`.
+//! into an [`Outbox`](mailbox::Outbox); it opens no sockets, starts no threads and reads no clocks. Only the work
+//! that waits for the object store uses futures, through the ports of `tiered`.
 //!
 //! Start at [`requests::handle`] for the request path (`api/` has one file per handler), and at [`start`] for how a node
 //! is assembled. The public modules group the exports by subject; the README describes the folders.
@@ -9,6 +9,7 @@
 
 mod api;
 mod broker;
+mod continuation;
 mod coordinators;
 mod counters;
 mod damage;

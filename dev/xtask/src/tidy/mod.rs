@@ -13,6 +13,7 @@ use milena_xtask::files::{self, TextFile};
 const USES_FUTURES: &[&str] = &[
     "crates/cluster/backup/",
     "crates/storage/tiered/",
+    "crates/server/broker/src/continuation/",
     "crates/server/broker/src/remote_reads/",
     "crates/server/broker/src/remote_uploads/",
 ];

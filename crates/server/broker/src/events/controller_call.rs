@@ -7,10 +7,12 @@ use bytes::Bytes;
 use milena_base::{ApiError, ErrorCode, Instant};
 use milena_connection::call;
 use milena_controller::{ControllerRequest, ControllerResponse, RequestContext};
-use milena_metadata::Image;
+use milena_metadata::{ConfigResource, Image};
+use milena_node_dirs::recovery::{GENERATION, Generation, Origin, REMOTE_DELETION};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{
-    ApiKey, EncodeError, ErrorResponse, FetchRequest, FetchResponse, Message, RequestHeader, Str,
-    Writer,
+    ApiKey, EncodeError, ErrorResponse, FetchRequest, FetchResponse,
+    IncrementalAlterConfigsRequest, Message, RequestHeader, Str, Writer,
 };
 use milena_raft::RaftRequest;
 
@@ -244,4 +246,25 @@ fn reject_raft(request: &RaftRequest, to: ReplyTo, code: ErrorCode, out: &mut Ou
         ..FetchResponse::default()
     };
     with_raft!(request, r => out.reply(to, &r.error_response(code)), |r| out.reply(to, &reject_fetch(r)));
+}
+
+/// The request that makes the controller record a generation.
+pub(crate) fn generation_request(generation: &Generation) -> IncrementalAlterConfigsRequest {
+    let set = |name: &'static str, value: String| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        ..AlterableConfig::default()
+    };
+    let mut configs = vec![set(GENERATION, generation.to_string())];
+    if generation.origin == Origin::SecondWriter {
+        configs.push(set(REMOTE_DELETION, "false".into()));
+    }
+    IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: ConfigResource::BROKER,
+            resource_name: Str::EMPTY,
+            configs,
+        }],
+        validate_only: false,
+    }
 }

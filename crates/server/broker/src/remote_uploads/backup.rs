@@ -9,22 +9,20 @@ use milena_backup::writer::{
 };
 use milena_base::{Offset, TopicIdPartition};
 use milena_config::keys;
-use milena_metadata::{ConfigResource, Image};
-use milena_node_dirs::recovery::{GENERATION, Generation, Origin, REMOTE_DELETION};
-use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+use milena_metadata::Image;
+use milena_node_dirs::recovery::Generation;
 use milena_tiered::RemoteStorage;
 
-use super::health::BackupReporter;
 use crate::broker::Broker;
 use crate::counters::backup::BackupState;
 use crate::counters::tiering::TieringActivity;
 use crate::dir_index::DirIndex;
-use crate::events::controller_call::ControllerCall;
+use crate::events::controller_call::{ControllerCall, generation_request};
 use crate::events::mailbox::Action;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::ToControllerEvent;
 use crate::partitions::condition::Activity;
+use crate::view::tiering_outages::HealthReporter;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
@@ -45,7 +43,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     let host = BackupHost {
         broker: broker.clone(),
         storage: storage.clone(),
-        reporter: Mutex::new(BackupReporter::new(view.clone())),
+        reporter: Mutex::new(HealthReporter::new(view.clone())),
         post: Box::new(post),
     };
     writer::run(host, storage, identity);
@@ -54,7 +52,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
 struct BackupHost {
     broker: Broker,
     storage: Arc<RemoteStorage>,
-    reporter: Mutex<BackupReporter>,
+    reporter: Mutex<HealthReporter>,
     post: Box<dyn Fn(Action) + Send + Sync>,
 }
 
@@ -115,9 +113,12 @@ impl Host for BackupHost {
             Task::Verification => TieringActivity::VerifyBackup,
             Task::FinalUpload => TieringActivity::FinalUpload,
         };
-        let result = result.map_err(|error| error.to_string());
         let mut reporter = self.reporter.lock().expect("no panic while held");
-        reporter.report(activity, result, self.storage.runtime().now().mono);
+        let now = self.storage.runtime().now().mono;
+        match result {
+            Ok(()) => reporter.record_success(activity, now),
+            Err(error) => reporter.record_failure(activity, &error.to_string(), now),
+        }
     }
 
     fn deleted_topic_count(&self) -> u64 {
@@ -155,26 +156,5 @@ impl Host for BackupHost {
                 backlog: status.backlog,
                 second_writer: status.second_writer,
             }));
-    }
-}
-
-/// The request that makes the controller record a generation.
-pub(super) fn generation_request(generation: &Generation) -> IncrementalAlterConfigsRequest {
-    let set = |name: &'static str, value: String| AlterableConfig {
-        name: name.into(),
-        value: Some(value.into()),
-        ..AlterableConfig::default()
-    };
-    let mut configs = vec![set(GENERATION, generation.to_string())];
-    if generation.origin == Origin::SecondWriter {
-        configs.push(set(REMOTE_DELETION, "false".into()));
-    }
-    IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: ConfigResource::BROKER,
-            resource_name: Str::EMPTY,
-            configs,
-        }],
-        validate_only: false,
     }
 }

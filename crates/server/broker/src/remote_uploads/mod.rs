@@ -52,23 +52,19 @@
 //!   uploads that have not finished.
 //! - `store` checks that the store is the cluster's, and `adoption` creates its marker.
 //! - `deleted` remembers the deletions of topics until they are recorded.
-//! - `empty_logs` continues a log that its leader has lost, and `shorter_logs` one that has lost its end.
-//!   `loss_reports` reports both.
 //! - `rebuild` records segments again whose records were lost.
-//! - `backup` connects the backup writer, `health` reports failures, and `options` has the configuration.
+//! - `backup` connects the backup writer, and `options` has the configuration.
+//!
+//! The mailbox also runs the folder `continuation/`, for the leaders that may have lost records.
 
 mod abandoned;
 mod adoption;
 pub(crate) mod backup;
 mod deleted;
-mod empty_logs;
-pub(crate) mod health;
 mod inspection;
 mod jobs;
-mod loss_reports;
 mod options;
 mod rebuild;
-mod shorter_logs;
 mod store;
 mod topic;
 mod tracking;
@@ -78,11 +74,12 @@ use std::mem;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Prng, TopicIdPartition};
+use milena_base::{Epoch, Instant, Now, Prng, TopicIdPartition};
 use milena_quota::Rate;
-use milena_tiered::RemoteStorage;
+use milena_tiered::{RemoteLog, RemoteStorage};
 
 use crate::broker::Broker;
+use crate::continuation::{Continuations, RemoteLogs};
 use crate::counters::tiering::{TieringActivity, TieringStats};
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
@@ -90,28 +87,28 @@ use crate::events::tiering::TieringEvent;
 use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
+use crate::view::tiering_outages::HealthReporter;
 use abandoned::AbandonedUploads;
 use deleted::PendingDeletions;
-use empty_logs::EmptyLogs;
-use health::HealthReporter;
 use jobs::{Job, JobQueue};
-use loss_reports::LossCheckpoint;
 pub(crate) use options::check;
 use options::{TieringOptions, TopicOptions};
 use rebuild::Rebuilds;
-use shorter_logs::ShorterLogs;
 use store::StoreCheck;
 use topic::MetadataTopic;
-use tracking::TrackedPartition;
+use tracking::{TieringMode, TrackedPartition};
 
 /// The mailbox of tiered storage. It is finished from the start on a node without tiered storage.
-pub struct Tiering(Option<Box<RemoteLogManager>>);
+pub struct Tiering(Option<Box<(RemoteLogManager, Continuations)>>);
 
 impl Tiering {
     pub fn new(broker: Broker, prng: Prng) -> Tiering {
         let is_broker = broker.view.layers().current().is_broker();
         let storage = broker.remote.storage.clone().filter(|_| is_broker);
-        Tiering(storage.map(|storage| Box::new(RemoteLogManager::new(broker, storage, prng))))
+        Tiering(storage.map(|storage| {
+            let continuations = Continuations::new(broker.clone(), storage.clone());
+            Box::new((RemoteLogManager::new(broker, storage, prng), continuations))
+        }))
     }
 }
 
@@ -119,9 +116,11 @@ impl Mailbox for Tiering {
     type Event = TieringEvent;
 
     fn step(&mut self, event: TieringEvent, now: Now, out: &mut Outbox) {
-        let Some(manager) = &mut self.0 else { return };
+        let Some((manager, continuations)) = self.0.as_deref_mut() else {
+            return;
+        };
         match event {
-            TieringEvent::Published(changed) => manager.on_published(&changed, now),
+            TieringEvent::Published(changed) => manager.on_published(&changed, continuations, now),
             TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
             TieringEvent::Response(response) => {
                 manager.metadata_topic.on_response(response, now.mono)
@@ -145,20 +144,20 @@ impl Mailbox for Tiering {
                     manager.report_key_pair(&segment, &key, now.mono);
                 }
             }
-            TieringEvent::EmptyLeader(leader) => manager.empty_logs.add(leader),
-            TieringEvent::UncleanLeader(leader) => manager.shorter_logs.add(leader, now.mono),
+            TieringEvent::EmptyLeader(leader) => continuations.add_empty_log(leader),
+            TieringEvent::UncleanLeader(leader) => continuations.add_shorter_log(leader, now.mono),
             TieringEvent::BackedUpEnds(leaders, end_offsets) => {
-                manager.on_backed_up_ends(&leaders, end_offsets, now)
+                continuations.on_backed_up_ends(&leaders, end_offsets, manager, now)
             }
             TieringEvent::EmptyLogsLookedUp(results) => {
-                manager.on_empty_logs_looked_up(results, now, out)
+                continuations.on_empty_logs_looked_up(results, &mut manager.prng, now, out)
             }
             TieringEvent::SegmentsListed { id, result } => {
                 manager.on_segments_listed(id, result, now, out)
             }
             TieringEvent::StoreMarked(result) => manager.on_store_marked(result, now.mono, out),
             TieringEvent::Stop => {
-                manager.save_losses_if_due(now);
+                continuations.save_losses_if_due(now);
                 manager.metadata_topic.save_snapshot();
                 self.0 = None;
             }
@@ -167,13 +166,14 @@ impl Mailbox for Tiering {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if let Some(manager) = &mut self.0 {
-            manager.run_pending_work(now, out);
+        if let Some((manager, continuations)) = self.0.as_deref_mut() {
+            manager.run_pending_work(continuations, now, out);
         }
     }
 
     fn deadline(&self) -> Instant {
-        self.0.as_ref().map_or(Instant::NEVER, |m| m.deadline)
+        let parts = self.0.as_deref();
+        parts.map_or(Instant::NEVER, |(manager, _)| manager.deadline)
     }
 
     fn is_finished(&self) -> bool {
@@ -193,9 +193,6 @@ struct RemoteLogManager {
     is_started: bool,
     metadata_topic: MetadataTopic,
     pending_deletions: PendingDeletions,
-    empty_logs: EmptyLogs,
-    shorter_logs: ShorterLogs,
-    loss_checkpoint: LossCheckpoint,
     rebuilds: Rebuilds,
     tracked_partitions: BTreeMap<TopicIdPartition, TrackedPartition>,
     /// The partitions that wait for a barrier, by shard and barrier.
@@ -231,12 +228,6 @@ impl RemoteLogManager {
                 path(deleted::CHECKPOINT_FILE_NAME),
                 cluster_id,
             ),
-            empty_logs: EmptyLogs::default(),
-            shorter_logs: ShorterLogs::default(),
-            loss_checkpoint: LossCheckpoint::new(
-                path(loss_reports::CHECKPOINT_FILE_NAME),
-                cluster_id,
-            ),
             rebuilds: Rebuilds::default(),
             tracked_partitions: BTreeMap::new(),
             loading_partitions: BTreeMap::new(),
@@ -255,7 +246,12 @@ impl RemoteLogManager {
     }
 
     /// Applies a new metadata image, in which the roles or the configuration of these partitions have changed.
-    fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
+    fn on_published(
+        &mut self,
+        changed: &[TopicIdPartition],
+        continuations: &mut Continuations,
+        now: Now,
+    ) {
         self.options = TieringOptions::from_config(self.broker.view.layers().current());
         self.storage
             .gate()
@@ -268,7 +264,7 @@ impl RemoteLogManager {
 
         // With the first image, load the lists that an earlier process has saved.
         if !mem::replace(&mut self.is_started, true) {
-            self.load_losses(now);
+            continuations.load_losses(now);
             self.pending_deletions
                 .load(&*self.broker.partitions.dirs.disk);
             let deleted = Vec::from_iter(mem::take(&mut self.pending_deletions.partitions));
@@ -297,7 +293,7 @@ impl RemoteLogManager {
     }
 
     /// Does all work that is possible now, and sets the deadline.
-    fn run_pending_work(&mut self, now: Now, out: &mut Outbox) {
+    fn run_pending_work(&mut self, continuations: &mut Continuations, now: Now, out: &mut Outbox) {
         self.deadline = Instant::NEVER;
         if !self.is_started || self.broker.partitions.is_stopping() {
             return;
@@ -317,9 +313,7 @@ impl RemoteLogManager {
         // Find new work.
         self.check_store(now.mono, out);
         self.run_due_inspections(now, out);
-        self.look_up_empty_logs(now.mono, out);
-        self.continue_shorter_logs(now, out);
-        self.save_losses_if_due(now);
+        let continue_at = continuations.run(self, now, out);
         self.start_rebuilds(now.mono, out);
 
         // Start the jobs, and send their records in this same step.
@@ -335,16 +329,14 @@ impl RemoteLogManager {
             self.store_check.next_check_at,
             self.abandoned_uploads.backoff.until,
             self.throttled_until,
-            self.loss_checkpoint.due_at,
         ];
-        let wake_times = wake_times.into_iter().chain(self.empty_logs.retry_times());
-        let wake_times = wake_times.filter(|at| *at > now.mono);
+        let wake_times = wake_times.into_iter().filter(|at| *at > now.mono);
         let timer = self.inspection_timers.first().map(|(at, _)| *at);
         let immediate_deadline = self
             .has_pending_work()
             .then_some(now.mono + Duration::from_millis(1));
         let times = wake_times.chain(timer).chain(immediate_deadline);
-        let times = times.chain(self.shorter_logs.deadline());
+        let times = times.chain([continue_at]);
         let times = times.chain(self.jobs.values().map(Job::deadline));
         self.deadline = times.fold(self.metadata_topic.deadline(now.mono), Instant::min);
     }
@@ -420,5 +412,29 @@ impl RemoteLogManager {
             .values()
             .filter(|_| self.metadata_topic.is_in_use());
         counts.loading_partitions = loading.map(BTreeMap::len).sum();
+    }
+}
+
+impl RemoteLogs for RemoteLogManager {
+    fn may_upload(&self) -> bool {
+        self.options.may_upload
+    }
+
+    fn is_loading(&self, id: TopicIdPartition) -> bool {
+        let tracked = self.tracked_partitions.get(&id);
+        tracked.is_some_and(|it| !it.is_metadata_current())
+    }
+
+    fn is_loaded_as_leader(&self, id: TopicIdPartition, epoch: Epoch) -> bool {
+        let tracked = self.tracked_partitions.get(&id);
+        tracked.is_some_and(|it| it.mode == TieringMode::Leader(epoch) && it.is_metadata_current())
+    }
+
+    fn has_recorded_log(&self, id: TopicIdPartition) -> bool {
+        self.metadata_topic.log(id).is_some()
+    }
+
+    fn recorded_log(&self, id: TopicIdPartition) -> RemoteLog {
+        self.remote_log(id)
     }
 }

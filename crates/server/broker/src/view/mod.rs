@@ -23,6 +23,7 @@ pub(crate) mod quotas;
 pub(crate) mod settings;
 mod status;
 pub(crate) mod threads;
+pub(crate) mod tiering_outages;
 mod topic_policy;
 pub(crate) mod topic_rules;
 pub mod topics;

@@ -1,12 +1,12 @@
 //! Keeps a replica that may have lost its whole log from leading, until remote storage shows where that log continues
-//! (`remote_uploads/empty_logs.rs`). Otherwise it would assign the offsets of uploaded and backed-up records again.
+//! (`continuation/`). Otherwise it would assign the offsets of uploaded and backed-up records again.
 //!
 //! An empty log is no longer in doubt once it is in sync with a leader. The log of a topic that is not tiered is in doubt
 //! only if its directory was missing, so that such a topic normally does not depend on the store. An empty file in that
 //! directory preserves this across a restart.
 //!
 //! With backups, a replica that is elected uncleanly or after a crash may have lost the end of its log. It waits too, but
-//! only briefly (`remote_uploads/shorter_logs.rs`).
+//! only briefly.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Records failures for metrics and DescribeLogDirs, and logs outages at a bounded rate.
+//! Records the failures of tiered storage for metrics and DescribeLogDirs, and logs its outages at a bounded rate. Each
+//! activity must be reported through only one reporter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,34 +8,18 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{error, info, warn};
 
+use super::View;
 use crate::counters::tiering::{Outage, TieringActivity};
-use crate::view::View;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) struct HealthReporter {
+pub(crate) struct HealthReporter {
     view: Arc<View>,
     logged_at: BTreeMap<TieringActivity, Instant>,
     /// The outages that were logged, whose end is therefore logged too.
     logged_outages: BTreeSet<TieringActivity>,
     /// The partitions for which each activity fails. `None` stands for the whole store.
     failing: BTreeSet<(TieringActivity, Option<TopicIdPartition>)>,
-}
-
-/// Reports the results of backups like those of the other activities.
-pub struct BackupReporter(HealthReporter);
-
-impl BackupReporter {
-    pub fn new(view: Arc<View>) -> BackupReporter {
-        BackupReporter(HealthReporter::new(view))
-    }
-
-    pub fn report(&mut self, activity: TieringActivity, result: Result<(), String>, now: Instant) {
-        match result {
-            Ok(()) => self.0.record_success(activity, now),
-            Err(error) => self.0.record_failure(activity, &error, now),
-        }
-    }
 }
 
 impl HealthReporter {

@@ -16,7 +16,7 @@ use milena_disk::{Disk, read_all, replace};
 use milena_replica::Partition;
 use tracing::warn;
 
-use super::RemoteLogManager;
+use super::Continuations;
 use crate::counters::tiering::{LostRecords, TieringActivity};
 
 pub(super) const CHECKPOINT_FILE_NAME: &str = "lost-records-checkpoint";
@@ -130,9 +130,9 @@ fn parse_line(line: &str) -> Option<LostRecords> {
     })
 }
 
-impl RemoteLogManager {
+impl Continuations {
     /// Reads the list. If it has a recent loss, the alert fires again, because the restart may have hidden it.
-    pub(super) fn load_losses(&mut self, now: Now) {
+    pub fn load_losses(&mut self, now: Now) {
         let checkpoint = &mut self.loss_checkpoint;
         let losses = checkpoint.read(&*self.broker.partitions.dirs.disk);
         checkpoint.due_at = now.mono;
@@ -147,7 +147,7 @@ impl RemoteLogManager {
             );
             self.health.record_loss(&message, now.mono);
         }
-        self.counts().losses = losses;
+        self.broker.view.counts.tiering.lock().losses = losses;
     }
 
     /// Reports a loss after which the log has been continued.
@@ -183,14 +183,14 @@ impl RemoteLogManager {
 
     /// Logs a loss, and adds it to the list. The list is saved before the current step ends.
     pub(super) fn add_loss(&mut self, lost: LostRecords, message: &str, now: Instant) {
-        self.counts().losses.push(lost);
+        self.broker.view.counts.tiering.lock().losses.push(lost);
         self.loss_checkpoint.is_stale = true;
         self.loss_checkpoint.due_at = now;
         self.health.record_loss(message, now);
     }
 
     /// Removes the old losses, saves the list if it has changed, and reports a damaged file.
-    pub(super) fn save_losses_if_due(&mut self, now: Now) {
+    pub fn save_losses_if_due(&mut self, now: Now) {
         if now.mono < self.loss_checkpoint.due_at {
             return;
         }

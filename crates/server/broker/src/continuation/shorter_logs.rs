@@ -14,10 +14,11 @@ use std::time::Duration;
 use milena_backup::continuation::{Cause, Loss};
 use milena_backup::topic_configs::is_mirror;
 use milena_base::{Epoch, Instant, Now, Offset, TopicIdPartition};
+use milena_tiered::RemoteLog;
 use tracing::warn;
 
-use super::RemoteLogManager;
-use super::empty_logs::Resumption;
+use super::resumption::Resumption;
+use super::{Continuations, RemoteLogs};
 use crate::counters::tiering::{LostRecords, TieringActivity};
 use crate::events::mailbox::Action;
 use crate::events::metadata::MetadataEvent;
@@ -50,6 +51,15 @@ struct UncomparedLog {
     log_end: Offset,
 }
 
+impl UncomparedLog {
+    /// The highest end offset of the backups, and of the segments that earlier leaders have uploaded.
+    fn known_end(self, recorded: &RemoteLog, backed_up_end: Offset) -> Offset {
+        let uploads = recorded.entries(self.log_end);
+        let uploads = uploads.filter(|it| it.is_finished() && it.last_epoch() < self.epoch);
+        uploads.fold(backed_up_end, |end, it| end.max(it.end + 1))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ShorterLogs {
     waiting: BTreeMap<TopicIdPartition, Waiting>,
@@ -77,9 +87,14 @@ impl ShorterLogs {
     }
 }
 
-impl RemoteLogManager {
+impl Continuations {
     /// Releases the leaders whose end is known or whose wait has expired, and looks up the others.
-    pub(super) fn continue_shorter_logs(&mut self, now: Now, out: &mut Outbox) {
+    pub(super) fn continue_shorter_logs(
+        &mut self,
+        remote: &dyn RemoteLogs,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         if self.shorter_logs.deadline().is_none_or(|at| now.mono < at) {
             return;
         }
@@ -88,17 +103,15 @@ impl RemoteLogManager {
         self.shorter_logs.retry_at.take_if(|at| *at <= now.mono);
 
         let is_due = |it: &&Waiting| {
-            let tracked = self.tracked_partitions.get(&it.leader.id);
-            let is_known =
-                it.backed_up_end.is_some() && tracked.is_none_or(|it| it.is_metadata_current());
-            is_known || it.deadline <= now.mono || !self.options.may_upload
+            let is_known = it.backed_up_end.is_some() && !remote.is_loading(it.leader.id);
+            is_known || it.deadline <= now.mono || !remote.may_upload()
         };
 
         let due = self.shorter_logs.waiting.values().filter(is_due);
         let due = Vec::from_iter(due.map(|it| it.leader.id).take(LOGS_PER_STEP_MAX));
         for id in due {
             if let Some(waiting) = self.shorter_logs.waiting.remove(&id) {
-                self.continue_shorter_log(&waiting, now, out);
+                self.continue_shorter_log(&waiting, remote, now, out);
                 out.post(MetadataEvent::EmptyLogResumed(id, waiting.leader.epoch));
             }
         }
@@ -138,10 +151,11 @@ impl RemoteLogManager {
         }))));
     }
 
-    pub(super) fn on_backed_up_ends(
+    pub fn on_backed_up_ends(
         &mut self,
         leaders: &[EmptyLeader],
         end_offsets: Result<BTreeMap<TopicIdPartition, Offset>, String>,
+        remote: &dyn RemoteLogs,
         now: Now,
     ) {
         self.shorter_logs.is_looking_up = false;
@@ -173,26 +187,25 @@ impl RemoteLogManager {
         let uncompared = std::mem::take(&mut self.shorter_logs.uncompared);
         for (id, log) in uncompared {
             let circumstance = "continued while the store failed";
-            self.report_reused_offsets(id, log, end_of(&id), circumstance, now);
+            let known_end = log.known_end(&remote.recorded_log(id), end_of(&id));
+            self.report_reused_offsets(id, log, known_end, circumstance, now);
             if let Some(hosted) = self.broker.partitions.hosted_if_open(id) {
                 hosted.condition.set(Defect::UncomparedEnd, false);
             }
         }
     }
 
-    /// The highest end offset of the backups, and of the segments that earlier leaders have uploaded.
-    fn known_end(&self, id: TopicIdPartition, log: UncomparedLog, backed_up_end: Offset) -> Offset {
-        let remote = self.remote_log(id);
-        let uploads = remote.entries(log.log_end);
-        let uploads = uploads.filter(|it| it.is_finished() && it.last_epoch() < log.epoch);
-        uploads.fold(backed_up_end, |end, it| end.max(it.end + 1))
-    }
-
     /// Moves the log's end to the highest known offset, if that is higher.
-    fn continue_shorter_log(&mut self, waiting: &Waiting, now: Now, out: &mut Outbox) {
+    fn continue_shorter_log(
+        &mut self,
+        waiting: &Waiting,
+        remote: &dyn RemoteLogs,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let leader = waiting.leader;
         // A read-only copy must not take over what its original has written since.
-        let Some(hosted) = self.hosted(leader.id).filter(|_| self.options.may_upload) else {
+        let Some(hosted) = self.hosted(leader.id).filter(|_| remote.may_upload()) else {
             return;
         };
 
@@ -204,7 +217,7 @@ impl RemoteLogManager {
 
         let name = &hosted.partition.name;
         let backed_up_end = waiting.backed_up_end.unwrap_or(Offset::ZERO);
-        let known_end = self.known_end(leader.id, log, backed_up_end);
+        let known_end = log.known_end(&remote.recorded_log(leader.id), backed_up_end);
         let loss = Loss {
             cause: Cause::UncleanLeader,
             surviving: offsets.log_start..offsets.log_end,
@@ -223,7 +236,7 @@ impl RemoteLogManager {
                     "{name} cannot continue after its lost offsets, so they may be assigned again: {reason}"
                 );
                 let circumstance = "could not continue after it";
-                self.report_reused_offsets(leader.id, log, backed_up_end, circumstance, now);
+                self.report_reused_offsets(leader.id, log, known_end, circumstance, now);
             }
             log.log_end = known_end;
         }
@@ -239,7 +252,7 @@ impl RemoteLogManager {
         &mut self,
         id: TopicIdPartition,
         log: UncomparedLog,
-        backed_up_end: Offset,
+        known_end: Offset,
         circumstance: &str,
         now: Now,
     ) {
@@ -251,7 +264,7 @@ impl RemoteLogManager {
             return;
         };
 
-        let offsets = log.log_end..self.known_end(id, log, backed_up_end);
+        let offsets = log.log_end..known_end;
         if offsets.is_empty() {
             return;
         }
