@@ -484,8 +484,8 @@ impl Run {
         self.compared += compare(&self.dirs[0], &self.dirs[1], end)?;
         self.dirs.swap(0, 1);
         if start != "0" {
-            // An outdated mark would make Milena rebuild the producers, and keep deleted ones as in `crash_and_swap`.
-            remove_abort_marks(&self.dirs[0]).map_err(|e| e.to_string())?;
+            // An outdated flag would make Milena rebuild the producers, and keep deleted ones as in `crash_and_swap`.
+            remove_abort_flags(&self.dirs[0]).map_err(|e| e.to_string())?;
         }
         self.open(kafka, true, &start)
     }
@@ -514,7 +514,7 @@ fn lists_aborted(actual: &str, expected: &str) -> bool {
     has_all && actual.next().is_none()
 }
 
-fn remove_abort_marks(dir: &Path) -> std::io::Result<()> {
+fn remove_abort_flags(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         if path.extension().is_some_and(|it| it == "aborts") {

@@ -8,7 +8,7 @@ use milena_base::{BrokerId, TopicPartition};
 use super::log_dirs::DirMove;
 use super::space::Space;
 use super::status::{Sizes, Transfer};
-use super::{State, key, marks, name, proposal, reassignment};
+use super::{State, key, name, proposal, reassignment, tags};
 use crate::Replica;
 use crate::reassignments::Reassignment;
 
@@ -57,8 +57,8 @@ pub(super) struct Admission<'a> {
     internal_moves: usize,
     incoming: BTreeMap<BrokerId, InFlight>,
     between_dirs: BTreeMap<BrokerId, InFlight>,
-    /// The characters that are left for marks in the lists of each topic that has moves.
-    mark_chars_left: BTreeMap<String, usize>,
+    /// The characters that are left for tags in the lists of each topic that has moves.
+    tag_chars_left: BTreeMap<String, usize>,
 }
 
 impl<'a> Admission<'a> {
@@ -71,13 +71,13 @@ impl<'a> Admission<'a> {
             internal_moves: 0,
             incoming: BTreeMap::new(),
             between_dirs: BTreeMap::new(),
-            mark_chars_left: BTreeMap::new(),
+            tag_chars_left: BTreeMap::new(),
         }
     }
 
     /// Counts a reassignment of ours that is in progress.
     pub fn count(&mut self, sizes: &Sizes, key: &TopicPartition, ongoing: &Reassignment) {
-        self.count_marks(key, ongoing);
+        self.count_tags(key, ongoing);
         let transfer = sizes.reassignment(key, &ongoing.adding, &ongoing.removing);
         if transfer.obstacle.is_none() {
             let bytes = transfer.bytes_left() / ongoing.adding.len().max(1) as u64;
@@ -92,10 +92,10 @@ impl<'a> Admission<'a> {
         }
     }
 
-    fn count_marks(&mut self, key: &TopicPartition, reassignment: &Reassignment) {
-        let remaining = self.mark_chars_left.entry(key.topic.clone());
-        let remaining = remaining.or_insert_with(|| self.state.mark_chars_max(&key.topic));
-        *remaining = remaining.saturating_sub(marks::chars(key.partition, reassignment));
+    fn count_tags(&mut self, key: &TopicPartition, reassignment: &Reassignment) {
+        let remaining = self.tag_chars_left.entry(key.topic.clone());
+        let remaining = remaining.or_insert_with(|| self.state.tag_chars_max(&key.topic));
+        *remaining = remaining.saturating_sub(tags::chars(key.partition, reassignment));
     }
 
     fn count_copies(&mut self, topic: &str, brokers: &[BrokerId], bytes: u64) {
@@ -122,7 +122,7 @@ impl<'a> Admission<'a> {
             self.space.reserve(id, dir(id), planned_move.bytes);
         }
         let reassignment = reassignment(planned_move);
-        self.count_marks(&key(planned_move), &reassignment);
+        self.count_tags(&key(planned_move), &reassignment);
         self.count_copies(
             &planned_move.topic,
             &reassignment.adding,
@@ -138,7 +138,7 @@ impl<'a> Admission<'a> {
             || self.internal_moves >= INTERNAL_MOVES_MAX
                 && self.state.is_internal(&planned_move.topic)
             || planned_move.added().any(is_busy)
-            || self.mark_chars_left.get(&planned_move.topic) == Some(&0)
+            || self.tag_chars_left.get(&planned_move.topic) == Some(&0)
     }
 
     fn is_busy(&self, in_flight: Option<&InFlight>, copies_min: usize, bytes: u64) -> bool {

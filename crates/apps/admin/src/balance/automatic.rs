@@ -1,7 +1,7 @@
 //! `balancer.mode`: fills new brokers, replaces the replicas of a lost broker, and relieves full and cordoned disks.
 //!
 //! It runs as a client beside the active controller. After a failover the next controller finds the unfinished work in
-//! the cluster's marks. Its timers start again, so a failover can only delay a move.
+//! the cluster's tags. Its timers start again, so a failover can only delay a move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::execution::Execution;
 use super::log_dirs::{self, capacity};
-use super::marks::{self, Marks, Owner};
+use super::tags::{self, Owner, Tags};
 use super::{Event, Failure, Goal, POLL_INTERVAL_MIN, State, Status, name, notes, propose};
 
 /// How often a settled cluster is examined. A shorter `balancer.settle.ms` shortens it.
@@ -96,7 +96,7 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
         Ok(proposal) => proposal,
         Err(failure) => return Decision::Hold(failure.to_string()),
     };
-    let is_unfinished = !state.marks_in_use().is_empty()
+    let is_unfinished = !state.tags_in_use().is_empty()
         || !proposal.is_empty()
             && state
                 .our_rate()
@@ -181,8 +181,8 @@ struct Balancer<'a> {
     next_check: Instant,
     /// With the settings that it was started under.
     execution: Option<(Execution, Settings)>,
-    /// The marks of a command that had no move in progress at the last look.
-    idle_command: Option<Marks>,
+    /// The tags of a command that had no move in progress at the last look.
+    idle_command: Option<Tags>,
     last_message: String,
 }
 
@@ -220,9 +220,9 @@ impl Balancer<'_> {
         self.next_check = Instant::now() + check_interval(settings);
         if is_off {
             if owner == Some(Owner::Automatic) {
-                marks::release(&mut client, &state).await?;
+                tags::release(&mut client, &state).await?;
             }
-            return Ok(owner != Some(Owner::Automatic) || state.marks_in_use().is_empty());
+            return Ok(owner != Some(Owner::Automatic) || state.tags_in_use().is_empty());
         }
         if owner == Some(Owner::Command)
             || owner == Some(Owner::Cancellation) && self.execution.is_none()
@@ -233,7 +233,7 @@ impl Balancer<'_> {
                 return Ok(false);
             }
             warn!("the moves of a command are stalled; automatic balancing takes them over");
-            marks::set_rates(
+            tags::set_rates(
                 &mut client,
                 &state,
                 Some((Owner::Automatic, settings.throttle)),
@@ -265,18 +265,18 @@ impl Balancer<'_> {
         match decide(state, settings, self.stable_since.elapsed()) {
             Decision::Idle => {
                 self.last_message.clear();
-                marks::release(client, state).await
+                tags::release(client, state).await
             }
             Decision::Hold(reason) => {
                 self.log_hold(&reason);
                 // The rates stay, as the sign that there is work to resume.
-                marks::update(client, state, &Marks::new(), &state.marks_in_use()).await
+                tags::update(client, state, &Tags::new(), &state.tags_in_use()).await
             }
             Decision::Unrepairable(message) => {
                 if self.is_new_message(&message) {
                     warn!("{message}");
                 }
-                marks::release(client, state).await
+                tags::release(client, state).await
             }
             Decision::Run(goal) => {
                 match goal.drained_broker() {
@@ -299,9 +299,9 @@ impl Balancer<'_> {
     async fn yield_to_command(&mut self, client: &mut Client, state: &State) -> Result<(), Error> {
         self.execution = None;
         let idle =
-            (state.ongoing.is_empty() && state.marks_in_use().is_empty()).then(|| state.marks());
+            (state.ongoing.is_empty() && state.tags_in_use().is_empty()).then(|| state.tags());
         if idle.is_some() && idle == self.idle_command {
-            marks::release(client, state).await?;
+            tags::release(client, state).await?;
         }
         self.idle_command = idle;
         Ok(())

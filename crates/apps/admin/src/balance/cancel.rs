@@ -7,7 +7,7 @@ use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::Instant;
 
-use super::marks::{self, Owner};
+use super::tags::{self, Owner};
 use super::{Failure, State};
 use crate::{Replica, reassignments};
 
@@ -41,7 +41,7 @@ pub(super) async fn cancel_moves(
     // The drain of a running broker stops when its cordon is lifted, so other executions can continue.
     let stops_all = from.is_none_or(|broker| !state.snapshot.is_live(broker));
     if let Some((_, rate)) = rate.filter(|_| stops_all) {
-        marks::set_rates(client, &state, Some((Owner::Cancellation, rate))).await?;
+        tags::set_rates(client, &state, Some((Owner::Cancellation, rate))).await?;
     }
     let mut cancelled = Cancelled::default();
     let mut quiet_at = Instant::now()
@@ -58,11 +58,11 @@ pub(super) async fn cancel_moves(
         }
         state = state.next(client).await?;
     }
-    marks::release(client, &state).await?;
+    tags::release(client, &state).await?;
     if let Some((Owner::Cancellation, rate)) = state.our_rate()
-        && !state.marks_in_use().is_empty()
+        && !state.tags_in_use().is_empty()
     {
-        marks::set_rates(client, &state, Some((Owner::Command, rate))).await?;
+        tags::set_rates(client, &state, Some((Owner::Command, rate))).await?;
     }
     if rate.is_some_and(|(owner, _)| owner == Owner::Automatic) {
         let note = "The automatic balancer starts again later, unless balancer.mode is set to off.";

@@ -10,7 +10,7 @@ use milena_client::{Client, Error};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
-use super::marks::{DRAINING, broker_override, is_draining};
+use super::tags::{DRAINING, broker_override, is_draining};
 use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
 use crate::configs::{Change, Resource, alter_one};
 use crate::controller;
@@ -397,7 +397,7 @@ impl Removal {
         Ok(false)
     }
 
-    /// Without cordons, a mark at least keeps our own balancing away from the broker.
+    /// Without cordons, a tag at least keeps our own balancing away from the broker.
     async fn cordon(
         &mut self,
         client: &mut Client,

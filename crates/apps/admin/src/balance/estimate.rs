@@ -7,7 +7,7 @@ use milena_base::{BrokerId, TopicPartition};
 
 use super::admission::{DIR_MOVES_PER_BROKER_MAX, INTERNAL_MOVES_MAX, MOVES_MAX};
 use super::status::Transfer;
-use super::{Proposal, State, key, marks, reassignment};
+use super::{Proposal, State, key, reassignment, tags};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
 
 /// A throttle limits the average over this time, so an idle broker copies that much at once.
@@ -91,18 +91,18 @@ fn bytes_by_throttle(
 
 /// How many rounds the limits on the number of moves require.
 fn rounds(state: &State, proposal: &Proposal) -> usize {
-    let mut mark_chars: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut tag_chars: BTreeMap<&str, usize> = BTreeMap::new();
     for planned_move in &proposal.moves {
-        *mark_chars.entry(&planned_move.topic).or_default() +=
-            marks::chars(planned_move.partition, &reassignment(planned_move));
+        *tag_chars.entry(&planned_move.topic).or_default() +=
+            tags::chars(planned_move.partition, &reassignment(planned_move));
     }
-    let for_marks = mark_chars.iter();
-    let for_marks = for_marks.map(|(topic, chars)| chars.div_ceil(state.mark_chars_max(topic)));
+    let for_tags = tag_chars.iter();
+    let for_tags = for_tags.map(|(topic, chars)| chars.div_ceil(state.tag_chars_max(topic)));
     let internal = proposal
         .moves
         .iter()
         .filter(|planned_move| state.is_internal(&planned_move.topic));
-    let between_brokers = for_marks
+    let between_brokers = for_tags
         .fold(proposal.moves.len().div_ceil(MOVES_MAX), usize::max)
         .max(internal.count().div_ceil(INTERNAL_MOVES_MAX));
     let by_broker = proposal

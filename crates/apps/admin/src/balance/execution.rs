@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use super::admission::{Admission, Verdict};
 use super::log_dirs::{self, DirMove};
 use super::lost_throttles::LostThrottles;
-use super::marks::{self, Marks, Owner};
 use super::proposal::{self, Goal};
 use super::status::{Obstacle, Sizes, Transfer};
+use super::tags::{self, Owner, Tags};
 use super::{
     Event, Failure, OUTAGE_MAX, Progress, State, key, name, notes, obsolete_moves, reassignment,
 };
@@ -55,7 +55,7 @@ pub async fn execute(
             Err(failure) => {
                 // The first failure is the one to report. --status shows any throttle that is left.
                 if let Ok(state) = state.next(client).await {
-                    let _ = marks::release(client, &state).await;
+                    let _ = tags::release(client, &state).await;
                 }
                 return Err(failure);
             }
@@ -137,8 +137,8 @@ pub(super) struct Execution {
     queued_dirs: VecDeque<DirMove>,
     started: BTreeMap<TopicPartition, StartedMove<Reassignment>>,
     started_dirs: BTreeMap<Replica, StartedMove<String>>,
-    /// The marks that were last written. A snapshot can be too old to show them.
-    written: Marks,
+    /// The tags that were last written. A snapshot can be too old to show them.
+    written: Tags,
     has_set_rates: bool,
     lost_throttles: LostThrottles,
     /// Whether a snapshot has shown anything but a cancellation. One that was there from the start is a leftover.
@@ -165,7 +165,7 @@ impl Execution {
             queued_dirs: VecDeque::new(),
             started: BTreeMap::new(),
             started_dirs: BTreeMap::new(),
-            written: Marks::new(),
+            written: Tags::new(),
             has_set_rates: false,
             lost_throttles: LostThrottles::default(),
             honors_cancellation: false,
@@ -208,7 +208,7 @@ impl Execution {
         // New plans wait for the next snapshot, which shows whether this one caught a partition in mid-change.
         let is_done = is_idle && self.plan(state, report)?;
         if is_idle {
-            self.throttle(client, state, Marks::new(), is_done).await?;
+            self.throttle(client, state, Tags::new(), is_done).await?;
         } else {
             self.start_moves(client, state, &sizes).await?;
         }
@@ -227,7 +227,7 @@ impl Execution {
             .drained_broker()
             .and_then(|id| state.snapshot.brokers.get(&id));
         let drained = drained.filter(|broker| broker.log_dirs.is_ok() && broker.configs.is_ok());
-        let is_cordoned = drained.map(marks::is_draining);
+        let is_cordoned = drained.map(tags::is_draining);
         self.has_seen_cordon |= is_cordoned == Some(true);
         if is_signalled && self.honors_cancellation
             || self.has_seen_cordon && is_cordoned == Some(false)
@@ -441,12 +441,12 @@ impl Execution {
         self.waiting_for = waiting_for;
     }
 
-    /// Writes the marks of the moves in progress and of `starting`, and sets or removes the rates.
+    /// Writes the tags of the moves in progress and of `starting`, and sets or removes the rates.
     async fn throttle(
         &mut self,
         client: &mut Client,
         state: &State,
-        starting: Marks,
+        starting: Tags,
         is_done: bool,
     ) -> Result<(), Error> {
         let mut needed = starting;
@@ -455,24 +455,24 @@ impl Execution {
             .iter()
             .filter(|(_, started)| started.missing_since.is_none())
         {
-            needed.extend(state.marks_for(partition, &started.destination));
+            needed.extend(state.tags_for(partition, &started.destination));
         }
         needed.extend(
             self.started_dirs
                 .keys()
-                .filter_map(|replica| state.mark_for_dir_move(replica)),
+                .filter_map(|replica| state.tag_for_dir_move(replica)),
         );
         if is_done && self.started.is_empty() {
             if self.has_set_rates || state.our_rate().is_some() {
-                marks::set_rates(client, state, None).await?;
+                tags::set_rates(client, state, None).await?;
             }
         } else if !self.has_set_rates || state.is_rate_missing() {
             // Another execution removes the rates when it finishes, so they may have to be set again.
-            marks::set_rates(client, state, Some((self.owner, self.rate))).await?;
+            tags::set_rates(client, state, Some((self.owner, self.rate))).await?;
             self.has_set_rates = true;
         }
         self.written.extend(needed.iter().cloned());
-        marks::update(client, state, &self.written, &needed).await?;
+        tags::update(client, state, &self.written, &needed).await?;
         self.written = needed;
         Ok(())
     }
@@ -485,17 +485,17 @@ impl Execution {
     ) -> Result<(), Failure> {
         let (mut moves, dir_moves) = self.select(state, sizes);
         self.assign_log_dirs(client, &mut moves).await?;
-        let mut starting = Marks::new();
+        let mut starting = Tags::new();
         // A new order of the same replicas takes effect at once, and copies nothing.
         for planned_move in moves.iter().filter(|planned_move| {
             planned_move.added().next().is_some() || planned_move.to.len() < planned_move.from.len()
         }) {
-            starting.extend(state.marks_for(&key(planned_move), &reassignment(planned_move)));
+            starting.extend(state.tags_for(&key(planned_move), &reassignment(planned_move)));
         }
         starting.extend(
             dir_moves
                 .iter()
-                .filter_map(|planned_move| state.mark_for_dir_move(&planned_move.replica)),
+                .filter_map(|planned_move| state.tag_for_dir_move(&planned_move.replica)),
         );
         self.throttle(client, state, starting, false).await?;
         if !moves.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_balancer::{self as planner, DirLoad, Move};
 use milena_base::BrokerId;
 
-use super::marks::is_draining;
+use super::tags::is_draining;
 use super::{State, reassignment};
 use crate::Replica;
 use crate::snapshot::{Broker, LogDir, StoredReplica};

@@ -2,7 +2,7 @@
 //! the moves run at full speed.
 
 use super::State;
-use super::marks::Marks;
+use super::tags::Tags;
 
 /// One loss can be a user's command, or a snapshot from a broker whose metadata lags.
 const LOSSES_BEFORE_WARNING: usize = 2;
@@ -10,27 +10,27 @@ const LOSSES_BEFORE_WARNING: usize = 2;
 #[derive(Debug, Default)]
 pub(super) struct LostThrottles {
     /// What the previous snapshot had.
-    marks: Marks,
+    tags: Tags,
     had_rates: bool,
     losses: usize,
 }
 
 impl LostThrottles {
-    /// Compares a snapshot with the previous one. `written` are the marks that should exist. Returns a warning once.
-    pub fn check(&mut self, state: &State, written: &Marks) -> Option<String> {
-        let present = state.marks();
+    /// Compares a snapshot with the previous one. `written` are the tags that should exist. Returns a warning once.
+    pub fn check(&mut self, state: &State, written: &Tags) -> Option<String> {
+        let present = state.tags();
         let lost = match self
-            .marks
+            .tags
             .intersection(written)
-            .find(|mark| !present.contains(mark))
+            .find(|tag| !present.contains(tag))
         {
-            Some(mark) => Some(format!("the throttled replicas of topic {}", mark.topic())),
+            Some(tag) => Some(format!("the throttled replicas of topic {}", tag.topic())),
             None if self.had_rates && state.is_rate_missing() && !written.is_empty() => {
                 Some("the throttle's rates".to_owned())
             }
             None => None,
         };
-        self.marks = present;
+        self.tags = present;
         self.had_rates = !state.is_rate_missing();
         let lost = lost?;
         self.losses += 1;

@@ -1,7 +1,7 @@
 //! Balances a cluster and decommissions brokers: takes a snapshot, calls the planner, and carries out its moves.
 //!
 //! No state is kept outside the cluster. The plan is computed again whenever it is needed, and the throttle configs
-//! record which moves are ours (`marks`). So another process can show, resume or cancel the work of one that was killed.
+//! record which moves are ours (`tags`). So another process can show, resume or cancel the work of one that was killed.
 //!
 //! Start at [`propose`] and [`execute`].
 
@@ -13,12 +13,12 @@ mod estimate;
 mod execution;
 mod log_dirs;
 mod lost_throttles;
-mod marks;
 mod notes;
 mod obsolete_moves;
 mod proposal;
 mod space;
 mod status;
+mod tags;
 #[cfg(test)]
 mod tests;
 
@@ -33,9 +33,9 @@ use tokio::time::{Instant, sleep};
 pub use cancel::{Cancelled, cancel};
 pub use execution::execute;
 pub use log_dirs::DirMove;
-pub use marks::{is_draining, is_our_rate};
 pub use proposal::{Goal, Proposal, propose};
 pub use status::{Obstacle, Status, Transfer};
+pub use tags::{is_draining, is_our_rate};
 
 use crate::Snapshot;
 use crate::reassignments::{DirMoveError, Reassignment, Reassignments};
@@ -99,7 +99,7 @@ pub enum Failure {
     #[error(
         "{value} in {key} is a throttle mark of version {version}; use the newer Milena that wrote it, or remove the leading zeros"
     )]
-    LaterMarks {
+    LaterTags {
         key: &'static str,
         value: String,
         version: usize,
@@ -195,7 +195,7 @@ impl State {
             ongoing,
             fetch_time: Duration::ZERO,
         };
-        state.check_mark_versions()?;
+        state.check_tag_versions()?;
         Ok(state)
     }
 

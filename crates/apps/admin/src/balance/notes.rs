@@ -6,7 +6,7 @@ use milena_balancer::{BrokerState, Move, Plan, PlanError};
 use milena_base::{BrokerId, TopicPartition};
 
 use super::proposal::broker_state;
-use super::{Goal, State, Status, key, log_dirs, marks, name};
+use super::{Goal, State, Status, key, log_dirs, name, tags};
 use crate::racks::{count_racks, crowding};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
 use crate::wording::{abbreviated, pluralize};
@@ -71,7 +71,7 @@ fn throttles(state: &State, moves: &[Move]) -> Vec<String> {
         }
         for broker in state.snapshot.live_brokers() {
             if let Some(rate) =
-                marks::broker_override(broker, key).filter(|rate| *rate != marks::DRAINING)
+                tags::broker_override(broker, key).filter(|rate| *rate != tags::DRAINING)
             {
                 let id = broker.id;
                 notes.push(format!(
@@ -81,7 +81,7 @@ fn throttles(state: &State, moves: &[Move]) -> Vec<String> {
         }
     }
     let moved: BTreeSet<&str> = moves.iter().map(|moved| moved.topic.as_str()).collect();
-    for topic in moved.into_iter().filter(|topic| !state.can_mark(topic)) {
+    for topic in moved.into_iter().filter(|topic| !state.can_tag(topic)) {
         notes.push(format!("Topic {topic} throttles all replicas with *, so --status and --cancel cannot recognize its moves."));
     }
     notes

@@ -7,8 +7,8 @@ use milena_balancer::{self as planner, BrokerChange, BrokerState, Move, Plan, Pl
 use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::{self, DirMove, capacity, usable_dirs};
-use super::marks::is_draining;
 use super::status::{Status, Transfer};
+use super::tags::is_draining;
 use super::{DEFAULT_THROTTLE, Failure, State, estimate, name, notes, obsolete_moves};
 use crate::demotion::FULL_DISK;
 use crate::reassignments::Reassignment;

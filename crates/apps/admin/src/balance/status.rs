@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{BrokerId, TopicPartition};
 
-use super::marks::Owner;
+use super::tags::Owner;
 use super::{State, name};
 use crate::Replica;
 use crate::wording::pluralize;
@@ -162,7 +162,7 @@ impl Status {
             throttle: rate.map(|(_, rate)| rate),
             is_automatic: rate.is_some_and(|(owner, _)| owner == Owner::Automatic),
             has_idle_throttles: transfers.is_empty()
-                && (rate.is_some() || !state.marks().is_empty()),
+                && (rate.is_some() || !state.tags().is_empty()),
             mode: configs
                 .find_map(|configs| configs.value("balancer.mode"))
                 .map(str::to_owned),

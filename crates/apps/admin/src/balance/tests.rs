@@ -7,8 +7,8 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 use super::admission::{self, Admission, Verdict};
 use super::automatic::{Decision, Mode, Settings, decide, reason_to_yield};
 use super::decommission::{self, DecommissionStatus};
-use super::marks::{self, Marks, Owner};
 use super::status::Sizes;
+use super::tags::{self, Owner, Tags};
 use super::*;
 use crate::configs::{Change, Configs, Level, Resource};
 use crate::fixtures;
@@ -108,7 +108,7 @@ fn reassign(snapshot: &mut Snapshot, target: i32) {
 }
 
 #[test]
-fn a_reassignment_is_ours_only_if_the_marks_name_exactly_its_replicas() {
+fn a_reassignment_is_ours_only_if_the_tags_name_exactly_its_replicas() {
     let is_ours = |leaders: &str, followers: &str, target| {
         let mut snapshot = cluster(4, &[&[1, 2]]);
         set_list(&mut snapshot, LEADER_REPLICAS, leaders);
@@ -137,19 +137,19 @@ fn throttles_that_keep_vanishing_are_reported_once() {
     let bare = cluster(3, &[&[1, 2]]);
     let mut throttled = bare.clone();
     set_list(&mut throttled, LEADER_REPLICAS, "00:1,00:2,00:3");
-    let warnings = |written: &Marks, snapshots: &[&Snapshot]| {
+    let warnings = |written: &Tags, snapshots: &[&Snapshot]| {
         let mut lost = lost_throttles::LostThrottles::default();
         let checks = snapshots.iter().map(|it| lost.check(&state(it), written));
         checks.flatten().collect::<Vec<String>>()
     };
-    let written = state(&throttled).marks();
+    let written = state(&throttled).tags();
     assert!(warnings(&written, &[&bare, &bare, &throttled, &bare, &bare]).is_empty());
     let flapping = [&throttled, &bare].repeat(4);
     let reported = warnings(&written, &flapping);
     assert_eq!(reported.len(), 1);
     assert!(reported[0].contains("the throttled replicas of topic t,"));
     assert!(
-        warnings(&Marks::new(), &flapping).is_empty(),
+        warnings(&Tags::new(), &flapping).is_empty(),
         "we removed them"
     );
 
@@ -169,7 +169,7 @@ fn only_our_throttles_are_removed() {
     set_default(&mut snapshot, LEADER_RATE, "1000");
     set_default(&mut snapshot, FOLLOWER_RATE, "002000");
     let state = state(&snapshot);
-    let [removals, additions] = marks::changes(&state, &Marks::new(), &state.marks_in_use());
+    let [removals, additions] = tags::changes(&state, &Tags::new(), &state.tags_in_use());
     let expected = [
         (LEADER_REPLICAS, Change::Subtract("00:1,010:2".into())),
         (FOLLOWER_REPLICAS, Change::Delete),
@@ -311,7 +311,7 @@ fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
 }
 
 #[test]
-fn a_move_between_directories_is_noticed_without_a_mark() {
+fn a_move_between_directories_is_noticed_without_a_tag() {
     let mut snapshot = cluster(2, &[&[1, 2]]);
     dirs(&mut snapshot, 1)[0].replicas[0].is_future = true;
     let state = state(&snapshot);
@@ -349,7 +349,7 @@ fn on_join_fills_a_new_broker_of_a_healthy_cluster() {
         &mut broker(&mut draining, 3).configs,
         Level::Broker,
         DIR_RATE,
-        marks::DRAINING,
+        tags::DRAINING,
     );
     assert_eq!(on_join(&draining), Decision::Idle);
 }
@@ -399,7 +399,7 @@ fn continuous_replaces_one_lost_broker_and_never_several() {
 }
 
 #[test]
-fn marks_of_a_later_version_are_refused() {
+fn tags_of_a_later_version_are_refused() {
     let mut snapshot = cluster(3, &[&[1, 2]]);
     set_default(&mut snapshot, LEADER_RATE, "0001000");
     assert_eq!(
@@ -412,7 +412,7 @@ fn marks_of_a_later_version_are_refused() {
     for later in [later_rate, snapshot] {
         assert!(matches!(
             State::new(later),
-            Err(Failure::LaterMarks { version: 2, .. })
+            Err(Failure::LaterTags { version: 2, .. })
         ));
     }
 }
@@ -447,7 +447,7 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
     }
 }
 
-/// Partition 0 moves from broker 1 to `target`, with a command's marks.
+/// Partition 0 moves from broker 1 to `target`, with a command's tags.
 fn start_our_move(snapshot: &mut Snapshot, target: i32) {
     reassign(snapshot, target);
     partition(snapshot, 0).replicas = BrokerId::from_wire(&[target, 2, 1]);
@@ -538,7 +538,7 @@ fn moves_are_limited_by_the_bytes_in_flight() {
     );
     assert!(proposal.estimated_time > Duration::from_secs(5));
 
-    // The operator's entries leave room for the marks of a few moves only.
+    // The operator's entries leave room for the tags of a few moves only.
     set_list(&mut snapshot, LEADER_REPLICAS, &"1:1,".repeat(7490));
     assert_eq!(count_started(&verdicts(&snapshot, &proposal.moves, 1)), 3);
 }

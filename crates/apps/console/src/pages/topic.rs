@@ -12,7 +12,7 @@ use milena_protocol::{Str, TopicPartition};
 use milena_web::{Pairs, path};
 
 use super::mirror_marks::Mirrors;
-use super::topic_policy::PolicyMarks;
+use super::topic_policy::PolicyStatus;
 use super::topics::format_rate;
 use super::{brokers, clients, topic_groups, topic_retention};
 use crate::load::{LoadHistory, SAMPLE_INTERVAL_SECONDS};
@@ -76,7 +76,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         (
             html! { (groups) (producers) },
             Mirrors::fetch(&mut client, vec![Str::copy(&name)]).await,
-            PolicyMarks::fetch(&mut client, &[&topic]).await,
+            PolicyStatus::fetch(&mut client, &[&topic]).await,
         )
     };
     let (details, (clients, mirrors, policy)) =

@@ -7,7 +7,7 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use super::topic::{is_internal, tabs};
-use super::topic_policy::PolicyMarks;
+use super::topic_policy::PolicyStatus;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{format_approximate, pluralize};
@@ -30,7 +30,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
             "This topic cannot be deleted, because it is internal: the cluster keeps its own state in it.",
         ));
     }
-    let policy = PolicyMarks::fetch(&mut ctx.client, &[&topic]).await;
+    let policy = PolicyStatus::fetch(&mut ctx.client, &[&topic]).await;
     if policy.is_protected(&name) {
         return PageResponse::page(
             name.clone(),

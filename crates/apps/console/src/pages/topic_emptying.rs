@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::records::filter::parse_partition_offsets;
 use super::topic::{is_internal, tabs};
-use super::topic_policy::PolicyMarks;
+use super::topic_policy::PolicyStatus;
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{empty_state, pluralize};
@@ -99,7 +99,7 @@ async fn check_may_empty(
         return refuse("delete.topic.enable is false.");
     }
     let configs = describe_configs(&mut ctx.client, name).await?;
-    if PolicyMarks::fetch(&mut ctx.client, &[topic])
+    if PolicyStatus::fetch(&mut ctx.client, &[topic])
         .await
         .is_protected(name)
     {

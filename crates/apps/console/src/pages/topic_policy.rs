@@ -13,17 +13,17 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 
 /// What the rules say about some topics. It is empty if the user may describe the configs of none.
 #[derive(Default)]
-pub struct PolicyMarks {
+pub struct PolicyStatus {
     policy: TopicPolicy,
     violations: BTreeMap<Str, Vec<Violation>>,
 }
 
-impl PolicyMarks {
+impl PolicyStatus {
     /// Describes all topics together, and sends no request if there are none.
-    pub async fn fetch(client: &mut Client, topics: &[&MetadataResponseTopic]) -> PolicyMarks {
+    pub async fn fetch(client: &mut Client, topics: &[&MetadataResponseTopic]) -> PolicyStatus {
         let names = Vec::from_iter(topics.iter().filter_map(|topic| topic.name.clone()));
         if names.is_empty() {
-            return PolicyMarks::default();
+            return PolicyStatus::default();
         }
         let results =
             configs::describe_topics(client, &names, Some(&topic_keys()), Detail::Value).await;
@@ -32,7 +32,7 @@ impl PolicyMarks {
             .map(|it| (it.resource_name, it.configs.into_iter().collect()))
             .collect();
         let Some(policy) = configs.values().find_map(read) else {
-            return PolicyMarks::default();
+            return PolicyStatus::default();
         };
         let violations = topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?;
@@ -42,7 +42,7 @@ impl PolicyMarks {
                 violations(&policy, name, &replicas, configs.get(name)),
             ))
         });
-        PolicyMarks {
+        PolicyStatus {
             violations: violations.collect(),
             policy,
         }

@@ -12,7 +12,7 @@ use milena_web::path;
 use tokio::time::timeout;
 
 use super::mirror_marks::Mirrors;
-use super::topic_policy::PolicyMarks;
+use super::topic_policy::PolicyStatus;
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -53,7 +53,7 @@ struct Details {
     rates: BTreeMap<TopicPartition, f64>,
     compacted: BTreeSet<Str>,
     mirrors: Mirrors,
-    policy: PolicyMarks,
+    policy: PolicyStatus,
 }
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -162,7 +162,7 @@ async fn fetch_details(
             rates: queries::record_rates(client, partitions(shown)).await,
             compacted: compacted_topics(client, &names).await,
             mirrors: Mirrors::fetch(client, names.clone()).await,
-            policy: PolicyMarks::fetch(client, &topics).await,
+            policy: PolicyStatus::fetch(client, &topics).await,
         }
     };
     let (counts, others) = tokio::join!(record_counts::fetch(&mut count_client, &names), others);

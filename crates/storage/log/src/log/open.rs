@@ -32,7 +32,7 @@ use crate::log::snapshots::ProducerSnapshots;
 use crate::log::{HoleRules, Log, PurgeOffset, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::options::LogOptions;
 use crate::producers::ProducerState;
-use crate::segment::{Appender, Env, Segment, set_abort_mark};
+use crate::segment::{Appender, Env, Segment, set_abort_flag};
 use epochs::LoadedEpochs;
 use files::Listing;
 use recovery::Recovered;
@@ -109,13 +109,13 @@ impl Log {
         Ok((log, opened))
     }
 
-    /// Adds and removes marks, so that exactly the segments with a transaction index have one.
-    fn correct_abort_marks(&self, marked: &BTreeSet<Offset>) {
+    /// Adds and removes flags, so that exactly the segments with a transaction index have one.
+    fn correct_abort_flags(&self, flagged: &BTreeSet<Offset>) {
         let segments = self.shared.segments.load();
         let indexed = segments.iter().filter(|it| it.has_aborts());
         let indexed = BTreeSet::from_iter(indexed.map(|it| it.base()));
-        for base in indexed.symmetric_difference(marked) {
-            set_abort_mark(&self.shared.env, *base, indexed.contains(base));
+        for base in indexed.symmetric_difference(flagged) {
+            set_abort_flag(&self.shared.env, *base, indexed.contains(base));
             self.shared.unflushed.dir.mark_changed();
         }
     }
@@ -299,7 +299,7 @@ impl Loader {
             broken: None,
         };
 
-        log.correct_abort_marks(&self.listing.abort_marks);
+        log.correct_abort_flags(&self.listing.abort_flags);
         log.restore_kept_tails(self.listing.kept_tails);
         if self.listing.has_findings {
             log.restore_findings();

@@ -16,7 +16,7 @@ use super::{Log, Segments};
 use crate::damage::DamageKind;
 use crate::error::Fault;
 use crate::names::FileKind;
-use crate::segment::{Env, FileLens, Segment, set_abort_mark, staged_name};
+use crate::segment::{Env, FileLens, Segment, set_abort_flag, staged_name};
 use crate::verify::RebuiltIndex;
 
 /// A durable index under a temporary name, which is removed with this value.
@@ -105,7 +105,7 @@ impl Log {
         };
         let new = Segment::from_files(&self.shared.env, old.base(), lens, old.next_offset());
         if new.has_aborts() != old.has_aborts() {
-            set_abort_mark(&self.shared.env, new.base(), new.has_aborts());
+            set_abort_flag(&self.shared.env, new.base(), new.has_aborts());
         }
         // The replacement of its next index may fail.
         new.suspect();

@@ -207,7 +207,7 @@ impl Log {
                     &FileKind::Log.path(&env.dir(), segment.base()),
                 ));
             }
-            segment.remove_abort_mark();
+            segment.remove_abort_flag();
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);
             paths.extend(self.guard(renamed)?);
             let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());

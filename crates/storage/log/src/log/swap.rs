@@ -21,7 +21,7 @@ use milena_base::{Instant, Now, Offset, reached};
 use super::{Deletion, Log, SegmentRemoval, Segments, Shared};
 use crate::error::Fault;
 use crate::names::{FileKind, SWAP};
-use crate::segment::{Segment, rename_file_to_deleted, set_abort_mark};
+use crate::segment::{Segment, rename_file_to_deleted, set_abort_flag};
 
 /// A swap that is possible for as long as its caller holds the partition's lock.
 pub(crate) struct Swap {
@@ -193,14 +193,14 @@ impl Log {
         let mut paths = Vec::from_iter(names.map(|name| env.dir().join(name)));
         let base = swap.target.base();
         for segment in &swap.old {
-            segment.remove_abort_mark();
+            segment.remove_abort_flag();
             if segment.base() != base {
                 let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());
                 paths.extend(self.guard(snapshot)?);
             }
         }
         if swap.target.has_aborts() {
-            set_abort_mark(&env, base, true);
+            set_abort_flag(&env, base, true);
         }
         self.shared.unflushed.dir.mark_changed();
         self.deletions.push(Deletion {

@@ -1,7 +1,7 @@
 //! One segment: a log file and its indexes. The writer appends. Readers find batches by offset or timestamp, without the
 //! partition's lock.
 
-mod abort_marks;
+mod abort_flags;
 mod condition;
 mod date;
 mod env;
@@ -27,7 +27,7 @@ use milena_disk::{CachedFile, Disk, File, OpenMode, Stat, open_empty};
 use crate::damage::DamageKind;
 use crate::names::{CLEANED, DELETED, FileKind};
 use crate::options::LogOptions;
-pub(crate) use abort_marks::{parse_abort_mark, set_abort_mark};
+pub(crate) use abort_flags::{parse_abort_flag, set_abort_flag};
 use condition::SegmentCondition;
 pub(crate) use condition::Status;
 use date::DateCheck;
@@ -139,7 +139,7 @@ impl Segment {
         let path = FileKind::TxnIndex.path(&env.dir(), base);
         if env.disk.stat(&path)?.is_some() {
             env.disk.remove_file(&path)?;
-            set_abort_mark(env, base, false);
+            set_abort_flag(env, base, false);
         }
         let empty = |kind: FileKind| open_empty(&*env.disk, &kind.path(&env.dir(), base));
         let segment = Segment::from_files(env, base, FileLens::default(), base);

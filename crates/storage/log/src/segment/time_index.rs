@@ -78,7 +78,7 @@ pub(crate) struct TimeIndex {
     largest: Option<Option<TimeEntry>>,
 }
 
-pub(crate) type Mark = (usize, Option<Option<TimeEntry>>, Option<Option<TimeEntry>>);
+pub(crate) type Savepoint = (usize, Option<Option<TimeEntry>>, Option<Option<TimeEntry>>);
 
 impl TimeIndex {
     /// An index whose file has this size.
@@ -156,13 +156,13 @@ impl TimeIndex {
     }
 
     /// The current state, for [`TimeIndex::rewind`].
-    pub(crate) fn mark(&self) -> Mark {
+    pub(crate) fn savepoint(&self) -> Savepoint {
         (self.unwritten.len(), self.last, self.largest)
     }
 
-    /// Returns to the state of `mark`. None of the later entries were written.
-    pub(crate) fn rewind(&mut self, mark: Mark) {
-        let (unwritten, last, largest) = mark;
+    /// Returns to the state of `savepoint`. None of the later entries were written.
+    pub(crate) fn rewind(&mut self, savepoint: Savepoint) {
+        let (unwritten, last, largest) = savepoint;
         self.unwritten.truncate(unwritten);
         self.last = last;
         self.largest = largest;

@@ -187,7 +187,7 @@ impl Segment {
         }
         let appender_before = *appender;
         let offsets_before = self.offsets.count();
-        let times_before = self.loaded_times()?.mark();
+        let times_before = self.loaded_times()?.savepoint();
         if let Err(error) = self.index(appender, index_interval_bytes, position, batches) {
             file.set_len(u64::from(position))?;
             *appender = appender_before;
@@ -308,9 +308,9 @@ impl Segment {
         written?;
         self.txns_len
             .store(length + TXN_ENTRY_BYTES as u32, Ordering::Release);
-        // A cleaned segment gets its mark when it replaces the old ones.
+        // A cleaned segment gets its flag when it replaces the old ones.
         if length == 0 && !self.has_suffix() {
-            super::set_abort_mark(&self.env, self.base, true);
+            super::set_abort_flag(&self.env, self.base, true);
         }
         Ok(())
     }
@@ -351,7 +351,7 @@ impl Segment {
             * TXN_ENTRY_BYTES;
         if retained_bytes < self.txns_len.load(Ordering::Relaxed) as usize {
             if retained_bytes == 0 {
-                self.remove_abort_mark();
+                self.remove_abort_flag();
             }
             self.txns_len
                 .store(retained_bytes as u32, Ordering::Release);

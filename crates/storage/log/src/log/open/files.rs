@@ -19,7 +19,7 @@ use crate::names::{
 };
 use crate::segment::scan::{Scan, Step};
 use crate::segment::{
-    Env, FileLens, OFFSET_ENTRY_BYTES, Segment, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, parse_abort_mark,
+    Env, FileLens, OFFSET_ENTRY_BYTES, Segment, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, parse_abort_flag,
 };
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct Listing {
     pub segments: BTreeMap<Offset, FileLens>,
     pub snapshots: BTreeSet<Offset>,
     /// The segments that had a transaction index.
-    pub abort_marks: BTreeSet<Offset>,
+    pub abort_flags: BTreeSet<Offset>,
     pub kept_tails: Vec<KeptTail>,
     pub epochs_len: Option<u64>,
     pub metadata_len: Option<u64>,
@@ -52,7 +52,7 @@ impl Listing {
     }
 
     fn lacks_txn_index(&self, base: Offset) -> bool {
-        self.segments[&base].txn_index == 0 && self.abort_marks.contains(&base)
+        self.segments[&base].txn_index == 0 && self.abort_flags.contains(&base)
     }
 
     /// Each closed segment ends where the next one begins.
@@ -169,7 +169,7 @@ fn add_entry(
         None if entry.name == PARTITION_METADATA => listing.metadata_len = Some(entry.len),
         None if entry.name == FINDINGS => listing.has_findings = true,
         None => {
-            listing.abort_marks.extend(parse_abort_mark(&entry.name));
+            listing.abort_flags.extend(parse_abort_flag(&entry.name));
             listing.kept_tails.extend(KeptTail::parse(&entry.name));
         }
     }

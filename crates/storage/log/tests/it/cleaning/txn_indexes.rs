@@ -8,7 +8,7 @@ use super::rules::{dump, end_txn, new_log, put, put_as_producer, roll};
 use super::{clean, cleaner};
 use crate::harness::*;
 
-/// Removes a file, and the abort mark with a transaction index, as in a directory of Apache Kafka.
+/// Removes a file, and the abort flag with a transaction index, as in a directory of Apache Kafka.
 fn remove_unnoticed(fixture: &LogFixture, kind: FileKind, base: i64) {
     let path = kind.path(&fixture.dir(), Offset(base));
     if kind == FileKind::TxnIndex {
@@ -70,7 +70,7 @@ fn with_abort(rolls_before_marker: bool) -> (LogFixture, Log) {
     (fixture, log)
 }
 
-fn marks(fixture: &LogFixture) -> Vec<String> {
+fn flags(fixture: &LogFixture) -> Vec<String> {
     let names = fixture.file_names().into_iter();
     names.filter(|it| it.ends_with(".aborts")).collect()
 }
@@ -98,10 +98,10 @@ fn a_start_rebuilds_an_index_that_has_vanished() {
         let before = aborted(&log);
         log.close_cleanly(at(2_000)).unwrap();
 
-        let [mark] = &marks(&fixture)[..] else {
+        let [flag] = &flags(&fixture)[..] else {
             panic!("{:?}", fixture.file_names());
         };
-        std::fs::remove_file(fixture.dir().join(mark).with_extension("txnindex")).unwrap();
+        std::fs::remove_file(fixture.dir().join(flag).with_extension("txnindex")).unwrap();
         let log = if is_crash {
             fixture.open_after_crash(Offset(4), Offset::ZERO).0
         } else {
@@ -115,21 +115,21 @@ fn a_start_rebuilds_an_index_that_has_vanished() {
 fn exactly_the_segments_with_an_index_have_a_mark() {
     let (fixture, log) = with_abort(true);
     let expected = ["00000000000000000003.aborts"];
-    assert_eq!(marks(&fixture), expected);
+    assert_eq!(flags(&fixture), expected);
     log.close_cleanly(at(1_000)).unwrap();
 
-    // Apache Kafka leaves wrong marks behind, and creates none.
-    let mark = fixture.dir().join(expected[0]);
-    std::fs::rename(&mark, mark.with_file_name("00000000000000000000.aborts")).unwrap();
+    // Apache Kafka leaves wrong flags behind, and creates none.
+    let flag = fixture.dir().join(expected[0]);
+    std::fs::rename(&flag, flag.with_file_name("00000000000000000000.aborts")).unwrap();
     let mut log = fixture.open_new();
-    assert_eq!(marks(&fixture), expected);
+    assert_eq!(flags(&fixture), expected);
 
     log.truncate_to(Offset(3), at(1_000)).unwrap();
-    assert_eq!(marks(&fixture), [""; 0]);
+    assert_eq!(flags(&fixture), [""; 0]);
     end_txn(&mut log, 7, false);
     log.truncate_fully_and_start_at(Offset(9), at(1_000))
         .unwrap();
-    assert_eq!(marks(&fixture), [""; 0]);
+    assert_eq!(flags(&fixture), [""; 0]);
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Stopped {
         replace(disk, &path, &bytes).unwrap();
     }
 
-    /// A transaction index goes with its abort mark, so that a start does not notice the loss.
+    /// A transaction index goes with its abort flag, so that a start does not notice the loss.
     fn remove(&self, kind: FileKind, base: i64) {
         let path = self.path(kind, base);
         self.0.disk.remove_file(&path).unwrap();

@@ -144,7 +144,7 @@ fn recovery_is_idempotent(
         again.crash_at(at);
         let crashed = Node::start(&again, expected_state);
         let call = again.crashed().unwrap_or_default();
-        // A start ignores a failure to change an abort mark, which can be its last change.
+        // A start ignores a failure to change an abort flag, which can be its last change.
         assert!(
             crashed.is_err() || call.ends_with(".aborts"),
             "{context}: no crash at change {at} of the recovery ({call})"

@@ -1,4 +1,4 @@
-//! Throttles our moves, and marks them as ours.
+//! Throttles our moves, and tags them as ours.
 //!
 //! Kafka does not record which client started a reassignment, and it rejects or hides unknown config keys. But it
 //! parses the numbers in throttle configs and stores their spelling, so we write ours with leading zeros:
@@ -10,12 +10,12 @@
 //! | the cluster-wide rates | `01000`, `001000`, `0001000` | 1000 bytes per second; the zeros are the [`Owner`] |
 //! | a broker's rate for log directories | `09223372036854775807` | unlimited; the broker is drained without a cordon |
 //!
-//! A mark is thus written and removed together with its throttle, and never collides with the operator's own entries.
+//! A tag is thus written and removed together with its throttle, and never collides with the operator's own entries.
 //! The rates are cluster-wide defaults because only a running broker accepts changes to its own configs, and because
 //! a rate that the operator set for one broker then takes precedence.
 //!
 //! The number of zeros is also the version of this format. Version 1, shown above, has one to three. Four to six are
-//! reserved for version 2, and so on. If a cluster has marks of a later version, we refuse to act on it, because we
+//! reserved for version 2, and so on. If a cluster has tags of a later version, we refuse to act on it, because we
 //! would mistake those moves and throttles for the operator's.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ use crate::throttles::{DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, 
 const RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
 const LISTS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
 pub(super) const DRAINING: &str = "09223372036854775807";
-/// Kafka limits a config's value to 32,767 characters. The rest is for the marks of the last move that is admitted.
+/// Kafka limits a config's value to 32,767 characters. The rest is for the tags of the last move that is admitted.
 const LIST_CHARS_MAX: usize = 30_000;
 const VERSION: usize = 1;
 const ZEROS_PER_VERSION: usize = 3;
@@ -55,14 +55,14 @@ enum Kind {
 
 /// One of our entries in a topic's list of throttled replicas.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct Tag {
     partition: TopicPartition,
     kind: Kind,
     key: &'static str,
     broker: BrokerId,
 }
 
-pub(super) type Marks = BTreeSet<Mark>;
+pub(super) type Tags = BTreeSet<Tag>;
 
 /// The number of leading zeros that a number does not need, and its value.
 fn split_zeros(text: &str) -> Option<(usize, u64)> {
@@ -73,18 +73,18 @@ fn split_zeros(text: &str) -> Option<(usize, u64)> {
     Some((text.len() - value.to_string().len(), value))
 }
 
-impl Mark {
-    fn parse(topic: &str, key: &'static str, item: &str) -> Option<Mark> {
+impl Tag {
+    fn parse(topic: &str, key: &'static str, item: &str) -> Option<Tag> {
         let (partition, broker) = item.split_once(':')?;
         let (zeros, index) = split_zeros(partition)?;
         let kinds = [Kind::BetweenBrokers, Kind::BetweenDirs];
-        let mark = Mark {
+        let tag = Tag {
             partition: TopicPartition::new(topic, index.try_into().ok()?),
             kind: kinds.into_iter().find(|kind| *kind as usize == zeros)?,
             key,
             broker: broker.parse().ok()?,
         };
-        (mark.item() == item).then_some(mark)
+        (tag.item() == item).then_some(tag)
     }
 
     pub(super) fn topic(&self) -> &str {
@@ -116,8 +116,8 @@ impl State {
             .filter(|item| !item.is_empty())
     }
 
-    /// Fails if a throttle config has a mark of a later version.
-    pub(super) fn check_mark_versions(&self) -> Result<(), Failure> {
+    /// Fails if a throttle config has a tag of a later version.
+    pub(super) fn check_tag_versions(&self) -> Result<(), Failure> {
         let topics = self.snapshot.topics.keys();
         let lists = topics.flat_map(|topic| LISTS.map(|key| (topic, key)));
         let items = lists.flat_map(|(topic, key)| {
@@ -135,7 +135,7 @@ impl State {
             let version = zeros.div_ceil(ZEROS_PER_VERSION);
             if version > VERSION {
                 let value = value.to_owned();
-                return Err(Failure::LaterMarks {
+                return Err(Failure::LaterTags {
                     key,
                     value,
                     version,
@@ -146,20 +146,20 @@ impl State {
     }
 
     /// The operator's `*` throttles every replica already, and Kafka allows no other entry beside it.
-    fn accepts_marks(&self, topic: &str, key: &str) -> bool {
+    fn accepts_tags(&self, topic: &str, key: &str) -> bool {
         self.throttled_replicas(topic, key).next() != Some("*")
     }
 
     /// Whether moves of this topic can be recognized as ours.
-    pub(super) fn can_mark(&self, topic: &str) -> bool {
-        LISTS.iter().any(|key| self.accepts_marks(topic, key))
+    pub(super) fn can_tag(&self, topic: &str) -> bool {
+        LISTS.iter().any(|key| self.accepts_tags(topic, key))
     }
 
-    /// How long our marks in one of a topic's lists may become beside the operator's entries.
-    pub(super) fn mark_chars_max(&self, topic: &str) -> usize {
+    /// How long our tags in one of a topic's lists may become beside the operator's entries.
+    pub(super) fn tag_chars_max(&self, topic: &str) -> usize {
         let operator_chars = LISTS.map(|key| {
             let items = self.throttled_replicas(topic, key);
-            let foreign = items.filter(|item| Mark::parse(topic, key, item).is_none());
+            let foreign = items.filter(|item| Tag::parse(topic, key, item).is_none());
             foreign.map(|item| item.len() + 1).sum::<usize>()
         });
         LIST_CHARS_MAX
@@ -167,48 +167,44 @@ impl State {
             .max(1)
     }
 
-    fn marks_in(&self, topic: &str) -> impl Iterator<Item = Mark> {
+    fn tags_in(&self, topic: &str) -> impl Iterator<Item = Tag> {
         LISTS.into_iter().flat_map(move |key| {
             let items = self.throttled_replicas(topic, key);
-            items.filter_map(move |item| Mark::parse(topic, key, item))
+            items.filter_map(move |item| Tag::parse(topic, key, item))
         })
     }
 
-    /// All marks in the cluster.
-    pub(super) fn marks(&self) -> Marks {
+    /// All tags in the cluster.
+    pub(super) fn tags(&self) -> Tags {
         self.snapshot
             .topics
             .keys()
-            .flat_map(|topic| self.marks_in(topic))
+            .flat_map(|topic| self.tags_in(topic))
             .collect()
     }
 
     /// Any replica can become the leader during a move, but only the new ones are throttled as followers.
-    pub(super) fn marks_for(
-        &self,
-        partition: &TopicPartition,
-        reassignment: &Reassignment,
-    ) -> Marks {
+    pub(super) fn tags_for(&self, partition: &TopicPartition, reassignment: &Reassignment) -> Tags {
         let lists = [
             (LEADER_REPLICAS, &reassignment.replicas),
             (FOLLOWER_REPLICAS, &reassignment.adding),
         ];
         let lists = lists
             .into_iter()
-            .filter(|(key, _)| self.accepts_marks(&partition.topic, key));
-        let marks = lists.flat_map(|(key, brokers)| {
-            brokers.iter().map(move |broker| Mark {
+            .filter(|(key, _)| self.accepts_tags(&partition.topic, key));
+        let tags = lists.flat_map(|(key, brokers)| {
+            brokers.iter().map(move |broker| Tag {
                 partition: partition.clone(),
                 kind: Kind::BetweenBrokers,
                 key,
                 broker: *broker,
             })
         });
-        marks.collect()
+        tags.collect()
     }
 
-    pub(super) fn mark_for_dir_move(&self, (broker, topic, index): &Replica) -> Option<Mark> {
-        self.accepts_marks(topic, LEADER_REPLICAS).then(|| Mark {
+    pub(super) fn tag_for_dir_move(&self, (broker, topic, index): &Replica) -> Option<Tag> {
+        self.accepts_tags(topic, LEADER_REPLICAS).then(|| Tag {
             partition: TopicPartition::new(topic.clone(), *index),
             kind: Kind::BetweenDirs,
             key: LEADER_REPLICAS,
@@ -216,53 +212,53 @@ impl State {
         })
     }
 
-    /// The reassignments whose marks name exactly their replicas. If another client has changed the target, they no
+    /// The reassignments whose tags name exactly their replicas. If another client has changed the target, they no
     /// longer match.
     pub(super) fn our_reassignments(&self) -> BTreeMap<&TopicPartition, &Reassignment> {
-        let mut present: BTreeMap<TopicPartition, Marks> = BTreeMap::new();
-        for mark in self
-            .marks()
+        let mut present: BTreeMap<TopicPartition, Tags> = BTreeMap::new();
+        for tag in self
+            .tags()
             .into_iter()
-            .filter(|mark| mark.kind == Kind::BetweenBrokers)
+            .filter(|tag| tag.kind == Kind::BetweenBrokers)
         {
             present
-                .entry(mark.partition.clone())
+                .entry(tag.partition.clone())
                 .or_default()
-                .insert(mark);
+                .insert(tag);
         }
         let ongoing = self.ongoing.iter();
         ongoing
             .filter(|(partition, reassignment)| {
-                present.get(*partition) == Some(&self.marks_for(partition, reassignment))
+                present.get(*partition) == Some(&self.tags_for(partition, reassignment))
             })
             .collect()
     }
 
     /// Our moves between log directories, with their destinations.
     pub(super) fn our_dir_moves(&self) -> BTreeMap<Replica, String> {
-        let marks = self.marks();
+        let tags = self.tags();
         let futures = self.snapshot.replica_dirs(true);
         futures
             .filter(|(replica, _)| {
-                self.mark_for_dir_move(replica)
-                    .is_some_and(|mark| marks.contains(&mark))
+                self.tag_for_dir_move(replica)
+                    .is_some_and(|tag| tags.contains(&tag))
             })
             .collect()
     }
 
-    /// The marks that our moves in progress need. An unreachable broker may still be moving a replica between its
-    /// directories, but that throttle does not depend on the mark.
-    pub(super) fn marks_in_use(&self) -> Marks {
+    /// The tags that our moves in progress need. An unreachable broker may still be moving a replica between its
+    /// directories, but that throttle does not depend on the tag.
+    pub(super) fn tags_in_use(&self) -> Tags {
         let reassignments = self.our_reassignments().into_iter();
-        let mut marks: Marks = reassignments
-            .flat_map(|(partition, ongoing)| self.marks_for(partition, ongoing))
+        let mut tags: Tags = reassignments
+            .flat_map(|(partition, ongoing)| self.tags_for(partition, ongoing))
             .collect();
-        marks.extend(
+        tags.extend(
             self.our_dir_moves()
                 .keys()
-                .filter_map(|replica| self.mark_for_dir_move(replica)),
+                .filter_map(|replica| self.tag_for_dir_move(replica)),
         );
-        marks
+        tags
     }
 
     fn default_rate(&self, key: &str) -> Option<&str> {
@@ -313,7 +309,7 @@ impl State {
     }
 }
 
-/// The characters that a reassignment's marks add to the longer of its topic's two lists, with their commas.
+/// The characters that a reassignment's tags add to the longer of its topic's two lists, with their commas.
 pub(super) fn chars(partition: i32, reassignment: &Reassignment) -> usize {
     let replicas = reassignment.replicas.iter();
     replicas
@@ -365,28 +361,28 @@ pub(super) async fn set_rates(
 }
 
 fn by_list<'a>(
-    marks: impl Iterator<Item = &'a Mark>,
+    tags: impl Iterator<Item = &'a Tag>,
 ) -> BTreeMap<(&'a str, &'static str), Vec<String>> {
     let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for mark in marks {
+    for tag in tags {
         lists
-            .entry((mark.partition.topic.as_str(), mark.key))
+            .entry((tag.partition.topic.as_str(), tag.key))
             .or_default()
-            .push(mark.item());
+            .push(tag.item());
     }
     lists
 }
 
-/// The removals and then the additions that turn the marks into `needed`. `written` are marks that `state` may be too
+/// The removals and then the additions that turn the tags into `needed`. `written` are tags that `state` may be too
 /// old to show.
-pub(super) fn changes(state: &State, written: &Marks, needed: &Marks) -> [Changes; 2] {
-    let present = state.marks();
+pub(super) fn changes(state: &State, written: &Tags, needed: &Tags) -> [Changes; 2] {
+    let present = state.tags();
     let retained = by_list(needed.iter());
     let [mut removals, mut additions] = [Changes::new(), Changes::new()];
-    let stale = present.union(written).filter(|mark| !needed.contains(mark));
+    let stale = present.union(written).filter(|tag| !needed.contains(tag));
     for ((topic, key), items) in by_list(stale) {
         let mut listed = state.throttled_replicas(topic, key);
-        let is_shared = listed.any(|item| Mark::parse(topic, key, item).is_none());
+        let is_shared = listed.any(|item| Tag::parse(topic, key, item).is_none());
         let change = if is_shared || retained.contains_key(&(topic, key)) {
             Change::Subtract(items.join(","))
         } else {
@@ -407,12 +403,12 @@ pub(super) fn changes(state: &State, written: &Marks, needed: &Marks) -> [Change
     [removals, additions]
 }
 
-/// Makes `needed` the only marks in the cluster.
+/// Makes `needed` the only tags in the cluster.
 pub(super) async fn update(
     client: &mut Client,
     state: &State,
-    written: &Marks,
-    needed: &Marks,
+    written: &Tags,
+    needed: &Tags,
 ) -> Result<(), Error> {
     for changes in changes(state, written, needed) {
         configs::alter(client, &changes).await?;
@@ -422,8 +418,8 @@ pub(super) async fn update(
 
 /// Removes the throttles of moves that have ended, and the rates if no move is left.
 pub(super) async fn release(client: &mut Client, state: &State) -> Result<(), Error> {
-    let needed = state.marks_in_use();
-    update(client, state, &Marks::new(), &needed).await?;
+    let needed = state.tags_in_use();
+    update(client, state, &Tags::new(), &needed).await?;
     if needed.is_empty() && state.our_rate().is_some() {
         set_rates(client, state, None).await?;
     }
