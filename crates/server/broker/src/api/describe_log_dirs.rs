@@ -11,7 +11,7 @@ use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, IgnoredConfig, LostLog,
 };
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
-use milena_tiered::store::StoreHealth;
+use milena_tiered::store::StoreStatus;
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::dir_index::DirIndex;
@@ -71,7 +71,7 @@ pub(super) fn handle(
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.mono)),
         backup_backlog: backup.as_ref().map_or(0, |it| it.backlog),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
-        ..remote_health(broker, caller.now)
+        ..remote_status(broker, caller.now)
     })
 }
 
@@ -174,19 +174,19 @@ fn count_stray_directories(broker: &Broker, dir: DirIndex) -> i32 {
     strays.unwrap_or(0) as i32
 }
 
-/// A response with only the health of tiered storage.
-fn remote_health(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
-    let health = broker.view.counts.tiering.health();
+/// A response with only the status of tiered storage.
+fn remote_status(broker: &Broker, now: Now) -> DescribeLogDirsResponse {
+    let outages = broker.view.counts.tiering.outages();
     let age_ms = |at: Instant| now.mono.since(at).as_millis() as i64;
-    let mut outage_ms = health.failing_since(now.mono).map(age_ms);
-    let mut last_error = health.last_error.map(|(at, error)| (age_ms(at), error));
+    let mut outage_ms = outages.failing_since(now.mono).map(age_ms);
+    let mut last_error = outages.last_error.map(|(at, error)| (age_ms(at), error));
     // Reads and the check at startup fail without involving an upload or a deletion.
     let store = broker
         .remote
         .storage
         .as_ref()
-        .map(|storage| storage.health());
-    if let Some(failure) = store.as_ref().and_then(StoreHealth::failure)
+        .map(|storage| storage.status());
+    if let Some(failure) = store.as_ref().and_then(StoreStatus::failure)
         && outage_ms.is_none()
     {
         let age_ms = (now.wall.0 - failure.since.0).max(0);

@@ -108,7 +108,7 @@ impl Continuations {
 
     fn stop_waiting(&mut self, id: TopicIdPartition, now: Instant) {
         self.empty_logs.waiting.remove(&id);
-        self.health
+        self.outages
             .clear_failure(TieringActivity::ResumeLog, id, now);
     }
 
@@ -144,7 +144,7 @@ impl Continuations {
                 let error = format!("{} stays offline, because {reason}", hosted.partition.name);
                 let activity = TieringActivity::ResumeLog;
                 let id = Some(leader.id);
-                self.health
+                self.outages
                     .record_partition_failure(activity, id, &error, now.mono);
             } else {
                 self.stop_waiting(leader.id, now.mono);

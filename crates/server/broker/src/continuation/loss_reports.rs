@@ -145,7 +145,7 @@ impl Continuations {
                 "The leader of {}-{} found lost records shortly before this restart",
                 last.topic, last.id.partition
             );
-            self.health.record_loss(&message, now.mono);
+            self.outages.record_loss(&message, now.mono);
         }
         self.broker.view.counts.tiering.lock().losses = losses;
     }
@@ -186,7 +186,7 @@ impl Continuations {
         self.broker.view.counts.tiering.lock().losses.push(lost);
         self.loss_checkpoint.is_stale = true;
         self.loss_checkpoint.due_at = now;
-        self.health.record_loss(message, now);
+        self.outages.record_loss(message, now);
     }
 
     /// Removes the old losses, saves the list if it has changed, and reports a damaged file.
@@ -226,9 +226,9 @@ impl Continuations {
                     "{} is damaged or belongs to another cluster",
                     path.display()
                 );
-                self.health.record_failure(activity, &error, now.mono);
+                self.outages.record_failure(activity, &error, now.mono);
             }
-            None => self.health.record_success(activity, now.mono),
+            None => self.outages.record_success(activity, now.mono),
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::events::reply::Outbox;
 use crate::events::tiering::EmptyLeader;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
-use crate::view::tiering_outages::HealthReporter;
+use crate::view::tiering_outages::OutageReporter;
 use empty_logs::EmptyLogs;
 use loss_reports::LossCheckpoint;
 use shorter_logs::ShorterLogs;
@@ -47,7 +47,7 @@ pub(crate) trait RemoteLogs {
 pub(crate) struct Continuations {
     broker: Broker,
     storage: Arc<RemoteStorage>,
-    health: HealthReporter,
+    outages: OutageReporter,
     loss_checkpoint: LossCheckpoint,
     empty_logs: EmptyLogs,
     shorter_logs: ShorterLogs,
@@ -58,7 +58,7 @@ impl Continuations {
         let dir = broker.view.layers().current().metadata_log_dir().to_owned();
         Continuations {
             storage,
-            health: HealthReporter::new(broker.view.clone()),
+            outages: OutageReporter::new(broker.view.clone()),
             loss_checkpoint: LossCheckpoint::new(
                 dir.join(loss_reports::CHECKPOINT_FILE_NAME),
                 &broker.view.settings.cluster_id,

@@ -133,7 +133,7 @@ impl Continuations {
         let leaders = Vec::from_iter(unknown.map(|it| it.leader));
         if leaders.is_empty() && self.shorter_logs.uncompared.is_empty() {
             // No log needs a lookup that has failed earlier.
-            self.health
+            self.outages
                 .record_success(TieringActivity::CompareLogs, now);
             return;
         }
@@ -167,13 +167,13 @@ impl Continuations {
                 let error = format!(
                     "{reason}. If a log has lost its end, those offsets are assigned again"
                 );
-                self.health
+                self.outages
                     .record_failure(TieringActivity::CompareLogs, &error, now.mono);
                 return;
             }
         };
 
-        self.health
+        self.outages
             .record_success(TieringActivity::CompareLogs, now.mono);
         let end_of = |id: &TopicIdPartition| end_offsets.get(id).copied().unwrap_or(Offset::ZERO);
         for leader in leaders {

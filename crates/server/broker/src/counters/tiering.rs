@@ -1,4 +1,4 @@
-//! Uploads, deletions and the health of tiered storage.
+//! Uploads, deletions and the outages of tiered storage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -68,23 +68,23 @@ pub(crate) struct Outage {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TieringHealth {
-    pub outages: BTreeMap<TieringActivity, Outage>,
+pub(crate) struct TieringOutages {
+    pub by_activity: BTreeMap<TieringActivity, Outage>,
     pub last_error: Option<(Instant, String)>,
     /// The last error of each activity that has an outage.
     pub errors: BTreeMap<TieringActivity, (Instant, String)>,
 }
 
-impl TieringHealth {
+impl TieringOutages {
     pub fn outage(&self, activity: TieringActivity, now: Instant) -> Option<Outage> {
-        let outage = self.outages.get(&activity).copied();
+        let outage = self.by_activity.get(&activity).copied();
         outage.filter(|outage| now.since(outage.last_failure) < OUTAGE_IDLE_TIMEOUT)
     }
 
     /// The beginning of the oldest outage that has not ended.
     pub fn failing_since(&self, now: Instant) -> Option<Instant> {
         let current = self
-            .outages
+            .by_activity
             .keys()
             .filter_map(|activity| self.outage(*activity, now));
         current.map(|outage| outage.since).min()
@@ -122,7 +122,7 @@ pub(crate) struct TieringStats {
     pub partitions: BTreeMap<TopicIdPartition, (Arc<str>, TierStats)>,
     pub total: TieringTraffic,
     pub topics: BTreeMap<Arc<str>, TieringTraffic>,
-    pub health: TieringHealth,
+    pub outages: TieringOutages,
     /// The hosted tiered partitions whose metadata is not loaded or not current.
     pub loading_partitions: usize,
     /// The segments of the whole cluster, whose metadata this broker keeps in memory.
@@ -168,8 +168,8 @@ impl TieringCounts {
         self.0.lock().expect("no panic while held")
     }
 
-    pub fn health(&self) -> TieringHealth {
-        self.lock().health.clone()
+    pub fn outages(&self) -> TieringOutages {
+        self.lock().outages.clone()
     }
 
     pub fn partition(&self, id: TopicIdPartition) -> Option<TierStats> {

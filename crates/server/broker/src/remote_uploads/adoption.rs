@@ -142,7 +142,7 @@ impl RemoteLogManager {
             let error = format!(
                 "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
             );
-            self.health
+            self.outages
                 .record_failure(TieringActivity::VerifyStore, &error, now);
         } else {
             info!(marker = %id, "Adopting the remote store.");

@@ -22,7 +22,7 @@ use crate::events::mailbox::Action;
 use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::ToControllerEvent;
 use crate::partitions::condition::Activity;
-use crate::view::tiering_outages::HealthReporter;
+use crate::view::tiering_outages::OutageReporter;
 
 pub const BACKUP_INTERVAL_KEY: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
@@ -43,7 +43,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     let host = BackupHost {
         broker: broker.clone(),
         storage: storage.clone(),
-        reporter: Mutex::new(HealthReporter::new(view.clone())),
+        reporter: Mutex::new(OutageReporter::new(view.clone())),
         post: Box::new(post),
     };
     writer::run(host, storage, identity);
@@ -52,7 +52,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
 struct BackupHost {
     broker: Broker,
     storage: Arc<RemoteStorage>,
-    reporter: Mutex<HealthReporter>,
+    reporter: Mutex<OutageReporter>,
     post: Box<dyn Fn(Action) + Send + Sync>,
 }
 

@@ -136,7 +136,7 @@ impl RemoteLogManager {
                  records. Stop the broker and copy that file from another replica, or delete the records",
                 hosted.partition.name
             );
-            self.health.record_partition_failure(
+            self.outages.record_partition_failure(
                 TieringActivity::Upload,
                 Some(id),
                 &error,
@@ -243,7 +243,7 @@ impl RemoteLogManager {
 
         self.report_missing_offsets(id, &view, now.mono);
         if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
-            self.health
+            self.outages
                 .clear_failure(TieringActivity::Upload, id, now.mono);
         }
 
@@ -303,7 +303,7 @@ impl RemoteLogManager {
             .first_unknown(&local.epochs, remote_part);
         let Some(offset) = unknown.filter(|_| self.metadata_topic.is_loaded()) else {
             return self
-                .health
+                .outages
                 .record_partition_success(activity, Some(id), now);
         };
 
@@ -312,7 +312,7 @@ impl RemoteLogManager {
         let name = &view.hosted.partition.name;
         let error =
             format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
-        self.health
+        self.outages
             .record_partition_failure(activity, Some(id), &error, now);
     }
 
@@ -353,7 +353,7 @@ impl RemoteLogManager {
             .sum();
 
         if tracked.expired_segments.is_empty() {
-            self.health
+            self.outages
                 .clear_failure(TieringActivity::Delete, id, now.mono);
         } else if tracked.delete_backoff.until <= now.mono {
             self.deletion_queue.enqueue(id, tracked.delete_backoff);

@@ -402,7 +402,7 @@ impl RemoteLogManager {
                 self.on_metadata_recorded(job_id, state, now, out);
             } else if now.mono >= deadline {
                 let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
-                self.health
+                self.outages
                     .record_failure(TieringActivity::WriteMetadata, error, now.mono);
                 self.abort_job(job_id, now);
             } else if now.mono >= write_at {
@@ -438,7 +438,7 @@ impl RemoteLogManager {
             }
             Err(error) => {
                 let error = format!("{}: {error}", job.segments[0].id.topic);
-                self.health
+                self.outages
                     .record_failure(TieringActivity::WriteMetadata, &error, now.mono);
                 self.abort_job(job_id, now);
             }
@@ -467,7 +467,7 @@ impl RemoteLogManager {
             return;
         };
 
-        self.health.record_failure(
+        self.outages.record_failure(
             TieringActivity::WriteMetadata,
             &describe_error(code),
             now.mono,
@@ -499,7 +499,7 @@ impl RemoteLogManager {
         now: Now,
         out: &mut Outbox,
     ) {
-        self.health
+        self.outages
             .record_success(TieringActivity::WriteMetadata, now.mono);
 
         let mut job = self.jobs.remove(&job_id).expect("the job is running");
@@ -603,7 +603,7 @@ impl RemoteLogManager {
                 "{custom_bytes} bytes of custom metadata exceed remote.log.metadata.custom.metadata.max.bytes"
             ),
             Ok(_) => {
-                self.health.record_partition_success(
+                self.outages.record_partition_success(
                     TieringActivity::Upload,
                     Some(job.partition),
                     now.mono,
@@ -617,7 +617,7 @@ impl RemoteLogManager {
         // The upload has failed. The partition backs off, and whatever the task has written is deleted.
         let id = &job.segments[0].id;
         let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
-        self.health.record_partition_failure(
+        self.outages.record_partition_failure(
             TieringActivity::Upload,
             Some(job.partition),
             &error,
@@ -670,14 +670,14 @@ impl RemoteLogManager {
         if let Some(error) = error {
             self.store_check.check_now();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
-            self.health.record_partition_failure(
+            self.outages.record_partition_failure(
                 TieringActivity::Delete,
                 Some(job.partition),
                 &error,
                 now.mono,
             );
         } else if count > 0 {
-            self.health.record_partition_success(
+            self.outages.record_partition_success(
                 TieringActivity::Delete,
                 Some(job.partition),
                 now.mono,

@@ -87,7 +87,7 @@ use crate::events::tiering::TieringEvent;
 use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
-use crate::view::tiering_outages::HealthReporter;
+use crate::view::tiering_outages::OutageReporter;
 use abandoned::AbandonedUploads;
 use deleted::PendingDeletions;
 use jobs::{Job, JobQueue};
@@ -206,7 +206,7 @@ struct RemoteLogManager {
     abandoned_uploads: AbandonedUploads,
     copy_rate: Rate,
     throttled_until: Instant,
-    health: HealthReporter,
+    outages: OutageReporter,
     deadline: Instant,
 }
 
@@ -239,7 +239,7 @@ impl RemoteLogManager {
             abandoned_uploads: AbandonedUploads::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
-            health: HealthReporter::new(broker.view.clone()),
+            outages: OutageReporter::new(broker.view.clone()),
             deadline: Instant::NEVER,
             broker,
         }
@@ -322,7 +322,7 @@ impl RemoteLogManager {
         self.metadata_topic.send_due_requests(now, out);
 
         self.metadata_topic.save_snapshot_if_due(now.mono);
-        self.report_health(now.mono);
+        self.publish_status(now.mono);
 
         // Sleep until the earliest timer. Times that have passed belong to work that waits for an event.
         let wake_times = [
@@ -392,14 +392,14 @@ impl RemoteLogManager {
         self.broker.view.counts.tiering.lock()
     }
 
-    fn report_health(&mut self, now: Instant) {
+    fn publish_status(&mut self, now: Instant) {
         match self.metadata_topic.failure_reason(now) {
             Some(problem) => {
-                self.health
+                self.outages
                     .record_failure(TieringActivity::ReadMetadata, &problem, now)
             }
             None => self
-                .health
+                .outages
                 .record_success(TieringActivity::ReadMetadata, now),
         }
         let slots = self.options.uploads_max + self.options.deletions_max;

@@ -85,7 +85,7 @@ impl RemoteLogManager {
         out: &mut Outbox,
     ) {
         self.rebuilds.listing.remove(&id);
-        // The store's own health reports a failed request. The log is read again, because it may have changed.
+        // The store's own status reports a failed request. The log is read again, because it may have changed.
         let (Ok(stored), Some(view)) = (result, self.refresh_remote_offsets(id, now, out)) else {
             return;
         };

@@ -128,7 +128,7 @@ impl RemoteLogManager {
             let result = storage.verify().await;
             let mut segments = Vec::new();
             for segment in samples.into_iter().filter(|_| result.is_ok()) {
-                // The store's own health reports a failed request.
+                // The store's own status reports a failed request.
                 if let Ok(exists) = storage.has_objects(&segment).await {
                     segments.push((segment, exists));
                 }
@@ -170,13 +170,13 @@ impl RemoteLogManager {
         let id = segment.id.partition;
         let missing = key.pair.as_ref().filter(|_| !key.is_available);
         let Some(pair) = missing.filter(|_| self.is_segment_needed(segment)) else {
-            return self.health.clear_failure(activity, id, now);
+            return self.outages.clear_failure(activity, id, now);
         };
         let error = format!(
             "{}-{}: the segment at offset {} needs the key pair {pair}, which is not configured",
             segment.id.topic, id.partition, segment.start_offset
         );
-        self.health
+        self.outages
             .record_partition_failure(activity, Some(id), &error, now);
     }
 
@@ -216,10 +216,10 @@ impl RemoteLogManager {
 
         if mem::take(&mut self.store_check.backoff).failures > 0 {
             for activity in [TieringActivity::Upload, TieringActivity::Delete] {
-                self.health.record_partition_success(activity, None, now);
+                self.outages.record_partition_success(activity, None, now);
             }
         }
-        self.health
+        self.outages
             .record_success(TieringActivity::VerifyStore, now);
 
         // The id may have changed during the check.
@@ -241,14 +241,14 @@ impl RemoteLogManager {
         self.store_check.finish(self.store_check.backoff.until);
 
         let error = error.to_string();
-        self.health
+        self.outages
             .record_failure(TieringActivity::VerifyStore, &error, now);
         for (activity, queue) in [
             (TieringActivity::Upload, &self.upload_queue),
             (TieringActivity::Delete, &self.deletion_queue),
         ] {
             if !queue.is_empty() {
-                self.health
+                self.outages
                     .record_partition_failure(activity, None, &error, now);
             }
         }
@@ -276,7 +276,7 @@ impl RemoteLogManager {
                     "{}-{}: objects of the segment {} with offsets {start} to {end} are missing from the store",
                     id.topic, id.partition.partition, id.id
                 );
-                self.health.record_partition_failure(
+                self.outages.record_partition_failure(
                     TieringActivity::FindSegments,
                     None,
                     &error,
@@ -284,7 +284,7 @@ impl RemoteLogManager {
                 );
             }
             None => self
-                .health
+                .outages
                 .record_partition_success(TieringActivity::FindSegments, None, now),
         }
         self.store_check.missing_segments = missing;

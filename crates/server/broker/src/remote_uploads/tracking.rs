@@ -230,7 +230,7 @@ impl RemoteLogManager {
     /// Drops the partition's state, timer and metrics. Readers still find its remote log.
     fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<TrackedPartition> {
         let tracked = self.tracked_partitions.remove(&id)?;
-        self.health.remove_partition(id, now.mono);
+        self.outages.remove_partition(id, now.mono);
         self.inspection_timers.remove(&(tracked.inspect_at, id));
         let loading = self
             .loading_partitions

@@ -13,7 +13,7 @@ use crate::counters::tiering::{Outage, TieringActivity};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(crate) struct HealthReporter {
+pub(crate) struct OutageReporter {
     view: Arc<View>,
     logged_at: BTreeMap<TieringActivity, Instant>,
     /// The outages that were logged, whose end is therefore logged too.
@@ -22,9 +22,9 @@ pub(crate) struct HealthReporter {
     failing: BTreeSet<(TieringActivity, Option<TopicIdPartition>)>,
 }
 
-impl HealthReporter {
-    pub fn new(view: Arc<View>) -> HealthReporter {
-        HealthReporter {
+impl OutageReporter {
+    pub fn new(view: Arc<View>) -> OutageReporter {
+        OutageReporter {
             view,
             logged_at: BTreeMap::new(),
             logged_outages: BTreeSet::new(),
@@ -91,15 +91,18 @@ impl HealthReporter {
     /// Returns when the outage began.
     fn record_outage(&mut self, activity: TieringActivity, message: &str, now: Instant) -> Instant {
         let mut counts = self.view.counts.tiering.lock();
-        let since = counts.health.outage(activity, now).map_or(now, |o| o.since);
+        let since = counts
+            .outages
+            .outage(activity, now)
+            .map_or(now, |o| o.since);
         let outage = Outage {
             since,
             last_failure: now,
         };
-        counts.health.outages.insert(activity, outage);
-        counts.health.last_error = Some((now, message.to_owned()));
+        counts.outages.by_activity.insert(activity, outage);
+        counts.outages.last_error = Some((now, message.to_owned()));
         counts
-            .health
+            .outages
             .errors
             .insert(activity, (now, message.to_owned()));
         since
@@ -125,12 +128,12 @@ impl HealthReporter {
 
     pub fn record_success(&mut self, activity: TieringActivity, now: Instant) {
         let mut counts = self.view.counts.tiering.lock();
-        let health = &mut counts.health;
-        let outage = health.outages.remove(&activity);
-        if health.errors.remove(&activity).is_some()
-            && let Some(remaining) = health.errors.values().max()
+        let outages = &mut counts.outages;
+        let outage = outages.by_activity.remove(&activity);
+        if outages.errors.remove(&activity).is_some()
+            && let Some(remaining) = outages.errors.values().max()
         {
-            health.last_error = Some(remaining.clone());
+            outages.last_error = Some(remaining.clone());
         }
         drop(counts);
         if let Some(outage) = outage

@@ -109,7 +109,7 @@ async fn probe_periodically(storage: Arc<RemoteStorage>, node: Arc<NodeContext>,
         }
         is_first = false;
         sleep(PROBE_INTERVAL).await;
-        while reported_at.is_none() && storage.health().failure().is_none() {
+        while reported_at.is_none() && storage.status().failure().is_none() {
             sleep(MAINTENANCE_INTERVAL).await;
         }
     }

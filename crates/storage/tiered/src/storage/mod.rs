@@ -42,7 +42,7 @@ pub use crate::objects::IndexKind;
 use crate::objects::{
     Invalid, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, Manifest, ObjectKeys, partition_directory,
 };
-use crate::store::{BACKUP_DIRECTORY, ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
+use crate::store::{BACKUP_DIRECTORY, ObjectInfo, Runtime, Store, StoreStatus, WatchedStore, lock};
 use crate::{SegmentMetadata, StoreError};
 pub use blob::{BlobReader, BlobWriter};
 use cache::Cache;
@@ -166,8 +166,8 @@ impl RemoteStorage {
         &self.0.runtime
     }
 
-    pub fn health(&self) -> StoreHealth {
-        self.0.store.health()
+    pub fn status(&self) -> StoreStatus {
+        self.0.store.status()
     }
 
     pub fn cache_usage(&self) -> CacheUsage {

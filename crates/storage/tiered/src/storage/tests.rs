@@ -691,7 +691,7 @@ fn uploads_share_the_rate_limit() {
 }
 
 #[test]
-fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
+fn the_status_follows_an_outage_and_a_read_only_probe_writes_nothing() {
     let fixture = Fixture::new(settings(0, MIB));
     fixture.store.set_faults(SimFaults {
         is_down: true,
@@ -706,12 +706,12 @@ fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
         );
         fixture.runtime.advance_by(Duration::from_secs(5));
     }
-    let health = fixture.storage.health();
+    let status = fixture.storage.status();
     assert_eq!(
-        (health.failure().unwrap().since, health.last_success),
+        (status.failure().unwrap().since, status.last_success),
         (Timestamp(0), None)
     );
-    assert_eq!(health.of(Operation::List).errors, 2);
+    assert_eq!(status.of(Operation::List).errors, 2);
     fixture.set_latency(0);
     fixture
         .runtime
@@ -721,7 +721,7 @@ fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
         (fixture.store.counts().puts, fixture.store.counts().deletes),
         (0, 0)
     );
-    assert!(fixture.storage.health().failure().is_none());
+    assert!(fixture.storage.status().failure().is_none());
     fixture
         .runtime
         .run(fixture.storage.probe("1", true))

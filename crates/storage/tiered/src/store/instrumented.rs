@@ -55,13 +55,13 @@ pub struct OperationCounts {
 
 /// The state of the object store as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoreHealth {
+pub struct StoreStatus {
     operations: [OperationCounts; 4],
-    /// `None` until a call succeeds; the store's health is unknown until then.
+    /// `None` until a call succeeds; the store's status is unknown until then.
     pub last_success: Option<Timestamp>,
 }
 
-impl StoreHealth {
+impl StoreStatus {
     pub fn of(&self, operation: Operation) -> &OperationCounts {
         &self.operations[operation as usize]
     }
@@ -73,7 +73,7 @@ impl StoreHealth {
     }
 }
 
-/// A store that keeps a [`StoreHealth`].
+/// A store that keeps a [`StoreStatus`].
 #[derive(Debug)]
 pub struct WatchedStore {
     store: Arc<dyn Store>,
@@ -83,7 +83,7 @@ pub struct WatchedStore {
 #[derive(Debug)]
 struct Watch {
     runtime: Arc<dyn Runtime>,
-    health: Mutex<StoreHealth>,
+    status: Mutex<StoreStatus>,
     masked_prefix: Option<String>,
 }
 
@@ -96,14 +96,14 @@ impl WatchedStore {
     ) -> WatchedStore {
         let watch = Arc::new(Watch {
             runtime,
-            health: Mutex::default(),
+            status: Mutex::default(),
             masked_prefix: masked_prefix.filter(|prefix| !prefix.is_empty()),
         });
         WatchedStore { store, watch }
     }
 
-    pub fn health(&self) -> StoreHealth {
-        lock(&self.watch.health).clone()
+    pub fn status(&self) -> StoreStatus {
+        lock(&self.watch.status).clone()
     }
 
     pub(crate) fn masked(&self, text: &str) -> String {
@@ -128,7 +128,7 @@ impl Watch {
     }
 
     fn add_bytes(&self, operation: Operation, bytes: usize) {
-        lock(&self.health).operations[operation as usize].bytes += bytes as u64;
+        lock(&self.status).operations[operation as usize].bytes += bytes as u64;
     }
 
     fn record<T>(
@@ -142,13 +142,13 @@ impl Watch {
             StoreError::Unavailable(text) => StoreError::Unavailable(self.masked(&text)),
         });
         let now = self.runtime.now().wall;
-        let mut health = lock(&self.health);
-        let counts = &mut health.operations[operation as usize];
+        let mut status = lock(&self.status);
+        let counts = &mut status.operations[operation as usize];
         counts.requests += 1;
         match &result {
             Ok(_) | Err(StoreError::NotFound(_)) => {
                 counts.failure = None;
-                health.last_success = Some(now);
+                status.last_success = Some(now);
             }
             Err(error) => {
                 counts.errors += 1;

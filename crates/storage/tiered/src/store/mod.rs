@@ -15,7 +15,7 @@ pub use futures_util::future::BoxFuture;
 use milena_base::Now;
 use milena_disk::FileSlice;
 
-pub use instrumented::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
+pub use instrumented::{Failure, Operation, OperationCounts, StoreStatus, WatchedStore};
 pub use selection::Selection;
 pub use sim_runtime::SimRuntime;
 pub use sim_store::{SimCounts, SimFaults, SimStore};

@@ -1,11 +1,11 @@
-//! Uploads, deletions, lag and sizes of tiered storage, and its health. Sizes and lag come from partition leaders.
+//! Uploads, deletions, lag and sizes of tiered storage, and its outages. Sizes and lag come from partition leaders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::Instant;
 use milena_metrics::{Family, Kind, Label, Sink};
-use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
+use milena_tiered::store::{Operation, OperationCounts, StoreStatus};
 
 use crate::broker::Broker;
 use crate::counters::tiering::{TierStats, TieringActivity, TieringTraffic};
@@ -200,12 +200,12 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let Some(storage) = &broker.remote.storage else {
         return;
     };
-    collect_store(&storage.health(), sink);
+    collect_store(&storage.status(), sink);
     let state = broker.view.counts.tiering.lock();
     let total = state.total;
     let topics = state.topics.clone();
     let partitions: Vec<(Arc<str>, TierStats)> = state.partitions.values().cloned().collect();
-    let health = state.health.clone();
+    let outages = state.outages.clone();
     let throttled = state.recent_throttle_stats(now);
     let loading = state.loading_partitions;
     let idle_ratio = state.idle_ratio;
@@ -230,19 +230,19 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     sink.single(&LOADING_PARTITIONS, loading as f64);
     if sink.family(&OUTAGE_SECONDS) {
         for (activity, name) in ACTIVITIES {
-            let outage = health.outage(activity, now);
+            let outage = outages.outage(activity, now);
             let seconds = outage.map_or(0.0, |outage| now.since(outage.since).as_secs_f64());
             sink.series(&[("activity", Label::Text(name))], seconds);
         }
     }
 }
 
-fn collect_store(health: &StoreHealth, sink: &mut dyn Sink) {
+fn collect_store(status: &StoreStatus, sink: &mut dyn Sink) {
     for (family, value) in &OBJECT_STORE_METRICS {
         if sink.family(family) {
             for operation in Operation::ALL {
                 let labels = [("operation", Label::Text(operation.name()))];
-                sink.series(&labels, value(health.of(operation)) as f64);
+                sink.series(&labels, value(status.of(operation)) as f64);
             }
         }
     }
