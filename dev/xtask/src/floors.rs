@@ -10,7 +10,7 @@ use milena_xtask::files::{self, TextFile};
 /// same floor are separated by spaces. A folder can be divided: `a/b` is its module `b`, and `a/*` is each of its
 /// modules that is not listed. No other folder may stand between the parts of a divided one.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("admin", &["late_groups", "health", "balance"]),
+    ("admin", &["late_groups", "doctor", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
     ("backup", &["restore writer"]),
     (

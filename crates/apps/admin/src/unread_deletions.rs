@@ -9,8 +9,8 @@ use milena_client::groups::GroupListing;
 use milena_client::{Client, Error};
 use tokio::time::{Instant, timeout_at};
 
+use crate::doctor::Report;
 use crate::group_offsets::{Offsets, TIMED_OUT, log_offsets, readable_groups};
-use crate::health::Report;
 use crate::wording::{abbreviated, pluralize};
 
 const CHECK: &str = "unread records";

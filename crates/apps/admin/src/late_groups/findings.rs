@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::trend::Trend;
 use super::{LateGroups, LateTopic};
-use crate::health::{CommandLine, Report};
+use crate::doctor::{CommandLine, Report};
 use crate::wording::{abbreviated, pluralize};
 
 const CHECK: &str = "late groups";

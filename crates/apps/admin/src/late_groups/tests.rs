@@ -1,7 +1,7 @@
 use milena_client::groups::Lag;
 
 use super::*;
-use crate::health::{Level, Report};
+use crate::doctor::{Level, Report};
 
 const NOW_MS: i64 = 10_000_000;
 const OLD: Option<i64> = Some(NOW_MS - 2_000_000);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Html, html};
 use milena_admin::Snapshot;
-use milena_admin::health::{self, Level, Report, VoterStatus};
+use milena_admin::doctor::{self, Level, Report, VoterStatus};
 use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_admin::unread_deletions::UnreadDeletions;
 use milena_base::BrokerId;
@@ -63,7 +63,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let mut report = check_groups(&mut group_client, &lags).await;
     let details = match &snapshot {
         Ok(snapshot) => {
-            health::check(
+            doctor::check(
                 snapshot,
                 &|tool, arguments| ctx.commands.remedy_command(tool, arguments),
                 &mut report,
@@ -212,7 +212,7 @@ fn totals_tiles(snapshot: &Snapshot) -> Html {
         .filter(|broker| broker.connectivity.is_ok())
         .count();
     let under_replicated = snapshot.partitions().filter(|(topic, index, partition)| {
-        health::under_replicated(snapshot, topic, *index, partition)
+        doctor::under_replicated(snapshot, topic, *index, partition)
     });
     let (internal, others): (Vec<_>, Vec<_>) =
         under_replicated.partition(|(topic, ..)| snapshot.topics[*topic].is_internal);
@@ -290,7 +290,7 @@ fn charts_section(load: &LoadHistory, lags: &Result<LargestLags, Error>) -> Html
 
 fn controllers_table(query: &Pairs, quorum: &Quorum) -> Html {
     let row = |voter: &&ReplicaState| {
-        let state = match health::voter_status(quorum, voter) {
+        let state = match doctor::voter_status(quorum, voter) {
             VoterStatus::Leader => html! { span.badge.good { "leader" } },
             VoterStatus::Follower => html! { span.badge { "follower" } },
             VoterStatus::Lagging => html! { span.badge.bad { "lagging" } },

@@ -1,4 +1,4 @@
-//! Links the topics, partitions and groups that a finding names, so that a health check needs to supply only its text.
+//! Links the topics, partitions and groups that a finding names, so that a check needs to supply only its text.
 //!
 //! A topic can be named like an ordinary word. A word is therefore linked only where a name is expected: after "topic" or
 //! "group", a colon, an opening parenthesis or another name. A name with a digit or punctuation is linked anywhere.

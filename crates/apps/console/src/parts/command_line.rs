@@ -38,14 +38,14 @@ impl CommandLines {
         following_line(&self.command_prefix(tool), template, values)
     }
 
-    /// Returns the command line in the remedy of a health check.
+    /// Returns the command line in the remedy of a finding.
     pub fn remedy_command(&self, tool: &str, arguments: &str) -> String {
         let program = if tool.starts_with("kafka-") {
             format!("{tool}.sh")
         } else {
             format!("milena {tool}")
         };
-        milena_admin::health::command_line(&program, &self.connection_options, arguments)
+        milena_admin::doctor::command_line(&program, &self.connection_options, arguments)
     }
 
     /// Returns the line of a command that only Milena has.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_admin::health::{Level, Report};
+use milena_admin::doctor::{Level, Report};
 use milena_admin::unread_deletions::UnreadDeletions;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_admin::Snapshot;
-use milena_admin::health::{Report, safe_to_stop};
+use milena_admin::doctor::{Report, safe_to_stop};
 use milena_admin::snapshot::{Broker, LogDir};
 use milena_base::BrokerId;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
-use milena_admin::health::pluralize;
+use milena_admin::doctor::pluralize;
 use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_cli::offsets::look_up_all;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_admin::clients::{CLOSED_NOT_SHOWN, ClientList, Filter, Identity, Usage};
-use milena_admin::health::abbreviated;
+use milena_admin::doctor::abbreviated;
 use milena_cli::options::{COMMAND_CONFIG, HELP, LOCAL_BOOTSTRAP_SERVER, Spec, switch, value};
 use milena_cli::output::{Stop, err, help_to_stdout, out, report_failure};
 use milena_cli::{connect, progress};

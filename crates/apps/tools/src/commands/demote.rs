@@ -1,7 +1,7 @@
 //! `milena demote`: its flags and its output. Crate `admin` has the logic.
 
 use milena_admin::demotion;
-use milena_admin::health::{abbreviated, pluralize};
+use milena_admin::doctor::{abbreviated, pluralize};
 use milena_base::BrokerId;
 use milena_cli::options::{
     COMMAND_CONFIG, HELP, OPTIONAL_BOOTSTRAP_SERVER, Options, Spec, switch, value,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use milena_admin::health::pluralize;
+use milena_admin::doctor::pluralize;
 use milena_cli::options::{Deferred, HELP, Options, Spec, value};
 use milena_cli::output::{Stop, help_to_stdout, out};
 use milena_jmx_exporter::{Config, Coverage, Mismatch};

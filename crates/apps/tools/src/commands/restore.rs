@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_admin::health::{abbreviated, pluralize};
+use milena_admin::doctor::{abbreviated, pluralize};
 use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Source, Target, check_room, choose, remove, require_empty_dirs,
     restore,

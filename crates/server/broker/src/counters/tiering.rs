@@ -1,4 +1,4 @@
-//! Uploads, deletions and the outages of tiered storage.
+//! Uploads, deletions and outages of tiered storage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

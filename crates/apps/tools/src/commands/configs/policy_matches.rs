@@ -1,7 +1,7 @@
 //! Shows on standard error which topics a new pattern of the topic policy matches.
 
 use milena_admin::configs::Configs;
-use milena_admin::health::{abbreviated, pluralize};
+use milena_admin::doctor::{abbreviated, pluralize};
 use milena_admin::topic_policy::{PATTERN_SYNTAX, retention_on_full_warning};
 use milena_cli::output::err;
 use milena_client::configs::{Detail, TOPIC, describe_topics};

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use milena_admin::health::{DiskUsage, Report};
+use milena_admin::doctor::{DiskUsage, Report};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{Ensemble, FormatRequest, check_finished, verify};

@@ -1,6 +1,6 @@
 //! `milena doctor` finds common problems of a node or a cluster, and prints how to fix them.
 //!
-//! `cluster::inspect` queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then
+//! `cluster::inspect` queries all nodes concurrently. [`milena_admin::doctor`] and the files in `checks` then
 //! evaluate the results. A properties file adds checks of that file, of the local machine, and of the node's
 //! metadata log. They also work while Apache Kafka runs with that file.
 
@@ -12,7 +12,7 @@ mod probe;
 mod report;
 mod startup;
 
-use milena_admin::health::{self, Level, Report, pluralize};
+use milena_admin::doctor::{self, Level, Report, pluralize};
 use milena_base::{BrokerId, ErrorCode};
 use milena_cli::connect::{self, Properties};
 use milena_cli::options::{
@@ -245,7 +245,7 @@ fn check_cluster(
     config_file: Option<&str>,
     report: &mut Report,
 ) -> String {
-    let servers = health::abbreviated(&settings.config.bootstrap);
+    let servers = doctor::abbreviated(&settings.config.bootstrap);
     let started = std::time::Instant::now();
     let cluster = match milena_cli::progress::run(cluster::inspect(settings)) {
         Ok(cluster) => cluster,
@@ -259,7 +259,7 @@ fn check_cluster(
             .map(|path| format!(" --command-config {}", shell_word(path)))
             .unwrap_or_default();
         let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
-        health::command_line(&hints::command(tool), &options, arguments)
+        doctor::command_line(&hints::command(tool), &options, arguments)
     };
     checks::check_cluster(&cluster, &command, report);
     if let Some(path) = node_file {
@@ -276,7 +276,7 @@ fn check_cluster(
 fn check_stop(settings: &Settings, node: BrokerId) -> Report {
     let mut report = Report::default();
     match milena_cli::progress::run(cluster::snapshot(settings)) {
-        Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),
+        Ok((_, snapshot)) => doctor::safe_to_stop(&snapshot, node, &mut report),
         Err(error) => report_unreachable(&error, &mut report),
     }
     report

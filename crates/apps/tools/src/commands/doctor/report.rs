@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use milena_admin::health::{Finding, Level, Report, Unchecked};
+use milena_admin::doctor::{Finding, Level, Report, Unchecked};
 use milena_base::one_line;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_cli::settings;
 use milena_config::{ConfigError, NodeConfig, Properties, Warning};
 use milena_zk_migration::{NodeSettings, ZooKeeperStart};

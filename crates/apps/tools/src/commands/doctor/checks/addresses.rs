@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use milena_admin::health::{Report, abbreviated};
+use milena_admin::doctor::{Report, abbreviated};
 use milena_admin::snapshot::Broker;
 use milena_base::address::is_loopback;
 

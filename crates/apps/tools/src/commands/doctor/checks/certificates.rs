@@ -10,7 +10,7 @@ use milena_tls::{Certificate, Stores};
 use crate::commands::doctor::cluster::Cluster;
 use crate::shared::issuers;
 use crate::shared::listeners::certificates_from_config;
-use milena_admin::health::{Report, abbreviated};
+use milena_admin::doctor::{Report, abbreviated};
 
 const SUBJECT: &str = "certificates";
 const DAY_SECONDS: i64 = 86_400;
@@ -152,7 +152,7 @@ fn is_between_nodes(config: &NodeConfig, listener: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_admin::health::Level;
+    use milena_admin::doctor::Level;
 
     #[test]
     fn a_certificate_becomes_a_problem_before_it_expires() {

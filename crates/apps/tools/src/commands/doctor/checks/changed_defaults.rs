@@ -2,7 +2,7 @@
 //!
 //! The sizes of thread pools changed too (KIP-1030), but no client notices those.
 
-use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_admin::doctor::{Report, abbreviated, pluralize};
 use milena_config::alter::ConfigValues;
 use milena_config::{NodeConfig, TimestampType, TopicSettings, keys};
 use milena_metadata::{Broker, ConfigResource, Image, METADATA_VERSION, MetadataVersion};

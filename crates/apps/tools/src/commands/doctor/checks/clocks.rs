@@ -1,7 +1,7 @@
 //! Clock skew, which breaks timestamps, retention and certificate validation.
 
 use milena_admin::Snapshot;
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_base::BrokerId;
 
 use crate::commands::doctor::cluster::Cluster;

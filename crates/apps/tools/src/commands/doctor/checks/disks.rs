@@ -1,6 +1,6 @@
 //! Disks that will be full soon. A broker publishes this forecast after it has observed a disk for six hours.
 
-use milena_admin::health::{DISK_REMEDY, Report};
+use milena_admin::doctor::{DISK_REMEDY, Report};
 
 use crate::commands::doctor::cluster::Cluster;
 use crate::commands::doctor::metrics::DAYS_LEFT;

@@ -1,7 +1,7 @@
 //! A broker's open files and connections. At its limit, it refuses clients, and well before that, it keeps closing and
 //! reopening the files of its logs.
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 
 use crate::commands::doctor::cluster::Cluster;
 use crate::commands::doctor::metrics::{OPEN_FILES, OPEN_FILES_MAX, REPLICAS};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_admin::health::{CommandLine, Report, pluralize};
+use milena_admin::doctor::{CommandLine, Report, pluralize};
 use milena_admin::late_groups::SETTLING_MS;
 use milena_protocol::list_groups_response::ListedGroup;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::Snapshot;
-use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_admin::doctor::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
 use milena_cli::output::printable_shell_word;
 use milena_cli::transactions::partitions_of;
@@ -94,8 +94,8 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
 
 #[cfg(test)]
 mod tests {
+    use milena_admin::doctor::{Finding, Level};
     use milena_admin::fixtures::NOW_MS;
-    use milena_admin::health::{Finding, Level};
     use milena_protocol::describe_transactions_response::TopicData;
 
     use super::*;

@@ -1,5 +1,5 @@
 //! The checks that only the doctor runs, one per file. They need more than a snapshot: a properties file, the local
-//! machine, or a probe of each broker. The others are in [`milena_admin::health`].
+//! machine, or a probe of each broker. The others are in [`milena_admin::doctor`].
 
 pub mod addresses;
 pub mod certificates;
@@ -26,7 +26,7 @@ mod undo;
 
 use std::collections::BTreeMap;
 
-use milena_admin::health::{self, CommandLine, Report, abbreviated};
+use milena_admin::doctor::{self, CommandLine, Report, abbreviated};
 use milena_base::BrokerId;
 
 use super::cluster::Cluster;
@@ -34,7 +34,7 @@ use super::probe::Partial;
 
 /// Runs all checks of a running cluster.
 pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
-    health::check(&cluster.snapshot, command, report);
+    doctor::check(&cluster.snapshot, command, report);
     quorums::check(cluster, report);
     addresses::check(cluster, report);
     clocks::check(cluster, report);

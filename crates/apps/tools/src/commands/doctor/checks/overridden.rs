@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use milena_admin::health::{CommandLine, Report, abbreviated};
+use milena_admin::doctor::{CommandLine, Report, abbreviated};
 use milena_base::BrokerId;
 use milena_cli::settings;
 use milena_config::{ConfigSource, Scope, broker_key, keys};

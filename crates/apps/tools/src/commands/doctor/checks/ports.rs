@@ -6,7 +6,7 @@ use milena_base::address::split_host_port;
 use milena_config::{NodeConfig, keys};
 
 use crate::commands::doctor::machine::Server;
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 
 const SUBJECT: &str = "ports";
 /// A local port accepts or refuses a connection immediately.

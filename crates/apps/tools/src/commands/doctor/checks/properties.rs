@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::health::{CommandLine, Report, abbreviated};
+use milena_admin::doctor::{CommandLine, Report, abbreviated};
 use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, is_startup_only, keys};
 
 use crate::commands::doctor::cluster::Cluster;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_admin::Snapshot;
-use milena_admin::health::{Report, abbreviated};
+use milena_admin::doctor::{Report, abbreviated};
 use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_base::address::split_host_port;
 use milena_client::{Address, ClientConfig};

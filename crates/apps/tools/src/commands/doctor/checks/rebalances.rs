@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_admin::doctor::{Report, abbreviated, pluralize};
 use milena_protocol::list_groups_response::Rebalance;
 
 use super::groups::{HOUR_MS, REBALANCES_MAX, is_oversized};

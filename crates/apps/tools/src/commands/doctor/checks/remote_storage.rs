@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_config::NodeConfig;
 use milena_object_store::Settings;
 
@@ -24,7 +24,7 @@ pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report
 
 #[cfg(test)]
 mod tests {
-    use milena_admin::health::Level;
+    use milena_admin::doctor::Level;
     use milena_config::Properties;
 
     use super::*;

@@ -1,6 +1,6 @@
 //! A console or schema registry that is configured but stays off, because its users could not log in.
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_base::BrokerId;
 use milena_config::{NoLoginListener, NodeConfig};
 

@@ -1,7 +1,7 @@
 //! Controllers that do not enforce the topic policy, and ACLs that deny something to a group.
 
 use milena_admin::configs::Configs;
-use milena_admin::health::{CommandLine, Report, abbreviated};
+use milena_admin::doctor::{CommandLine, Report, abbreviated};
 use milena_admin::{Snapshot, topic_policy};
 use milena_base::BrokerId;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_admin::doctor::{Report, abbreviated, pluralize};
 use milena_config::alter::ConfigValues;
 use milena_config::{
     FIXED_WHILE_RUNNING, Layers, NodeConfig, Scope, Support, Warning, is_startup_only, keys,

@@ -5,7 +5,7 @@
 
 use std::io::ErrorKind;
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_config::{NodeConfig, switch};
 use milena_disk::OsDisk;
 use milena_metadata::{MIGRATION_UNFINISHED, MetadataVersion};

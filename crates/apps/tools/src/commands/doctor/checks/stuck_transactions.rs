@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_admin::Snapshot;
-use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_admin::doctor::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::BrokerId;
 use milena_cli::output::printable_shell_word;
 use milena_cli::transactions::partitions_of;

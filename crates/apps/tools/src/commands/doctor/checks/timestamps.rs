@@ -1,7 +1,7 @@
 //! Records with future timestamps. Lookups by time skip the records after them, and Apache Kafka retains their segments
 //! until that time.
 
-use milena_admin::health::{Report, abbreviated, pluralize};
+use milena_admin::doctor::{Report, abbreviated, pluralize};
 use milena_cli::output::timestamp;
 
 use crate::commands::doctor::cluster::Cluster;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::Snapshot;
-use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_admin::doctor::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_cli::transactions::{OpenTransaction, hanging, partitions_of};

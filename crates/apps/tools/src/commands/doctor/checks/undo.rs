@@ -4,7 +4,7 @@
 //! this cluster, and promotes it at the end. It is therefore recognized as an unpromoted mirror of that copy. The
 //! cluster does not know whether the command is still running.
 
-use milena_admin::health::Report;
+use milena_admin::doctor::Report;
 use milena_backup::copy_id;
 use milena_base::MirrorState;
 use milena_config::MirrorMark;

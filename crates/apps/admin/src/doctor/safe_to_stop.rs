@@ -8,7 +8,7 @@ use super::{Report, pluralize, quorum, replication};
 use crate::Snapshot;
 use crate::snapshot::{Quorum, ReplicaState};
 
-/// Stricter than the health check, because the previous node of a rolling restart may have stopped a moment ago.
+/// Stricter than the usual check, because the previous node of a rolling restart may have stopped a moment ago.
 const CAUGHT_UP_MS_MAX: i64 = 2_000;
 
 /// Reports what stopping the node would break. It is safe to stop only if [`Report::is_healthy`] holds afterwards.

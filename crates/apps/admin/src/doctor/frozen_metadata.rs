@@ -78,7 +78,7 @@ mod tests {
         quorum.observers = entries.iter().map(observer).collect();
 
         let mut report = Report::default();
-        crate::health::check(&snapshot, &|_, _| String::new(), &mut report);
+        crate::doctor::check(&snapshot, &|_, _| String::new(), &mut report);
         let found = report.findings.into_iter().find(|it| it.check == CHECK);
         found.map(|it| it.message)
     }

@@ -1,4 +1,4 @@
-//! The result of health checks: the findings, and the checks that could not be run.
+//! The result of the doctor's checks: the findings, and the checks that could not be run.
 
 use crate::wording::{abbreviated, pluralize};
 

@@ -1,4 +1,4 @@
-//! The health checks that the doctor and the console share. Each file checks one subject in a [`Snapshot`] and sends no
+//! The checks that the doctor and the console share. Each file checks one subject in a [`Snapshot`] and sends no
 //! request.
 //!
 //! A check whose input is missing records that in [`Report::unchecked`], so it is never mistaken for a passed check.
