@@ -17,6 +17,7 @@ use milena_replica::Partition;
 use tracing::warn;
 
 use super::Continuations;
+use super::queue::EpochStart;
 use crate::counters::tiering::{LostRecords, TieringActivity};
 
 pub(super) const CHECKPOINT_FILE_NAME: &str = "lost-records-checkpoint";
@@ -181,8 +182,47 @@ impl Continuations {
         self.add_loss(lost, &message, now.mono);
     }
 
+    /// Compares a log that has continued at its own end, and lists the offsets that it lacks.
+    pub(super) fn report_reused_offsets(
+        &mut self,
+        id: TopicIdPartition,
+        start: EpochStart,
+        known_end: Offset,
+        circumstance: &str,
+        now: Now,
+    ) {
+        let image = self.broker.view.image();
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        // The backup may have the offsets of a later leader.
+        let is_same_leader = assigned.is_some_and(|it| it.leader_epoch == start.epoch.0);
+        let Some(topic) = image.topics.get(id.topic_id).filter(|_| is_same_leader) else {
+            return;
+        };
+
+        let offsets = start.log_end..known_end;
+        if offsets.is_empty() {
+            return;
+        }
+
+        let message = format!(
+            "The leader of {}-{} had a shorter log than its predecessor, and {circumstance}. The offsets {} to {} are \
+             lost, and are assigned again",
+            topic.name,
+            id.partition,
+            offsets.start,
+            offsets.end - 1
+        );
+        let lost = LostRecords {
+            topic: topic.name.to_string(),
+            id,
+            offsets,
+            found_at: now.wall,
+        };
+        self.add_loss(lost, &message, now.mono);
+    }
+
     /// Logs a loss, and adds it to the list. The list is saved before the current step ends.
-    pub(super) fn add_loss(&mut self, lost: LostRecords, message: &str, now: Instant) {
+    fn add_loss(&mut self, lost: LostRecords, message: &str, now: Instant) {
         self.broker.view.counts.tiering.lock().losses.push(lost);
         self.loss_checkpoint.is_stale = true;
         self.loss_checkpoint.due_at = now;

@@ -1,30 +1,45 @@
-//! Decides where the log of a new leader continues, if it may have lost records that remote storage knows.
+//! Continues the log of a new leader that may have lost records, after the highest offset that remote storage knows.
 //!
-//! - `empty_logs` continues a log that its leader has lost, and `shorter_logs` one that has lost its end.
-//! - `lookup` reads the store, `resumption` changes the log, and `loss_reports` reports the loss.
+//! Such a leader would assign those offsets again, and consumers that are further ahead would miss its records. So the
+//! metadata mailbox keeps the replica from leading (`metadata/publisher/empty_logs.rs`), and passes it here:
+//!
+//! 1. It waits in the `queue`, while a `lookup` finds the highest end offset in the backups and the remote segments.
+//! 2. Its log continues there (`resumption`).
+//! 3. The loss is reported (`loss_reports`), and the metadata mailbox lets the replica lead.
+//!
+//! | The log | Occurs after | Waits for the store |
+//! |---|---|---|
+//! | Is *empty* | The loss of a disk | Without a limit |
+//! | May be *shorter* | An unclean election, or a crash of the last replica | For 5 seconds, since usually nothing is lost |
+//!
+//! An empty log keeps its remote segments if it is tiered. If the current *generation*, which is one series of backups,
+//! has records of it, the controller first begins a new one. Backups of the emptied log would otherwise replace them.
+//!
+//! For an example of a shorter log, a replica with the offsets 0 to 79 is elected, and the last backup has a high
+//! watermark of 100. If the store responds in time, the log continues at 100, and 80 to 99 are reported as lost.
+//! Otherwise it continues at 80 and is *uncompared*: it is left out of the backups, which would replace the 100, until a
+//! lookup succeeds. Its lost offsets are then reported as assigned again.
 //!
 //! The mailbox of tiered storage runs this, because it has the recorded remote segments ([`RemoteLogs`]).
 
-mod empty_logs;
 mod lookup;
 mod loss_reports;
+mod queue;
 mod resumption;
-mod shorter_logs;
 
 use std::sync::Arc;
 
 use milena_base::{Epoch, Instant, Now, TopicIdPartition};
+use milena_node_dirs::recovery::Generation;
 use milena_tiered::{RemoteLog, RemoteStorage};
 
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
-use crate::events::tiering::EmptyLeader;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
 use crate::view::tiering_outages::OutageReporter;
-use empty_logs::EmptyLogs;
 use loss_reports::LossCheckpoint;
-use shorter_logs::ShorterLogs;
+use queue::Queue;
 
 /// What this broker has replayed from `__remote_log_metadata`.
 pub(crate) trait RemoteLogs {
@@ -49,8 +64,9 @@ pub(crate) struct Continuations {
     storage: Arc<RemoteStorage>,
     outages: OutageReporter,
     loss_checkpoint: LossCheckpoint,
-    empty_logs: EmptyLogs,
-    shorter_logs: ShorterLogs,
+    queue: Queue,
+    /// The generation that was last requested. A repeated request must not begin another one.
+    proposal: Option<Generation>,
 }
 
 impl Continuations {
@@ -63,30 +79,17 @@ impl Continuations {
                 dir.join(loss_reports::CHECKPOINT_FILE_NAME),
                 &broker.view.settings.cluster_id,
             ),
-            empty_logs: EmptyLogs::default(),
-            shorter_logs: ShorterLogs::default(),
+            queue: Queue::default(),
+            proposal: None,
             broker,
         }
     }
 
-    pub fn add_empty_log(&mut self, leader: EmptyLeader) {
-        self.empty_logs.add(leader);
-    }
-
-    pub fn add_shorter_log(&mut self, leader: EmptyLeader, now: Instant) {
-        self.shorter_logs.add(leader, now);
-    }
-
     /// Does all work that is possible now, and returns when to call this again at the latest.
     pub fn run(&mut self, remote: &dyn RemoteLogs, now: Now, out: &mut Outbox) -> Instant {
-        self.look_up_empty_logs(remote, now.mono, out);
-        self.continue_shorter_logs(remote, now, out);
+        let scan_at = self.scan_if_due(remote, now, out);
         self.save_losses_if_due(now);
-
-        // Times that have passed belong to logs that wait for an event.
-        let retries = self.empty_logs.retry_times().filter(|at| *at > now.mono);
-        let times = retries.chain(self.shorter_logs.deadline());
-        times.fold(self.loss_checkpoint.due_at, Instant::min)
+        scan_at.min(self.loss_checkpoint.due_at)
     }
 
     fn hosted(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {

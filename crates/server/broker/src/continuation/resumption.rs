@@ -3,21 +3,82 @@
 use std::sync::Arc;
 
 use milena_backup::continuation::{Cause, Loss};
-use milena_base::{Epoch, ErrorCode, Now, reached};
+use milena_backup::topic_configs::is_mirror;
+use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
 use milena_log::{Log, RemoteState};
 use milena_records::{ControlType, ValidBatch, marker_batch};
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{AppendFailure, Partition};
+use tracing::warn;
 
 use super::Continuations;
+use super::queue::EpochStart;
 use crate::events::reply::Outbox;
+use crate::events::tiering::ResumePoint;
 use crate::partitions::Partitions;
 use crate::partitions::dir_calls::DirCaller;
 use crate::partitions::hosted::Hosted;
 
 impl Continuations {
+    pub(super) fn resume_lost_log(
+        &mut self,
+        hosted: &Arc<Hosted>,
+        epoch: Epoch,
+        point: ResumePoint,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), String> {
+        if point.end == Offset::ZERO {
+            return Ok(());
+        }
+        let loss = Loss {
+            cause: Cause::LostLog,
+            surviving: point.log_start..point.remote.as_ref().map_or(point.log_start, |it| it.end),
+            known_end: point.end,
+            is_mirror: is_mirror(&self.broker.view.image(), &hosted.partition.name.topic),
+        };
+        let remote = point.remote;
+        let resumption = Resumption {
+            epoch,
+            loss,
+            remote,
+        };
+        self.resume(hosted, resumption, now, out)
+    }
+
+    /// If this fails, the offsets up to `known_end` are reported as assigned again.
+    pub(super) fn resume_shorter_log(
+        &mut self,
+        hosted: &Arc<Hosted>,
+        start: EpochStart,
+        known_end: Offset,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let partition = &hosted.partition;
+        let name = &partition.name;
+        let loss = Loss {
+            cause: Cause::UncleanLeader,
+            surviving: partition.reader().log_start()..start.log_end,
+            known_end,
+            is_mirror: is_mirror(&self.broker.view.image(), &name.topic),
+        };
+        let resumption = Resumption {
+            epoch: start.epoch,
+            loss,
+            remote: None,
+        };
+        if let Err(reason) = self.resume(hosted, resumption, now, out) {
+            warn!(
+                "{name} cannot continue after its lost offsets, so they may be assigned again: {reason}"
+            );
+            let circumstance = "could not continue after it";
+            self.report_reused_offsets(partition.id, start, known_end, circumstance, now);
+        }
+    }
+
     /// Continues the log of a replica that waits to lead, and reports its loss.
-    pub(super) fn resume(
+    fn resume(
         &mut self,
         hosted: &Arc<Hosted>,
         resumption: Resumption,
@@ -41,11 +102,11 @@ impl Continuations {
 }
 
 /// A loss, and the leader epoch in which its log continues.
-pub(super) struct Resumption {
-    pub epoch: Epoch,
-    pub loss: Loss,
+struct Resumption {
+    epoch: Epoch,
+    loss: Loss,
     /// The state after the last remote segment, if only those have survived.
-    pub remote: Option<RemoteState>,
+    remote: Option<RemoteState>,
 }
 
 fn continue_durably(
