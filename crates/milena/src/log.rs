@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
 
 use milena_base::one_line;
-use milena_broker::settings::{Loggers, REQUEST_LOGGER, translate_targets};
+use milena_broker::settings::{Loggers, REQUEST_LOGGER};
 use milena_container::KeySpelling;
 use serde_json::json;
 use tracing::warn;
@@ -44,8 +44,7 @@ impl Log {
         } else {
             lines.with_target(false).boxed()
         };
-        let (filter, handle) =
-            reload::Layer::new(EnvFilter::new(translate_targets(&initial_filter)));
+        let (filter, handle) = reload::Layer::new(EnvFilter::new(&initial_filter));
         let log = tracing_subscriber::registry().with(filter).with(lines);
         log.init();
         crate::panics::install_hook(is_json);
@@ -53,7 +52,7 @@ impl Log {
             warn!("{FORMAT}={format}: the supported formats are text and json; using text");
         }
         let apply = move |directives: &str| {
-            if let Err(error) = handle.reload(EnvFilter::new(translate_targets(directives))) {
+            if let Err(error) = handle.reload(EnvFilter::new(directives)) {
                 warn!("failed to change the log levels: {error}");
             }
         };

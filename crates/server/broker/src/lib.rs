@@ -97,7 +97,6 @@ pub mod requests {
 
 /// The node's configuration: listeners, thread counts, quotas, topic rules and log levels.
 pub mod settings {
-    pub use crate::view::log_targets::translate_targets;
     pub use crate::view::loggers::{Loggers, REQUEST_LOGGER};
     pub use crate::view::memory::MemoryBudget;
     pub use crate::view::quotas::{ClientQuota, Quotas};

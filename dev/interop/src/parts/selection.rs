@@ -4,24 +4,6 @@ use std::num::NonZeroUsize;
 
 use super::{LONG_FORMS, MORE_PARTS, PARTS, Part, runner};
 
-/// Former names of parts, and the arguments that replace them.
-const RENAMED: &[(&str, &str)] = &[
-    ("registry-clients", "registry --long"),
-    ("power-cuts-short", "power-cuts"),
-    ("histories-short", "histories"),
-    ("walk-long", "walk --long"),
-    ("tiered-long", "tiered --long"),
-    ("operations-long", "operations --long"),
-    ("first-run-all", "first-run --long"),
-    ("embedded-long", "embedded --long"),
-    ("chains-long", "chains --long"),
-    ("secured-short", "secured"),
-    ("console-short", "console"),
-    ("backlogs-all", "backlogs --long"),
-    ("exactly-once", "txn --long"),
-    ("differential-long", "differential --long"),
-];
-
 pub struct Selection {
     pub parts: Vec<&'static str>,
     pub jobs: NonZeroUsize,
@@ -52,11 +34,6 @@ pub fn parse(arguments: &[String]) -> Result<Selection, String> {
 }
 
 pub fn find(name: &str) -> Result<&'static (&'static str, &'static str, Part), String> {
-    if let Some((_, arguments)) = RENAMED.iter().find(|(former, _)| *former == name) {
-        return Err(format!(
-            "The part {name} is now `cargo xtask interop {arguments}`."
-        ));
-    }
     let parts = || PARTS.iter().chain(MORE_PARTS);
     let found = parts().chain(LONG_FORMS).find(|part| part.0 == name);
     found.ok_or_else(|| {
@@ -88,14 +65,5 @@ mod tests {
         }
         assert_eq!(select("--long --jobs 1 walk"), Ok(vec!["walk --long"]));
         assert!(select("bytes --long").is_err());
-    }
-
-    #[test]
-    fn a_former_name_gives_a_command_that_works() {
-        for (former, _) in RENAMED {
-            let error = select(former).unwrap_err();
-            let (_, arguments) = error.split_once("cargo xtask interop ").unwrap();
-            assert_eq!(select(arguments.trim_end_matches("`.")).unwrap().len(), 1);
-        }
     }
 }

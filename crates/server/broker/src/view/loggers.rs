@@ -11,8 +11,6 @@ use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::AlterOp;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
-use super::log_targets::former_crate;
-
 pub const ROOT_LOGGER: &str = "root";
 
 /// The target of the request log.
@@ -113,7 +111,6 @@ impl Loggers {
             .iter()
             .chain(others)
             .map(|name| name.to_string());
-        let level = |name: &str| level(name).or_else(|| level(former_crate(name)?));
         let mut all: BTreeMap<String, String> = names
             .map(|name| (name.clone(), level(&name).unwrap_or_else(|| root.clone())))
             .collect();
@@ -271,20 +268,6 @@ mod tests {
             .unwrap();
         assert_eq!(level("milena_txn"), "FATAL");
         assert_eq!(*applied.lock().unwrap(), "info,milena_node=debug,off");
-    }
-
-    #[test]
-    fn a_crate_shows_the_level_of_the_crate_that_it_left() {
-        let level = |initial: &str| {
-            Loggers::new(initial.into(), Box::new(|_| {})).effective_levels()["milena_zk_migration"]
-                .clone()
-        };
-        assert_eq!(level("info"), "INFO");
-        assert_eq!(level("info,milena_broker=debug"), "DEBUG");
-        assert_eq!(
-            level("milena_zk_migration=warn,milena_broker=debug"),
-            "WARN"
-        );
     }
 
     #[test]

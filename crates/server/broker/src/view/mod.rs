@@ -14,7 +14,6 @@ pub(crate) mod durability;
 pub(crate) mod encoded_topics;
 pub(crate) mod group_cache;
 mod log_limits;
-pub(crate) mod log_targets;
 pub(crate) mod loggers;
 pub(crate) mod memory;
 pub(crate) mod misrouted;
