@@ -1,6 +1,6 @@
 //! What a broker reports about damaged files, about its scan for them, and about its repairs.
 //!
-//! All of it arrives in tagged fields of DescribeLogDirs, so it is empty for Apache Kafka and for older releases.
+//! All of it arrives in tagged fields of DescribeLogDirs, so it is empty for Apache Kafka.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,8 +18,7 @@ pub struct DamageReport {
     /// The replicas whose intact batches have falling leader epochs, each with the offset of the fall.
     pub epoch_falls: BTreeMap<TopicPartition, i64>,
     pub scans: Vec<Scan>,
-    /// `None` if the broker cannot repair segments in place.
-    pub is_segment_repair_enabled: Option<bool>,
+    pub is_segment_repair_enabled: bool,
     /// The repairs in place: one for each replica with damaged segments, and a completed one for each kept file.
     pub segment_repairs: Vec<Repair>,
 }
@@ -79,12 +78,11 @@ impl DamageReport {
             });
         }
 
-        let segment_repair = response.segment_repair_enabled;
         DamageReport {
             replicas,
             epoch_falls: epoch_falls(response),
             scans: response.results.iter().filter_map(Scan::of_dir).collect(),
-            is_segment_repair_enabled: (segment_repair >= 0).then_some(segment_repair > 0),
+            is_segment_repair_enabled: response.segment_repair_enabled > 0,
             segment_repairs: response
                 .segment_repairs
                 .iter()

@@ -274,10 +274,10 @@ impl Heartbeat {
         let mut latest = BTreeMap::new();
         for object in list(storage, &layout.heartbeats_dir()).await? {
             // A broker regularly moves on to a key with a higher number, so that no key gets too many versions. The
-            // listing is sorted, so its last key is its current one. Earlier releases write a key without a number,
-            // which is read too, because the broker may have been downgraded.
-            let writer = layout.parse_heartbeat(&object.key);
-            let writer = writer.map(|(broker, number)| (broker, number.is_some()));
+            // listing is sorted, so its last key is its current one.
+            let writer = layout
+                .parse_heartbeat(&object.key)
+                .map(|(broker, _)| broker);
             latest.insert(writer, object.key);
         }
 

@@ -108,9 +108,9 @@ impl<'a> Diagnosis<'a> {
         active.map(|(_, health)| health.mode).min()
     }
 
-    /// For how long a broker has been holding `acks=1` responses. `None` if it cannot, or is out of contact.
+    /// For how long a broker has been holding `acks=1` responses. `None` if it measures nothing, or is out of contact.
     pub fn acks_held_for(&self, broker: BrokerId) -> Option<Duration> {
-        self.recent(broker)?.acks_held_for
+        Some(self.recent(broker)?.acks_held_for)
     }
 
     fn is_active(&self, broker: BrokerId) -> bool {
@@ -152,7 +152,7 @@ impl<'a> Diagnosis<'a> {
 
     /// Whether a broker is alive, has good disks, and was running for the whole period of the others' reports.
     fn can_testify(&self, broker: BrokerId) -> bool {
-        let was_running = |it: &Health| it.running_for.is_none_or(|time| time >= HEALTH_WINDOW);
+        let was_running = |it: &Health| it.running_for >= HEALTH_WINDOW;
         self.recent(broker).is_some_and(was_running) && self.has_good_disks(broker)
     }
 
@@ -263,8 +263,6 @@ impl<'a> Diagnosis<'a> {
         let recent = |reporter, about| self.recent(reporter).and(self.seen(reporter, about));
         let inbound = recent(peer, suspect);
         let outbound = recent(suspect, peer);
-        // An older broker does not report its pauses, so a wait for it may be its own fault.
-        let reports_pauses = self.recent(peer).is_some_and(|it| it.running_for.is_some());
         let is_stalled = |it: &PeerHealth| it.stalled_ms >= STALLED.bad;
         let is_delayed = |it: &PeerHealth| it.delayed_ms >= DELAYED.bad || is_stalled(it);
         let lags = |it: &PeerHealth| it.replication_stalled_ms >= REPLICATION_STALLED.bad;
@@ -272,7 +270,7 @@ impl<'a> Diagnosis<'a> {
             Some(Cause::SlowDisk)
         } else if inbound.is_some_and(is_stalled) {
             Some(Cause::Unresponsive)
-        } else if reports_pauses && outbound.is_some_and(is_stalled) {
+        } else if outbound.is_some_and(is_stalled) {
             Some(Cause::CutOff)
         } else if inbound.is_some_and(is_delayed) && outbound.is_some_and(is_delayed) {
             Some(Cause::PacketLoss)

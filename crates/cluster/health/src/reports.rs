@@ -49,9 +49,9 @@ pub(crate) struct Health {
     pub dirs: Vec<LogDirHealth>,
     pub is_suspicious: bool,
     pub mode: DemotionMode,
-    /// The time since its last pause. This and the next are `None` for a broker of 0.3.0.
-    pub running_for: Option<Duration>,
-    pub acks_held_for: Option<Duration>,
+    /// The time since its last pause.
+    pub running_for: Duration,
+    pub acks_held_for: Duration,
     limits: Limits,
 }
 
@@ -62,8 +62,8 @@ struct Limits {
     min_isr: usize,
 }
 
-fn duration(millis: i32) -> Option<Duration> {
-    u64::try_from(millis).ok().map(Duration::from_millis)
+fn duration(millis: i32) -> Duration {
+    Duration::from_millis(millis.try_into().unwrap_or(0))
 }
 
 impl Health {
@@ -88,7 +88,7 @@ impl Health {
             running_for: duration(request.running_ms),
             acks_held_for: duration(request.acks_held_ms),
             limits: Limits {
-                demotion_delay: duration(request.demotion_delay_ms).unwrap_or_default(),
+                demotion_delay: duration(request.demotion_delay_ms),
                 min_isr: request.min_insync_replicas.max(0) as usize,
             },
         })

@@ -333,7 +333,7 @@ fn a_final_upload_continues_after_a_restart_and_is_deleted_after_the_delay() {
         let paths = files(&node_dir.data()).into_keys();
         (paths.filter(|it| it.ends_with("final-upload")).count() == 2).then_some(())
     });
-    // After a rollback, release 0.4.0 reads only this form.
+    // After a rollback, the previous release reads only this form.
     for path in files(&node_dir.data())
         .keys()
         .filter(|it| it.ends_with("final-upload"))

@@ -83,13 +83,13 @@ impl BrokerCheck<'_> {
         let mut repairs = damage.segment_repairs.iter();
         let in_place = repairs.find(|it| it.partition == *partition && it.kept_path.is_none());
         let Some(repair) = in_place else {
-            return match damage.is_segment_repair_enabled {
-                Some(true) if !is_confirmed => UNCONFIRMED.into(),
-                Some(false) => {
-                    let enable = set_key_command(self.command, self.broker, IN_PLACE_KEY, "true");
-                    format!("To repair it in place from the other replicas, run `{enable}`.")
-                }
-                _ => "If no repair in place begins, replace the replica by hand.".into(),
+            return if !damage.is_segment_repair_enabled {
+                let enable = set_key_command(self.command, self.broker, IN_PLACE_KEY, "true");
+                format!("To repair it in place from the other replicas, run `{enable}`.")
+            } else if is_confirmed {
+                "If no repair in place begins, replace the replica by hand.".into()
+            } else {
+                UNCONFIRMED.into()
             };
         };
 
@@ -272,9 +272,9 @@ mod tests {
             &snapshot,
             "Problem: The replica of t-0 on broker 2 is damaged: /data/0.log: it is cut (offsets 5 to 9).",
         );
-        assert_reports(&snapshot, "replace the replica by hand");
-        report_of(&mut snapshot, 2).is_segment_repair_enabled = Some(false);
         assert_reports(&snapshot, "--add-config log.segment.repair.enable=true`");
+        report_of(&mut snapshot, 2).is_segment_repair_enabled = true;
+        assert_reports(&snapshot, "replace the replica by hand");
 
         snapshot.topics = cluster(&[2]).topics;
         assert_reports(&snapshot, "This is the only replica");

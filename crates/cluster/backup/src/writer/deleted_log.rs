@@ -22,7 +22,7 @@ use crate::topic_description::{LogKind, TopicDescription};
 /// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point.
 const FILE: &str = "final-upload";
 const VERSION: &str = "1";
-/// The contents of the note. They have their own file, so that release 0.4.0 continues an upload after a rollback.
+/// The contents of the note.
 const DESCRIPTION_FILE: &str = "final-upload-topic";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 

@@ -2,27 +2,8 @@
 
 use milena_client::configs::{Detail, describe_request};
 use milena_config::ConfigSource;
-use milena_protocol::ApiVersionsRequest;
 
 use super::*;
-
-/// Checks the source of all five marks of `t`, as a client with this software gets them.
-fn assert_marks(node: &Node, [name, version]: [&'static str; 2], source: ConfigSource) {
-    let mut wire = Wire::connect(&node.address);
-    let software = ApiVersionsRequest {
-        client_software_name: name.into(),
-        client_software_version: version.into(),
-        ..Default::default()
-    };
-    assert_eq!(wire.call(&software, 3).error_code, 0);
-    let request = describe_request(TOPIC_CONFIG, &["t".into()], None, Detail::Value);
-    let configs = wire.call(&request, 4).results.remove(0).configs;
-    let marks = configs.iter().filter(|it| it.name.starts_with("mirror."));
-    assert_eq!(
-        Vec::from_iter(marks.map(|it| it.config_source)),
-        [source.id(); 5]
-    );
-}
 
 #[test]
 fn the_marks_of_a_promoted_topic_are_no_overrides() {
@@ -37,11 +18,14 @@ fn the_marks_of_a_promoted_topic_are_no_overrides() {
     pair.run("--promote", 0);
     assert_contains(&describe(), "retention.ms=86400000");
     assert!(!describe().contains("mirror."));
-    assert_marks(&pair.target, ["sarama", "1"], ConfigSource::Default);
-    assert_marks(
-        &pair.target,
-        ["milena", "0.4.0"],
-        ConfigSource::DynamicTopic,
+
+    let request = describe_request(TOPIC_CONFIG, &["t".into()], None, Detail::Value);
+    let mut response = Wire::connect(&pair.target.address).call(&request, 4);
+    let configs = response.results.remove(0).configs;
+    let marks = configs.iter().filter(|it| it.name.starts_with("mirror."));
+    assert_eq!(
+        Vec::from_iter(marks.map(|it| it.config_source)),
+        [ConfigSource::Default.id(); 5]
     );
 }
 

@@ -46,7 +46,7 @@ pub(super) fn handle(
         } else {
             describe_resource(&broker.view, caller, resource, &keys)
         };
-        resource_result(caller, &request, resource, &keys, described)
+        resource_result(&request, resource, &keys, described)
     };
     let to = caller.to;
     to.respond_with(|writer| {
@@ -61,7 +61,6 @@ pub(super) fn handle(
 }
 
 fn resource_result(
-    caller: &Caller,
     request: &DescribeConfigsRequest,
     resource: &DescribeConfigsResource,
     keys: &RequestedKeys<'_>,
@@ -74,9 +73,7 @@ fn resource_result(
     };
     match described {
         Ok(mut entries) => {
-            if !is_old_undo(caller) {
-                describe_promoted_marks_as_defaults(&mut entries);
-            }
+            describe_promoted_marks_as_defaults(&mut entries);
             let selected = entries
                 .into_iter()
                 .filter(|entry| keys.contains(&entry.name));
@@ -108,13 +105,6 @@ fn describe_promoted_marks_as_defaults(entries: &mut [ConfigEntry]) {
             synonym.source = ConfigSource::Default;
         }
     }
-}
-
-/// Whether the request can be that of `milena undo` 0.4.0, which reads the marks only if they are overrides. Otherwise,
-/// a repeated undo would advise deleting the returned topic.
-fn is_old_undo(caller: &Caller) -> bool {
-    let software = caller.session.as_ref().map(|session| session.software());
-    software == Some(("milena", "0.4.0"))
 }
 
 /// The owner of a topic may read the `topic.policy.*` keys through it. They are returned only if the request names one,

@@ -166,8 +166,8 @@ impl View {
     /// Whether the leader no longer selects this follower as a preferred read replica. A consumer would stay with it
     /// until its metadata expires, and receive no records (KAFKA-14372).
     ///
-    /// A demoted follower that the ISR needs does not count. A leader of 0.3.0 or of Apache Kafka still selects it, so the
-    /// consumer would be sent back and forth.
+    /// A demoted follower that the ISR needs does not count. A leader of Apache Kafka still selects it, so the consumer
+    /// would be sent back and forth.
     pub(crate) fn is_stale_follower(&self, id: TopicIdPartition, min_isr: i32) -> bool {
         let image = self.borrow_image();
         let partition = image.topics.partition(id.topic_id, id.partition);

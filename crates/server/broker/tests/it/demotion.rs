@@ -107,6 +107,8 @@ fn report_disk(node: &mut TestNode, full_ms: i32, seconds: u64) {
         broker_epoch: other.epoch,
         current_metadata_offset: other.epoch,
         peer_health: Some(Vec::new()),
+        running_ms: i32::MAX,
+        acks_held_ms: i32::MAX,
         log_dir_health: vec![broker_heartbeat_request::LogDirHealth {
             directory_id: other.directories[0],
             full_ms,

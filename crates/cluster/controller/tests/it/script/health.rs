@@ -67,6 +67,7 @@ impl Script {
             let report = BrokerHeartbeatRequest {
                 peer_health: Some(peers.collect()),
                 running_ms: i32::MAX,
+                acks_held_ms: i32::MAX,
                 ..BrokerHeartbeatRequest::default()
             };
             self.health.insert(*id, report);
@@ -103,7 +104,7 @@ impl Script {
         for id in ids(args.positional[0], ',') {
             let report = self.health.get_mut(&id).unwrap();
             report.running_ms = args.number("running").map_or(i32::MAX, |it| it as i32);
-            report.acks_held_ms = args.number("held").map_or(-1, |it| it as i32);
+            report.acks_held_ms = args.number("held").map_or(i32::MAX, |it| it as i32);
             DemotionMode::named(args.keyed.get("mode").unwrap_or(&"act")).add_to_heartbeat(report);
         }
     }
