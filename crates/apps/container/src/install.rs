@@ -11,15 +11,8 @@ use std::process::ExitCode;
 use crate::{binary, file, samples};
 
 const USAGE: &str = "USAGE: milena install-tools DIR\n       milena install-tools --image ROOT\n       milena install-tools --package ROOT\n";
-/// Identifies the tools of an earlier installation.
+/// Identifies the scripts that a later installation may replace.
 const TOOL_HEADER: &str = "#!/bin/sh\n# Written by `milena install-tools`.\n";
-/// The server's scripts have no such header, but begin like this in every release.
-const OWN_BEGINNINGS: [&str; 4] = [
-    TOOL_HEADER,
-    "#!/bin/sh\n# Asks the Milena servers of this machine to stop",
-    "#!/bin/sh\nhere=$(dirname \"$0\")\nbin=${MILENA_BIN:-",
-    "#!/bin/sh\nhere=$(dirname \"$0\")\nexport MILENA_SCRIPTS=\"$here\"\nbin=${MILENA_BIN:-",
-];
 /// The server's scripts.
 const SCRIPTS: &[(&str, &str)] = &[
     (
@@ -148,6 +141,7 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
         (format!("{name}.sh"), text)
     });
     let scripts = SCRIPTS.iter().map(|(name, text)| {
+        let text = text.replacen("#!/bin/sh\n", TOOL_HEADER, 1);
         let text = text.replace(SOURCE_TREE_BINARY, &quoted_program);
         ((*name).to_owned(), text)
     });
@@ -156,7 +150,7 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
         .iter()
         .flat_map(|(name, _)| [name, name.trim_end_matches(".sh")]);
     let foreign = names.map(|name| dir.join(name));
-    let foreign = foreign.filter(|path| path.exists() && !is_own_tool(path, program));
+    let foreign = foreign.filter(|path| path.exists() && !is_own_tool(path));
     let foreign: Vec<String> = foreign.map(|path| path.display().to_string()).collect();
     if let [first, rest @ ..] = &foreign[..] {
         return Err(format!(
@@ -166,9 +160,6 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     }
     let describe = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
     fs::create_dir_all(dir).map_err(|error| describe(dir, error))?;
-    for (name, text) in &scripts[..SCRIPTS.len()] {
-        keep_if_different(&dir.join(name), text)?;
-    }
     for (name, text) in &scripts {
         write_script(&dir.join(name), text)?;
         let plain = dir.join(name.trim_end_matches(".sh"));
@@ -178,28 +169,8 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     Ok(scripts.len())
 }
 
-/// Renames a server's script that is about to be replaced. An operator's edits look like those of an earlier release.
-fn keep_if_different(path: &Path, text: &str) -> Result<(), String> {
-    if path.is_symlink() || !fs::read_to_string(path).is_ok_and(|old| old != text) {
-        return Ok(());
-    }
-    let mut names = (1..=u16::MAX).map(|number| path.with_extension(format!("sh.old-{number}")));
-    let kept = names.find(|name| !name.exists());
-    let kept = kept.ok_or_else(|| format!("{} has too many old versions", path.display()))?;
-    fs::rename(path, &kept).map_err(|error| format!("{}: {error}", path.display()))?;
-    milena_tools::out(format_args!(
-        "The previous script is kept as {}, in case you have edited it\n",
-        kept.display()
-    ));
-    Ok(())
-}
-
-/// Releases up to 0.6.0 installed links to the binary.
-fn is_own_tool(path: &Path, program: &Path) -> bool {
-    let target = fs::read_link(path);
-    target.is_ok_and(|target| target == program || target.ends_with("milena"))
-        || fs::read_to_string(path)
-            .is_ok_and(|text| OWN_BEGINNINGS.iter().any(|it| text.starts_with(it)))
+fn is_own_tool(path: &Path) -> bool {
+    fs::read_to_string(path).is_ok_and(|text| text.starts_with(TOOL_HEADER))
 }
 
 fn write_script(path: &Path, text: &str) -> Result<(), String> {
@@ -268,44 +239,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_our_own_start_and_stop_scripts_are_upgraded() {
-        let own_wrapper = "#!/bin/sh\nexec milena kafka-server-start /etc/ours.properties\n";
-        let earlier_start = "#!/bin/sh\nhere=$(dirname \"$0\")\nbin=${MILENA_BIN:-/old/milena}\n";
-        let earlier_stop = "#!/bin/sh\n# Asks the Milena servers of this machine to stop (SIGTERM). With a properties file";
-        for (name, text, is_replaced) in [
-            ("kafka-server-start.sh", own_wrapper, false),
-            ("kafka-server-stop", own_wrapper, false),
-            ("kafka-server-start.sh", earlier_start, true),
-            ("kafka-server-stop.sh", earlier_stop, true),
-        ] {
-            let dir = tempfile::tempdir().unwrap();
-            let path = dir.path().join(name);
-            fs::write(&path, text).unwrap();
-            assert_eq!(
-                write_tools(dir.path(), Path::new(PROGRAM)).is_ok(),
-                is_replaced,
-                "{text}"
-            );
-            assert_eq!(fs::read_to_string(&path).unwrap() != text, is_replaced);
-
-            // A second run has nothing to keep.
-            drop(write_tools(dir.path(), Path::new(PROGRAM)));
-            let kept = |suffix| fs::read_to_string(path.with_extension(suffix)).ok();
-            assert_eq!(kept("sh.old-1").as_deref(), is_replaced.then_some(text));
-            assert_eq!(kept("sh.old-2"), None);
-        }
-    }
-
-    #[test]
     fn foreign_tools_are_not_replaced() {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("bin");
         let program = temp.path().join("milena");
-        fs::write(&program, "binary").unwrap();
-        fs::create_dir(&dir).unwrap();
-        symlink(&program, dir.join("kafka-topics.sh")).unwrap();
         let count = write_tools(&dir, &program).unwrap();
-        assert_eq!(fs::read_to_string(&program).unwrap(), "binary");
         let topics = fs::read_to_string(dir.join("kafka-topics.sh")).unwrap();
         assert!(topics.contains(&format!("exec {} kafka-topics ", program.display())));
         let start = fs::read_to_string(dir.join("kafka-server-start")).unwrap();
@@ -315,11 +253,11 @@ mod tests {
             Ok(count),
             "a second run succeeds"
         );
-        let other = dir.join("kafka-topics.sh");
-        fs::remove_file(&other)
-            .and_then(|()| fs::write(&other, "java"))
-            .unwrap();
+
+        let other = dir.join("kafka-server-start.sh");
+        let wrapper = "#!/bin/sh\nexec milena kafka-server-start /etc/ours.properties\n";
+        fs::write(&other, wrapper).unwrap();
         assert!(write_tools(&dir, &program).is_err());
-        assert_eq!(fs::read_to_string(&other).ok().as_deref(), Some("java"));
+        assert_eq!(fs::read_to_string(&other).unwrap(), wrapper);
     }
 }
