@@ -12,7 +12,7 @@ permissions:
 env:
   CARGO_INCREMENTAL: "0"
   # The commit of the last release.
-  PREVIOUS_RELEASE: 506def823e468de12adb8bff7bef4039d3552795
+  PREVIOUS_RELEASE: a7b0de03cf0a56f1820f3d254973d3fd27a921a8
 
 defaults:
   run:

@@ -1,4 +1,4 @@
-"""Upgrades and rollbacks that meet a stopped pod, a missing StatefulSet, or a release of an earlier chart."""
+"""Upgrades and rollbacks that meet a stopped pod, a missing StatefulSet, or the chart of the previous release."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from control_plane import run, until
 from release import CHART, QUICK, TOPIC, Release
 
-# The last commit of the chart that left restarts to Kubernetes.
-PREVIOUS_CHART = "56999fff"
+# The commit of the previous release.
+PREVIOUS_CHART = "a7b0de03"
 
 
 def strategy(release: Release) -> str:
@@ -138,16 +138,13 @@ def returning(release: Release) -> None:
 
 
 def previous(release: Release) -> None:
-    home, namespace = release.home, release.namespace
+    home = release.home
     run("git", "-C", CHART.parents[1], "archive", "--output", home / "previous.tar", PREVIOUS_CHART, "helm")
     run("tar", "-xf", home / "previous.tar", "-C", home)
     release.chart = home / "helm/milena"
     # The machines have no image with that chart's appVersion.
     release.values = {"image": {"tag": "latest"}}
     release.apply("install", config=QUICK)
-    release.apply(config=QUICK | {"num.partitions": 2})
-    # The binary of that release stored none of these keys.
-    namespace.send("PATCH", "configmaps/milena-cluster", {"data": dict.fromkeys(["voters", "layout", "minInsyncReplicas"])})
     quorum = release.quorum()
     release.start_load(partitions=6)
     release.passed("install with the previous chart")

@@ -36,7 +36,7 @@ ssl.keystore.type: PEM
 ssl.keystore.key: ${dir:/etc/milena/tls:tls.key}
 ssl.keystore.certificate.chain: ${dir:/etc/milena/tls:tls.crt}
 ssl.truststore.type: PEM
-{{- $bundle := .Values.tls.trustBundle | default dict }}
+{{- $bundle := .Values.tls.trustBundle }}
 {{- if or $bundle.configMapName $bundle.secretName }}
 ssl.truststore.certificates: ${dir:/etc/milena/trust:{{ $bundle.key | default "ca.crt" }}}
 {{- else }}

@@ -1,6 +1,3 @@
-{{/* `helm upgrade --reuse-values` keeps the defaults of the installed chart. A value that is newer than the first chart
-can therefore be missing, and each template supplies its default again. */}}
-
 {{- define "milena.name" -}}
 {{- $default := ternary .Release.Name (printf "%s-milena" .Release.Name) (contains "milena" .Release.Name) -}}
 {{- .Values.fullnameOverride | default $default -}}
@@ -25,7 +22,7 @@ can therefore be missing, and each template supplies its default again. */}}
 {{- if .Values.tls.enabled -}}
 - {name: tls, mountPath: /etc/milena/tls, readOnly: true}
 {{- end }}
-{{- if or (.Values.tls.trustBundle).configMapName (.Values.tls.trustBundle).secretName }}
+{{- if or .Values.tls.trustBundle.configMapName .Values.tls.trustBundle.secretName }}
 - {name: trust, mountPath: /etc/milena/trust, readOnly: true}
 {{- end }}
 {{- end }}
@@ -36,10 +33,10 @@ can therefore be missing, and each template supplies its default again. */}}
 {{- if .root.Values.tls.enabled -}}
 - {name: tls, secret: {secretName: {{ include "milena.tlsSecret" .root | quote }}{{ $optional }}}}
 {{- end }}
-{{- with (.root.Values.tls.trustBundle).configMapName }}
+{{- with .root.Values.tls.trustBundle.configMapName }}
 - {name: trust, configMap: {name: {{ quote . }}{{ $optional }}}}
 {{- end }}
-{{- with (.root.Values.tls.trustBundle).secretName }}
+{{- with .root.Values.tls.trustBundle.secretName }}
 - {name: trust, secret: {secretName: {{ quote . }}{{ $optional }}}}
 {{- end }}
 {{- end }}
@@ -50,7 +47,7 @@ can therefore be missing, and each template supplies its default again. */}}
 
 {{/* "true" if the nodes have no persistent volumes, and otherwise empty. */}}
 {{- define "milena.ephemeral" -}}
-{{ if not (dig "persistent" true .Values.storage) }}true{{ end }}
+{{ if not .Values.storage.persistent }}true{{ end }}
 {{- end }}
 
 {{/* As in Docker, the first part of a repository is a registry if it looks like a host name. */}}

@@ -59,8 +59,8 @@ spec:
         onPodConditions: [{type: DisruptionTarget, status: "True"}]
   template:
     metadata:
-      labels: {{ merge $labels .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
-      annotations: {{ (.Values.hooks).podAnnotations | default dict | toJson }}
+      labels: {{ merge $labels .Values.podLabels .Values.commonLabels | toJson }}
+      annotations: {{ .Values.hooks.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
       {{- include "milena.scheduling" (omit .Values "affinity") | nindent 6 }}
@@ -70,11 +70,11 @@ spec:
         - name: hook
           command: [milena, container, kubernetes, {{ $task }}]
           {{- include "milena.container" . | nindent 10 }}
-          resources: {{ (.Values.hooks).resources | default $resources | toJson }}
+          resources: {{ .Values.hooks.resources | default $resources | toJson }}
           env:
             {{- include "milena.env" . | nindent 12 }}
             - {name: MILENA_BROKERS, value: {{ int .Values.replicas | quote }}}
-            - {name: MILENA_FORCE, value: {{ (.Values.upgrade).force | default false | quote }}}
+            - {name: MILENA_FORCE, value: {{ .Values.upgrade.force | quote }}}
             - {name: MILENA_THROTTLE, value: {{ include "milena.scalar" (list "scaleDown.throttleBytesPerSecond" .Values.scaleDown.throttleBytesPerSecond) | quote }}}
             {{- if not $isFirst }}
             {{- range $index, $user := .Values.auth.users }}

@@ -25,13 +25,13 @@
 {{- fail "console.tokenSecretName cannot be combined with auth.users, who log in with their passwords" }}
 {{- end }}
 {{- with $values.tls }}
-{{- if and (not .enabled) (or .secretName .issuerRef .principal (.trustBundle).configMapName (.trustBundle).secretName) }}
+{{- if and (not .enabled) (or .secretName .issuerRef .principal .trustBundle.configMapName .trustBundle.secretName) }}
 {{- fail "the values below tls require tls.enabled" }}
 {{- end }}
-{{- if and (.trustBundle).configMapName (.trustBundle).secretName }}
+{{- if and .trustBundle.configMapName .trustBundle.secretName }}
 {{- fail "tls.trustBundle takes either configMapName or secretName" }}
 {{- end }}
-{{- if and (.trustBundle).key (not (or .trustBundle.configMapName .trustBundle.secretName)) }}
+{{- if and .trustBundle.key (not (or .trustBundle.configMapName .trustBundle.secretName)) }}
 {{- fail "tls.trustBundle.key requires configMapName or secretName" }}
 {{- end }}
 {{- if and .issuerRef .principal }}
@@ -100,7 +100,7 @@
 {{- end }}
 {{- end }}
 {{- with $values.serviceAccount }}
-{{- if and (not (dig "create" true .)) (or .annotations (not .name)) }}
+{{- if and (not .create) (or .annotations (not .name)) }}
 {{- fail "serviceAccount.create=false requires serviceAccount.name, and cannot be combined with annotations" }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if (.Values.mirror).from }}
+{{- if .Values.mirror.from }}
 {{- $cluster := include "milena.name" . }}
 {{- $name := printf "%s-mirror" $cluster }}
 {{- $mirror := .Values.mirror }}
@@ -31,8 +31,8 @@ spec:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ merge (dict) $selector .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
-      annotations: {{ $mirror.podAnnotations | default dict | toJson }}
+      labels: {{ merge (dict) $selector .Values.podLabels .Values.commonLabels | toJson }}
+      annotations: {{ $mirror.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
       {{- include "milena.scheduling" (omit .Values "affinity") | nindent 6 }}
@@ -90,7 +90,7 @@ spec:
     - port: metrics
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- end }}
-{{- if (.Values.networkPolicy).enabled }}
+{{- if .Values.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,4 +1,4 @@
-{{- if (.Values.networkPolicy).enabled }}
+{{- if .Values.networkPolicy.enabled }}
 {{- $name := include "milena.name" . }}
 {{- $policy := .Values.networkPolicy }}
 apiVersion: networking.k8s.io/v1
@@ -18,7 +18,7 @@ spec:
             matchLabels: {{- include "milena.selector" . | nindent 14 }}
         - podSelector:
             matchLabels: {milena/hook-of: {{ quote $name }}}
-        {{- if (.Values.mirror).from }}
+        {{- if .Values.mirror.from }}
         - podSelector:
             matchLabels: {milena/mirror-of: {{ quote $name }}}
         {{- end }}

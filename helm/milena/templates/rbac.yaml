@@ -1,6 +1,6 @@
 {{- $name := include "milena.name" . }}
 {{- $account := include "milena.serviceAccount" . }}
-{{- if dig "create" true .Values.serviceAccount }}
+{{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

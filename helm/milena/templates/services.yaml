@@ -7,7 +7,7 @@ metadata:
   labels:
     {{- include "milena.labels" . | nindent 4 }}
     app.kubernetes.io/component: headless
-  {{- with (.Values.service).headlessAnnotations }}
+  {{- with .Values.service.headlessAnnotations }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
@@ -26,7 +26,7 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "milena.labels" . | nindent 4 }}
-  {{- with (.Values.service).annotations }}
+  {{- with .Values.service.annotations }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:

@@ -3,32 +3,18 @@
 //! The first controller stores the value of its file as a cluster-wide dynamic config, which overrides all files and
 //! cannot be deleted. The record holds the value that came from the chart. A different one is the operator's.
 
-use std::path::Path;
 use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::configs::{Change, Configs, Level, Resource, alter_one};
 use milena_config::ConfigSource;
-use milena_tools::settings;
 
 use super::record::{MIN_ISR, Record};
 use super::workloads::Workloads;
-use super::{SHARED_DIR, error_text, log};
+use super::{error_text, log};
 
 pub const KEY: &str = "min.insync.replicas";
 const TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Adds the value of the installed release to a record from an earlier chart.
-pub fn record_installed_value(record: &Record) -> Result<(), String> {
-    let installed = Path::new(SHARED_DIR).join("broker.properties");
-    if installed.exists()
-        && record.get(MIN_ISR)?.is_none()
-        && let Some(value) = settings::read(&installed)?.get(KEY)
-    {
-        record.set(&[(MIN_ISR, value.trim().into())])?;
-    }
-    Ok(())
-}
 
 /// Runs when all pods have the new file. A broker supplies the value, because only it can resolve a config provider.
 pub fn apply(workloads: &Workloads, record: &Record) -> Result<(), String> {

@@ -112,12 +112,12 @@ impl<'a> Release<'a> {
         Ok((0..self.brokers()?).map(BrokerId).chain(voters).collect())
     }
 
-    /// Returns `None` for an earlier chart, which leaves restarts to Kubernetes and gives its hooks fewer permissions.
-    fn restarts(&self) -> Option<Restarts> {
-        match get(self.environment, "MILENA_FORCE")? {
-            "true" => Some(Restarts::Forced),
-            _ => Some(Restarts::Checked),
-        }
+    /// Only hooks have this value.
+    fn restarts(&self) -> Result<Restarts, String> {
+        Ok(match self.variable("MILENA_FORCE")? {
+            "true" => Restarts::Forced,
+            _ => Restarts::Checked,
+        })
     }
 
     /// The id of the node in this pod.

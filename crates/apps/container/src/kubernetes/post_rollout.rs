@@ -25,21 +25,18 @@ pub fn run(release: &Release) -> Result<(), String> {
     let workloads = Workloads { release, api };
     let passwords = passwords(release.environment)?;
     // The restarts come first, because the cluster may not work without them.
-    if release.restarts().is_some() {
-        let mut is_freed = false;
-        restart::run(&workloads, || {
-            is_freed = is_freed || free_full_disks(release).unwrap_or(false);
-        })?;
-    }
+    let mut is_freed = false;
+    restart::run(&workloads, || {
+        is_freed = is_freed || free_full_disks(release).unwrap_or(false);
+    })?;
+
     let mut results = vec![
         set_passwords(release, &passwords),
         settle_brokers(release, &record),
+        retry(|| min_isr::apply(&workloads, &record)),
+        record.set(&record::topology(release)),
     ];
-    if release.restarts().is_some() {
-        results.push(retry(|| min_isr::apply(&workloads, &record)));
-        results.push(record.set(&record::topology(release)));
-        results.extend(apply_declared(&workloads, &record)?);
-    }
+    results.extend(apply_declared(&workloads, &record)?);
     results.push(retry(|| milena_client::run(settle_quorum(release))));
     // One failure does not keep the other steps from running.
     let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();

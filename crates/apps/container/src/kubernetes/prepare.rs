@@ -12,8 +12,8 @@ use super::record::{self, Record};
 use super::scale_down::{self, LeavingNodes};
 use super::workloads::{Pod, StatefulSet, Workloads};
 use super::{
-    FIRST_CONTROLLER_ID, Release, Restarts, check_format, config_check, min_isr, parse_ids,
-    parse_number, retry, stop_check,
+    FIRST_CONTROLLER_ID, Release, Restarts, check_format, config_check, parse_ids, parse_number,
+    retry, stop_check,
 };
 
 pub fn run(release: &Release) -> Result<(), String> {
@@ -26,9 +26,7 @@ pub fn run(release: &Release) -> Result<(), String> {
     let current = workloads.set(name.into(), BrokerId(0))?;
     let leaving = current.map(|set| leaving_nodes(&set, &nodes, &release.voters, layout));
     let leaving = leaving.transpose()?;
-    let Some(restarts) = release.restarts() else {
-        return scale_down::run(release, &record, &leaving.unwrap_or_default());
-    };
+    let restarts = release.restarts()?;
     if restarts == Restarts::Checked {
         config_check::run(release)?;
     }
@@ -48,7 +46,6 @@ pub fn run(release: &Release) -> Result<(), String> {
     check_orphans()?;
     // If the record is missing, the next pod that starts creates it with these entries.
     if record.exists()? {
-        min_isr::record_installed_value(&record)?;
         record.set(&record::topology(release))?;
     }
     for set in &sets {
@@ -105,7 +102,7 @@ fn leaving_without_set(
         if let Some(installed) = record.get(record::LAYOUT)? {
             check_layout(&installed, release.variable("MILENA_LAYOUT")?)?;
         } else if !voters.iter().any(|id| *id >= FIRST_CONTROLLER_ID) {
-            // The record is from an earlier chart.
+            // The record is missing or incomplete, so only the quorum knows its voters.
             voters.extend(
                 scale_down::voters(release)?
                     .iter()

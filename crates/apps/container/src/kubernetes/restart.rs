@@ -105,7 +105,7 @@ impl Restart<'_> {
         if let Some(node) = pods.outdated.iter().copied().find(is_down) {
             return self.restart(node, &pods, None);
         }
-        if release.restarts() == Some(Restarts::Forced) || sets.iter().any(StatefulSet::is_forced) {
+        if release.restarts()? == Restarts::Forced || sets.iter().any(StatefulSet::is_forced) {
             return self.forced_step(&sets, &pods);
         }
         if pods.outdated.is_empty() {
