@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use granit_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 32;
@@ -11,69 +11,28 @@ const DEPTH_MAX: usize = 32;
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
 /// About the memory of a value without its text.
 const VALUE_BYTES: usize = 64;
-/// The parser's messages for a line between brackets or braces that is not indented enough.
-const INDENTATION_ERRORS: [&str; 2] = [
-    "invalid indentation",
-    "invalid indentation in flow construct",
-];
-const ADDED_INDENTATION: usize = 32;
-/// The document is scanned again for each line that is indented. This limits the total.
-const SCANNED_BYTES_MAX: usize = 16 << 20;
 
 /// Parses a JSON or YAML document. An empty one is null.
 pub fn parse(text: &str) -> Result<Value, String> {
-    let text = text.trim_start_matches('\u{feff}');
-    if let Ok(json) = serde_json::from_str(text) {
-        return Ok(json);
-    }
-    let text = indent_flow_lines(text);
     let mut reader = Reader {
-        parser: Parser::new_from_str(&text),
+        parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         bytes: 0,
     };
     let mut document = None;
     loop {
         match reader.next()? {
-            Event::StreamEnd => return Ok(document.unwrap_or_default()),
-            Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
+            Event::StreamEnd { .. } => return Ok(document.unwrap_or_default()),
+            Event::StreamStart { .. } | Event::DocumentStart { .. } | Event::DocumentEnd { .. } => {
+            }
             _ if document.is_some() => return Err("it has several YAML documents".into()),
             event => document = Some(reader.value(event, 0)?),
         }
     }
 }
 
-/// YAML requires indentation between brackets and braces, where it has no meaning, but the exporter's library does not.
-/// This indents the lines that the parser rejects for that reason.
-fn indent_flow_lines(text: &str) -> String {
-    let mut text = text.to_owned();
-    let mut scanned_bytes = 0;
-    let mut last_line = 0;
-    while scanned_bytes < SCANNED_BYTES_MAX
-        && let Some(line) = find_unindented_line(&text).filter(|line| *line > last_line)
-    {
-        let start = text
-            .split_inclusive('\n')
-            .take(line - 1)
-            .map(str::len)
-            .sum();
-        text.insert_str(start, &" ".repeat(ADDED_INDENTATION));
-        scanned_bytes += text.len();
-        last_line = line;
-    }
-    text
-}
-
-/// Lines are counted from 1.
-fn find_unindented_line(text: &str) -> Option<usize> {
-    let error = Parser::new_from_str(text).find_map(Result::err)?;
-    INDENTATION_ERRORS
-        .contains(&error.info())
-        .then(|| error.marker().line())
-}
-
 struct Reader<'a> {
-    parser: Parser<'a, saphyr_parser::StrInput<'a>>,
+    parser: Parser<'a, StrInput<'a>>,
     /// The values that have an anchor, with their sizes.
     anchors: BTreeMap<usize, (Value, usize)>,
     bytes: usize,
@@ -88,7 +47,7 @@ impl<'a> Reader<'a> {
                 error.marker().line(),
                 error.info()
             )),
-            None => Ok(Event::StreamEnd),
+            None => Err("it ends unexpectedly".into()),
         }
     }
 
@@ -107,19 +66,22 @@ impl<'a> Reader<'a> {
         }
         let bytes_before = self.bytes;
         self.count(VALUE_BYTES)?;
-        let (value, anchor) = match event {
-            Event::Scalar(text, style, anchor, _) => {
+        let anchor = event.anchor_id();
+        let value = match event {
+            Event::Scalar {
+                value: text, style, ..
+            } => {
                 self.count(text.len())?;
-                let is_null = style == ScalarStyle::Plain
+                let is_null = matches!(style, ScalarStyle::Plain { .. })
                     && ["", "~", "null", "Null", "NULL"].contains(&&*text);
-                (if is_null { Value::Null } else { text.into() }, anchor)
+                if is_null { Value::Null } else { text.into() }
             }
-            Event::SequenceStart(anchor, _) => (self.sequence(depth + 1)?, anchor),
-            Event::MappingStart(anchor, _) => (self.mapping(depth + 1)?, anchor),
-            Event::Alias(anchor) => return self.alias(anchor),
+            Event::SequenceStart { .. } => self.sequence(depth + 1)?,
+            Event::MappingStart { .. } => self.mapping(depth + 1)?,
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id),
             _ => return Err("it ends unexpectedly".into()),
         };
-        if anchor != 0 {
+        if let Some(anchor) = anchor {
             let bytes = self.bytes - bytes_before;
             self.count(bytes)?;
             self.anchors.insert(anchor, (value.clone(), bytes));
@@ -138,7 +100,7 @@ impl<'a> Reader<'a> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                Event::SequenceEnd => return Ok(items.into()),
+                Event::SequenceEnd { .. } => return Ok(items.into()),
                 event => items.push(self.value(event, depth)?),
             }
         }
@@ -148,7 +110,7 @@ impl<'a> Reader<'a> {
         let mut map = Map::new();
         loop {
             let key = match self.next()? {
-                Event::MappingEnd => return Ok(map.into()),
+                Event::MappingEnd { .. } => return Ok(map.into()),
                 event => self.value(event, depth)?,
             };
             let event = self.next()?;

@@ -111,6 +111,12 @@ fn lines_between_brackets_need_no_indentation() {
 }
 
 #[test]
+fn json_may_have_tabs_and_surrogate_pairs() {
+    let text = "\u{feff}{\n\t\"ssl\":false,\n\t\"startDelaySeconds\":\t0,\n\t\"\\ud83d\\ude00\\/\":[null]\n}";
+    assert_eq!(warnings(text), ["😀/ is ignored: it is not supported"]);
+}
+
+#[test]
 fn a_bad_file_is_an_error() {
     let doubling = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1));
     let bomb = "a0: &a0 x\n".to_owned() + &doubling.collect::<String>();
