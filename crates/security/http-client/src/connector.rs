@@ -5,18 +5,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper::Uri;
-use hyper::header::HOST;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
+use milena_base::address::trim_brackets;
 use milena_config::Proxy;
 use milena_tls::ClientTls;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
+use tower_service::Service;
 
 use crate::response::Deadline;
-use crate::{Body, Error, Options, connect_tcp};
+use crate::{Error, Options, connect_tcp};
 
 /// The source of the TLS configuration for `https` URLs. The default trusts the system's root certificates.
 #[derive(Clone)]
@@ -58,7 +60,7 @@ impl Connection for Box<dyn Stream> {
 #[derive(Clone)]
 pub(crate) struct Connector(pub(crate) Arc<Options>);
 
-impl tower_service::Service<Uri> for Connector {
+impl Service<Uri> for Connector {
     type Response = TokioIo<Box<dyn Stream>>;
     type Error = Error;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Error>> + Send>>;
@@ -79,7 +81,7 @@ impl tower_service::Service<Uri> for Connector {
     }
 }
 
-async fn connect(options: &Options, uri: &Uri) -> Result<Box<dyn Stream>, Error> {
+async fn connect(options: &Arc<Options>, uri: &Uri) -> Result<Box<dyn Stream>, Error> {
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default();
     let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
@@ -89,14 +91,11 @@ async fn connect(options: &Options, uri: &Uri) -> Result<Box<dyn Stream>, Error>
         .filter(|proxy| is_https && proxy.applies_to(host));
     let stream: Box<dyn Stream> = match (&options.unix_socket, proxy) {
         (Some(path), _) => Box::new(UnixStream::connect(path).await.map_err(Error::connect)?),
-        (None, Some(proxy)) => {
-            let tunnel = tunnel(options, proxy, &format!("{host}:{port}")).await;
-            tunnel.map_err(|cause| Error::Proxy {
-                proxy: format!("{}:{}", proxy.host, proxy.port),
-                cause: Box::new(cause),
-            })?
+        (None, Some(proxy)) => tunnel(options, proxy, uri).await?,
+        (None, None) => {
+            let stream = connect_tcp(trim_brackets(host), port, options.connect_timeout).await;
+            Box::new(stream.map_err(Error::connect)?)
         }
-        (None, None) => Box::new(tcp(options, host, port).await?),
     };
     if !is_https {
         return Ok(stream);
@@ -108,29 +107,28 @@ async fn connect(options: &Options, uri: &Uri) -> Result<Box<dyn Stream>, Error>
     Ok(Box::new(stream.map_err(Error::handshake)?))
 }
 
-async fn tcp(options: &Options, host: &str, port: u16) -> Result<TcpStream, Error> {
-    let stream = connect_tcp(host.trim_matches(['[', ']']), port, options.connect_timeout).await;
-    let stream = stream.map_err(Error::connect)?;
-    stream.set_nodelay(true).map_err(Error::connect)?;
-    Ok(stream)
-}
-
-/// Opens a tunnel to `target` (RFC 9110, section 9.3.6). The proxy resolves the target's name.
-async fn tunnel(options: &Options, proxy: &Proxy, target: &str) -> Result<Box<dyn Stream>, Error> {
-    let failed = |error: hyper::Error| Error::transfer(&error);
-    let request = hyper::Request::connect(target)
-        .header(HOST, target)
-        .body(Body::default());
-    let request = request.map_err(|error| Error::InvalidRequest(error.to_string()))?;
-    let socket = TokioIo::new(tcp(options, &proxy.host, proxy.port).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(socket)
-        .await
-        .map_err(failed)?;
-    tokio::spawn(connection.with_upgrades());
-    let response = sender.send_request(request).await.map_err(failed)?;
-    if !response.status().is_success() {
-        return Err(Error::TunnelRefused(response.status().as_u16()));
-    }
-    let upgraded = hyper::upgrade::on(response).await.map_err(failed)?;
-    Ok(Box::new(TokioIo::new(upgraded)))
+/// The proxy resolves the target's name. Its own URL is `http`, so the connector reaches it directly.
+async fn tunnel(
+    options: &Arc<Options>,
+    proxy: &Proxy,
+    target: &Uri,
+) -> Result<Box<dyn Stream>, Error> {
+    let Proxy { host, port, .. } = proxy;
+    let address = if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    };
+    let failed = |cause| Error::Proxy {
+        proxy: address.clone(),
+        cause: Box::new(cause),
+    };
+    let uri = format!("http://{address}").parse::<Uri>();
+    let uri = uri.map_err(|error| failed(Error::InvalidRequest(error.to_string())))?;
+    let stream = Tunnel::new(uri, Connector(options.clone()))
+        .call(target.clone())
+        .await;
+    Ok(stream
+        .map_err(|error| failed(Error::transfer(&error)))?
+        .into_inner())
 }

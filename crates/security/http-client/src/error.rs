@@ -18,8 +18,6 @@ pub enum Error {
     },
     #[error("proxy {proxy}: {cause}")]
     Proxy { proxy: String, cause: Box<Error> },
-    #[error("CONNECT was refused with status {0}")]
-    TunnelRefused(u16),
     /// The `ssl.*` keys, or the files that they name, cannot be used.
     #[error("{0}")]
     TlsConfig(String),

@@ -31,5 +31,5 @@ pub use milena_config::{Proxy, Url, UrlError};
 pub use request::Request;
 pub use response::Response;
 pub use system::system_properties;
-pub use tcp::{connect_prepared_tcp, connect_tcp};
+pub use tcp::{connect_tcp, connect_tcp_with_buffer};
 pub use threads::{is_thread_limit_panic, run_on_thread, try_spawn_blocking};

@@ -1,39 +1,53 @@
-//! Opens a TCP connection. A host may have several addresses, and some may be unreachable, so the next address is tried
-//! as soon as one has failed or has been silent for a moment (RFC 8305, "Happy Eyeballs").
+//! Opens a TCP connection. A host may have several addresses, and some may be unreachable, so hyper's connector tries the
+//! next address as soon as one has failed or has been silent for a moment (RFC 8305, "Happy Eyeballs").
 
+use std::error::Error;
+use std::future::{Ready, ready};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use std::vec;
 
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::task::JoinSet;
+use hyper::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tower_service::Service;
 
 use crate::threads::run_on_thread;
 
 /// After this time without a response, the next address is tried as well.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that accepts. `limit` limits the name lookup and each attempt. If all attempts fail,
-/// the last error is returned.
+/// Connects to the first address that accepts, and sets `TCP_NODELAY`. `limit` applies to the name lookup, and again to
+/// the attempts. If all attempts fail, the first error is returned.
 pub async fn connect_tcp(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
-    connect_prepared_tcp(host, port, limit, |_| Ok(())).await
+    connect_tcp_with_buffer(host, port, limit, None).await
 }
 
-/// Like [`connect_tcp`], and calls `prepare` with each socket before its handshake.
-pub async fn connect_prepared_tcp(
+/// Like [`connect_tcp`], and sets the size of the receive buffer before the handshake.
+pub async fn connect_tcp_with_buffer(
     host: &str,
     port: u16,
     limit: Duration,
-    prepare: impl Fn(&TcpSocket) -> io::Result<()>,
+    receive_bytes: Option<usize>,
 ) -> io::Result<TcpStream> {
+    // The connector would use port 80 instead.
+    if port == 0 {
+        return Err(io::Error::other("0 is not a valid port"));
+    }
+
     let addresses = timeout(limit, resolve(host, port)).await;
     let mut addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
     // Like Java's clients, reach `localhost` from 127.0.0.1, which is the address that ACLs and quotas name.
     addresses.sort_by_key(|address| address.ip() == Ipv6Addr::LOCALHOST);
-    connect_first(addresses, limit, prepare).await
+    let stream = timeout(limit, connect_first(addresses, receive_bytes)).await;
+    stream.map_err(|_| timed_out("the connection attempt timed out"))?
 }
 
+/// hyper's own resolver panics if no thread can be started.
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
@@ -44,40 +58,38 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 
 async fn connect_first(
     addresses: Vec<SocketAddr>,
-    limit: Duration,
-    prepare: impl Fn(&TcpSocket) -> io::Result<()>,
+    receive_bytes: Option<usize>,
 ) -> io::Result<TcpStream> {
-    let mut addresses = addresses.into_iter();
-    let mut attempts = JoinSet::new();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-    loop {
-        let next = addresses.next();
-        let is_last = next.is_none();
-        if let Some(address) = next {
-            let socket = if address.is_ipv4() {
-                TcpSocket::new_v4()
-            } else {
-                TcpSocket::new_v6()
-            };
-            let socket = socket.and_then(|socket| prepare(&socket).map(|()| socket));
-            attempts.spawn(timeout(
-                limit,
-                async move { socket?.connect(address).await },
-            ));
-        }
-        // After the last address, only the timeouts of the attempts apply.
-        let delay = if is_last {
-            Duration::MAX
-        } else {
-            ATTEMPT_DELAY
-        };
-        match timeout(delay, attempts.join_next()).await {
-            Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
-            Ok(Some(Ok(Ok(Err(error))))) => failure = error,
-            Ok(Some(_)) => failure = timed_out("the connection attempt timed out"),
-            Ok(None) if is_last => return Err(failure),
-            Ok(None) | Err(_) => {}
-        }
+    let mut connector = HttpConnector::new_with_resolver(Resolved(addresses));
+    connector.set_connection_attempt_delay(Some(ATTEMPT_DELAY));
+    connector.set_recv_buffer_size(receive_bytes);
+    connector.set_nodelay(true);
+    match connector.call(Uri::from_static("http://resolved")).await {
+        Ok(stream) => Ok(stream.into_inner()),
+        Err(error) => Err(
+            match error.source().and_then(|it| it.downcast_ref::<io::Error>()) {
+                Some(cause) => io::Error::new(cause.kind(), cause.to_string()),
+                None => io::Error::other(error),
+            },
+        ),
+    }
+}
+
+/// A resolver that returns these addresses for any name.
+#[derive(Clone)]
+struct Resolved(Vec<SocketAddr>);
+
+impl Service<Name> for Resolved {
+    type Response = vec::IntoIter<SocketAddr>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Name) -> Self::Future {
+        ready(Ok(self.0.clone().into_iter()))
     }
 }
 
@@ -93,8 +105,6 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(3600);
-
     /// An address that neither accepts nor refuses connections, because its queue is full.
     fn silent() -> (SocketAddr, TcpListener, Vec<std::net::TcpStream>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -106,12 +116,10 @@ mod tests {
         (address, listener, backlog)
     }
 
-    fn connect(addresses: Vec<SocketAddr>, limit: Duration) -> Result<SocketAddr, io::ErrorKind> {
+    fn peer(connecting: impl Future<Output = io::Result<TcpStream>>) -> io::Result<SocketAddr> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_all().build().expect("a runtime");
-        let stream = runtime.block_on(connect_first(addresses, limit, |_| Ok(())));
-        let peer = stream.and_then(|stream| stream.peer_addr());
-        peer.map_err(|error| error.kind())
+        let runtime = runtime.enable_all().build()?;
+        runtime.block_on(connecting)?.peer_addr()
     }
 
     fn refusing() -> SocketAddr {
@@ -125,16 +133,25 @@ mod tests {
         let good = TcpListener::bind("127.0.0.1:0").expect("a port");
         let good = (good.local_addr().expect("it is bound"), good);
         let addresses = vec![silent, refusing(), good.0];
-        assert_eq!(connect(addresses, LONG), Ok(good.0));
+        assert_eq!(peer(connect_first(addresses, None)).unwrap(), good.0);
     }
 
     #[test]
-    fn the_last_error_is_returned_if_all_addresses_fail() {
+    fn a_failure_keeps_its_kind() {
         let (silent, _listener, _backlog) = silent();
-        let short_timeout = Duration::from_millis(10);
-        let error = |addresses| connect(addresses, short_timeout).unwrap_err();
-        assert_eq!(error(vec![refusing()]), io::ErrorKind::ConnectionRefused);
-        assert_eq!(error(vec![refusing(), silent]), io::ErrorKind::TimedOut);
-        assert_eq!(error(vec![]), io::ErrorKind::NotFound);
+        let kind = |port, limit| {
+            peer(connect_tcp("127.0.0.1", port, limit))
+                .unwrap_err()
+                .kind()
+        };
+        assert_eq!(
+            kind(refusing().port(), Duration::MAX),
+            io::ErrorKind::ConnectionRefused
+        );
+        assert_eq!(
+            kind(silent.port(), Duration::from_millis(10)),
+            io::ErrorKind::TimedOut
+        );
+        assert_eq!(kind(0, Duration::MAX), io::ErrorKind::Other);
     }
 }

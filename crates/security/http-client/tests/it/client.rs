@@ -237,7 +237,7 @@ fn loopback_and_unix_sockets_bypass_the_proxy() {
 }
 
 #[test]
-fn a_refused_tunnel_is_reported_with_its_status() {
+fn a_refused_tunnel_is_reported_with_its_cause() {
     let (mock, _server) = scripted(&[&["HTTP/1.1 407 Login\r\nContent-Length: 0\r\n\r\n"]]);
     let client = Client::new(Options {
         https_proxy: proxy(mock.port()),
@@ -247,9 +247,9 @@ fn a_refused_tunnel_is_reported_with_its_status() {
         &client.unwrap(),
         Request::get(url(&format!("https://{REMOTE}"))),
     );
-    assert!(
-        matches!(result, Err(Error::Proxy { cause, .. }) if *cause == Error::TunnelRefused(407))
-    );
+    let cause = "tunnel error: proxy authorization required";
+    let expected = format!("proxy 127.0.0.1:{}: {cause}", mock.port());
+    assert_eq!(result.unwrap_err().to_string(), expected);
 }
 
 #[test]

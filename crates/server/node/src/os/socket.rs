@@ -7,9 +7,10 @@ use std::time::Duration;
 use milena_broker::peers::PeerChannel;
 use milena_config::NodeConfig;
 use milena_config::{BrokerKey, keys};
+use milena_http_client::connect_tcp_with_buffer;
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
@@ -63,8 +64,9 @@ impl SocketOptions {
     /// Connects without a timeout, because the link enforces one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         // Linux 6.1 keeps the window of the handshake if the receive buffer is set after it.
-        let prepare = |socket: &TcpSocket| self.apply(socket);
-        milena_http_client::connect_prepared_tcp(host, port, Duration::MAX, prepare).await
+        let stream = connect_tcp_with_buffer(host, port, Duration::MAX, self.receive_bytes).await?;
+        self.apply(&stream)?;
+        Ok(stream)
     }
 
     /// A listener's connections have what it has.
