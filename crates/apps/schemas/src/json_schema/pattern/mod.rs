@@ -1,4 +1,8 @@
 //! Regular expressions. Schemas can have any pattern, because most operations only compare its source.
+//!
+//! The matcher is our own, because the budget of `regress` counts only backtracks. A pattern such as `(?:a?){4000000000}`
+//! makes none, and still takes memory for each repetition. `regress` also does not return the budget that is left, so
+//! the matches of one request could not share it.
 
 mod automaton;
 mod syntax;
