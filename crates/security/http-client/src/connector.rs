@@ -125,10 +125,7 @@ async fn tunnel(
     };
     let uri = format!("http://{address}").parse::<Uri>();
     let uri = uri.map_err(|error| failed(Error::InvalidRequest(error.to_string())))?;
-    let stream = Tunnel::new(uri, Connector(options.clone()))
-        .call(target.clone())
-        .await;
-    Ok(stream
-        .map_err(|error| failed(Error::transfer(&error)))?
-        .into_inner())
+    let mut tunnel = Tunnel::new(uri, Connector(options.clone()));
+    let stream = tunnel.call(target.clone()).await.map(TokioIo::into_inner);
+    stream.map_err(|error| failed(Error::transfer(&error)))
 }

@@ -12,6 +12,7 @@ use std::vec;
 use hyper::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
@@ -36,7 +37,8 @@ pub async fn connect_tcp_with_buffer(
 ) -> io::Result<TcpStream> {
     // The connector would use port 80 instead.
     if port == 0 {
-        return Err(io::Error::other("0 is not a valid port"));
+        let kind = io::ErrorKind::ConnectionRefused;
+        return Err(io::Error::new(kind, "0 is not a valid port"));
     }
 
     let addresses = timeout(limit, resolve(host, port)).await;
@@ -64,15 +66,13 @@ async fn connect_first(
     connector.set_connection_attempt_delay(Some(ATTEMPT_DELAY));
     connector.set_recv_buffer_size(receive_bytes);
     connector.set_nodelay(true);
-    match connector.call(Uri::from_static("http://resolved")).await {
-        Ok(stream) => Ok(stream.into_inner()),
-        Err(error) => Err(
-            match error.source().and_then(|it| it.downcast_ref::<io::Error>()) {
-                Some(cause) => io::Error::new(cause.kind(), cause.to_string()),
-                None => io::Error::other(error),
-            },
-        ),
-    }
+    let stream = connector.call(Uri::from_static("http://resolved")).await;
+    stream.map(TokioIo::into_inner).map_err(|error| {
+        // Only the cause has the system's message and kind.
+        let cause = error.source().unwrap_or(&error);
+        let kind = cause.downcast_ref().map(io::Error::kind);
+        io::Error::new(kind.unwrap_or(io::ErrorKind::Other), cause.to_string())
+    })
 }
 
 /// A resolver that returns these addresses for any name.
@@ -152,6 +152,7 @@ mod tests {
             kind(silent.port(), Duration::from_millis(10)),
             io::ErrorKind::TimedOut
         );
-        assert_eq!(kind(0, Duration::MAX), io::ErrorKind::Other);
+        let error = peer(connect_tcp("127.0.0.1", 0, Duration::MAX)).unwrap_err();
+        assert_eq!(error.to_string(), "0 is not a valid port");
     }
 }
