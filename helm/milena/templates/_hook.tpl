@@ -59,7 +59,7 @@ spec:
         onPodConditions: [{type: DisruptionTarget, status: "True"}]
   template:
     metadata:
-      labels: {{ merge $labels .Values.podLabels .Values.commonLabels | toJson }}
+      labels: {{ merge $labels .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
       annotations: {{ .Values.hooks.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}

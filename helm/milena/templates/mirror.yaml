@@ -31,7 +31,7 @@ spec:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ merge (dict) $selector .Values.podLabels .Values.commonLabels | toJson }}
+      labels: {{ merge (dict) $selector .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
       annotations: {{ $mirror.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}

@@ -79,7 +79,7 @@ spec:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ merge (dict) $selector .Values.podLabels .Values.commonLabels | toJson }}
+      labels: {{ merge (dict) $selector .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
       annotations: {{ merge (dict "checksum/config" $checksum) .Values.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
