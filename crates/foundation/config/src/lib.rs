@@ -77,7 +77,7 @@ pub use release::ReleaseDelays;
 pub use sasl::is_default_login_class;
 pub use startup_only::is_startup_only;
 pub use system_properties::{IgnoredProperty, JAVA_OPTION_VARIABLES, SystemProperties, TrustStore};
-pub use text::{EncodingError, file_text, settings_text, without_mark};
+pub use text::{EncodingError, file_text, lossy_text, settings_text};
 pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicSettings};
 pub use typed_key::{BrokerKey, GroupKey, Millis, TopicKey, TypedKey, ValueType};
 pub use url::{Url, UrlError};

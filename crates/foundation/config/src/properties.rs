@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::text::{EncodingError, marked_text};
+use encoding_rs::Encoding;
+use encoding_rs::mem::decode_latin1;
+
+use crate::text::{EncodingError, settings_text};
 
 /// An error in a properties file, or in an override on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,9 +38,10 @@ impl std::fmt::Debug for Properties {
 impl Properties {
     /// Parses the bytes of a file. A key without a separator has an empty value, as in Java.
     pub fn parse(bytes: &[u8]) -> Result<Properties, PropertiesError> {
-        let text = marked_text(bytes)?;
-        let latin_1 = || bytes.iter().map(|&byte| char::from(byte)).collect();
-        Properties::parse_text(&text.unwrap_or_else(latin_1))
+        match Encoding::for_bom(bytes) {
+            Some(_) => Properties::parse_text(&settings_text(bytes)?),
+            None => Properties::parse_text(&decode_latin1(bytes)),
+        }
     }
 
     /// Parses text that is decoded already.

@@ -12,7 +12,7 @@ use regex_lite::Regex;
 
 use crate::java::split_list;
 use crate::properties::Properties;
-use crate::text::settings_text;
+use crate::text::file_text;
 
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -241,10 +241,9 @@ impl Provider {
         match self {
             Provider::File(allowed) => {
                 let path = allowed.check(path)?;
-                let file = (sources.file)(&path).and_then(|bytes| {
-                    let text = settings_text(&bytes).map_err(io::Error::other)?;
-                    Properties::parse_text(&text).map_err(io::Error::other)
-                });
+                let text = (sources.file)(&path).and_then(file_text);
+                let file =
+                    text.and_then(|text| Properties::parse_text(&text).map_err(io::Error::other));
                 let file = file.map_err(|error| LookupError::Unreadable(path.clone(), error))?;
                 let value = file.get(key).map(str::to_owned);
                 value.ok_or_else(|| LookupError::MissingKey(path, key.to_owned()))
@@ -255,7 +254,7 @@ impl Provider {
                     return Err(LookupError::NotAFileName(key.to_owned()));
                 };
                 let path = allowed.check(path)?.join(name);
-                let text = (sources.file)(&path).and_then(crate::file_text);
+                let text = (sources.file)(&path).and_then(file_text);
                 text.map_err(|error| LookupError::Unreadable(path, error))
             }
             Provider::Environment(_) if !path.is_empty() => Err(LookupError::UnexpectedPath),

@@ -23,8 +23,7 @@ pub struct Config {
 
 impl Config {
     pub fn read_text(path: &Path) -> io::Result<String> {
-        let bytes = read_limited(path, FILE_BYTES_MAX).and_then(milena_config::without_mark)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        read_limited(path, FILE_BYTES_MAX).map(|bytes| milena_config::lossy_text(&bytes))
     }
 
     /// Parses YAML or JSON. It fails if it is unclear which metrics may be served.

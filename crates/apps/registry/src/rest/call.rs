@@ -114,7 +114,6 @@ impl Call<'_> {
         let malformed =
             |reason: String| Error::BadRequest(format!("The request body is malformed: {reason}"));
         let text = str::from_utf8(self.body).map_err(|error| malformed(error.to_string()))?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         if matches!(text.trim(), "" | "null") {
             return Err(Error::EmptyBody);
         }

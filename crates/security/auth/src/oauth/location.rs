@@ -72,13 +72,13 @@ impl Location {
 }
 
 pub fn read_file(path: &Path, read: Read<'_>) -> Result<Vec<u8>, OAuthError> {
-    read(path)
-        .and_then(milena_config::without_mark)
-        .map_err(|error| OAuthError::file(path, error))
+    read_text(path, read).map(String::into_bytes)
 }
 
 pub fn read_text(path: &Path, read: Read<'_>) -> Result<String, OAuthError> {
-    String::from_utf8(read_file(path, read)?).map_err(|error| OAuthError::file(path, error))
+    read(path)
+        .and_then(milena_config::file_text)
+        .map_err(|error| OAuthError::file(path, error))
 }
 
 #[cfg(test)]
