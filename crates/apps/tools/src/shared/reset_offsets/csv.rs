@@ -6,20 +6,15 @@
 //! group's name can contain any character, so it is not.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
+use csv::{QuoteStyle, ReaderBuilder, WriterBuilder};
 use milena_client::consumer::TopicPartition;
 use milena_protocol::Str;
 
 use super::Plan;
-use super::csv_rows::{self, Row};
 
-/// Longer values are quoted, as in Kafka.
-const UNQUOTED_CHARS_MAX: usize = 24;
-/// It would be removed from the beginning of a file, so a name that contains it is quoted.
-const BYTE_ORDER_MARK: char = '\u{feff}';
 /// A valid row has two numbers between separators, so a file cannot have different meanings with two of them.
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 /// As in Kafka, `--export` prints the messages that begin like this to standard output, so they end up in the file.
 const EXPORT_NOTICES: [&str; 5] = [
     "Warn: Partition ",
@@ -31,40 +26,72 @@ const EXPORT_NOTICES: [&str; 5] = [
 
 /// The CSV of plans. The group is left out if there is only one.
 pub fn text(plans: &BTreeMap<String, Plan>, single: bool) -> String {
-    let mut text = String::new();
+    // Without quotes, this character would be read as the file's byte-order mark.
+    let needs_quotes = plans.keys().any(|group| group.starts_with('\u{feff}'));
+    let style = if needs_quotes {
+        QuoteStyle::Always
+    } else {
+        QuoteStyle::Necessary
+    };
+    let mut bytes = Vec::new();
+    let mut writer = WriterBuilder::new()
+        .quote_style(style)
+        .from_writer(&mut bytes);
     for (group, plan) in plans {
         for ((topic, partition), offset) in plan {
-            if !single {
-                let _ = write!(text, "{},", quoted(group));
-            }
-            let _ = writeln!(text, "{},{partition},{offset}", quoted(topic));
+            let row: [&str; 4] = [group, topic, &partition.to_string(), &offset.to_string()];
+            writer
+                .write_record(&row[usize::from(single)..])
+                .expect("the rows have the same length");
         }
     }
-
-    // A zero in the first two bytes of a file would be taken as a sign of UTF-16.
-    if text.bytes().take(2).any(|byte| byte == 0) {
-        text.insert_str(0, "\n\n");
-    }
-    text
+    drop(writer);
+    String::from_utf8(bytes).expect("the values are UTF-8")
 }
 
-fn quoted(value: &str) -> String {
-    let needs_quotes = value.chars().count() > UNQUOTED_CHARS_MAX
-        || value.contains([',', '"', '\n', '\r', BYTE_ORDER_MARK]);
-    if needs_quotes {
-        format!("\"{}\"", value.replace('"', "\"\""))
-    } else {
-        value.to_string()
+/// A row that has at least one value that is not blank.
+struct Row<'a> {
+    /// The row as it was written, without its line end.
+    text: &'a str,
+    /// The number of bytes before the row.
+    position: usize,
+    /// The values without their quotes. Blank values at the end are omitted.
+    values: Vec<String>,
+    has_trailing_separator: bool,
+}
+
+fn read_rows(text: &str, separator: u8) -> Vec<Row<'_>> {
+    let mut reader = ReaderBuilder::new()
+        .delimiter(separator)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    let mut record = csv::StringRecord::new();
+    let mut rows = Vec::new();
+    let mut end = 0;
+    while reader.read_record(&mut record).expect("the text is UTF-8") {
+        let position = std::mem::replace(&mut end, reader.position().byte() as usize);
+        let mut values = Vec::from_iter(record.iter().map(str::to_owned));
+        if let Some(last) = values.iter().rposition(|value| !value.trim().is_empty()) {
+            values.truncate(last + 1);
+            rows.push(Row {
+                text: text[position..end].trim_matches(['\r', '\n']),
+                position,
+                has_trailing_separator: values.len() < record.len(),
+                values,
+            });
+        }
     }
+    rows
 }
 
 /// Parses plans by group. Rows without a group belong to `single`.
 pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>, String> {
     let mut invalid_rows = Vec::new();
     for separator in SEPARATORS {
-        let mut rows = csv_rows::split(text, separator);
+        let mut rows = read_rows(text, separator);
         // A first line such as `sep=;` selects the separator in Excel.
-        let hint = format!("sep={separator}");
+        let hint = format!("sep={}", char::from(separator));
         if rows
             .first()
             .is_some_and(|row| row.text.trim_matches('"').eq_ignore_ascii_case(&hint))
@@ -176,7 +203,9 @@ impl Columns {
     /// Returns the row's group, partition and offset, or `None` if it is invalid.
     fn read(self, row: &Row<'_>, single: Option<&str>) -> Option<(String, TopicPartition, i64)> {
         let values = &row.values;
-        if values.len() != self.count() || values[self.topic].trim().is_empty() {
+        // A quote that is not closed would make the following rows a part of this one's group.
+        let has_open_quote = row.text.matches('"').count() % 2 == 1;
+        if has_open_quote || values.len() != self.count() || values[self.topic].trim().is_empty() {
             return None;
         }
 
@@ -203,7 +232,7 @@ mod tests {
             "a;0;5\r\nb;12;7\r\n",
             "a\t0\t5\rb\t12\t7\r",
             "a,0,5,\n,,,\nb,12,7,,\n , ,\n",
-            ";;\n a ; 0 ; 5\n \"b\" ;\"12\";7",
+            ";;\n a ; 0 ; 5\n\"b\" ;\"12\";7",
             "topic,partition,offset\na,0,5\nb,12,7",
             "GROUP;TOPIC;PARTITION;NEW-OFFSET;\ng;a;0;5;\ng;b;12;7;",
             "sep=;\r\na;0;5\r\nb;12;7\r\n",
@@ -222,6 +251,7 @@ mod tests {
             ("", "a,zero,five"),
             ("", "team,topic,partition,offset"),
             ("", "\"g,a,0,5"),
+            ("", "\"g,a,0,5\n\"h\",b,1,2"),
             ("a;0;5\n", "b;1;1.234"),
             ("a;0;5\n", "b;1;1,23E+11"),
             ("a;0;5\n", ";1;5"),

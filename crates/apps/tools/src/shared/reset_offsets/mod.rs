@@ -1,7 +1,6 @@
 //! New offsets for a group: the strategies of `--reset-offsets`, and the table of the result.
 
 pub mod csv;
-mod csv_rows;
 pub mod lookups;
 pub mod times;
 
