@@ -3,6 +3,9 @@
 //! Kafka's errors, such as `Not a number of type LONG`, name neither the unit nor the format. Scripts match them, and
 //! brokers of either kind send them, so they stay as they are. [`crate::output::err`] follows them with an example.
 
+use milena_config::iso_duration_ms;
+use milena_config::units::{Quantity, parse_amount};
+
 /// Parts of the errors about a format, each with its example.
 const FORMATS: [(&str, &str); 6] = [
     (
@@ -26,16 +29,6 @@ const FORMATS: [(&str, &str); 6] = [
 ];
 const DATETIME: &str = "A time needs a T and milliseconds, such as 2026-01-31T12:00:00.000 in UTC, or \
     2026-01-31T12:00:00.000+01:00 in another zone.";
-
-/// The spellings of each unit, its name in the plural, and its milliseconds.
-const UNITS: [(&[&str], &str, i64); 6] = [
-    (&["ms"], "milliseconds", 1),
-    (&["s", "sec", "secs", "second", "seconds"], "seconds", 1_000),
-    (&["m", "min", "minute", "minutes"], "minutes", 60_000),
-    (&["h", "hour", "hours"], "hours", 3_600_000),
-    (&["d", "day", "days"], "days", 86_400_000),
-    (&["w", "week", "weeks"], "weeks", 604_800_000),
-];
 
 /// The example for an error message, if it refuses a time or a duration.
 pub fn example_for(message: &str) -> Option<String> {
@@ -85,18 +78,20 @@ fn flag_unit(flag: &str) -> Option<&'static str> {
     }
 }
 
-fn find_unit(spelling: &str) -> Option<(&'static str, i64)> {
-    let unit = UNITS
-        .iter()
-        .find(|(spellings, ..)| spellings.contains(&spelling));
-    unit.map(|(_, name, millis)| (*name, *millis))
-}
-
 /// Converts the refused value if its meaning is clear.
 fn number_example(name: &str, separator: char, unit: &str, value: &str) -> Option<String> {
-    let (unit, unit_ms) = find_unit(unit)?;
+    let (unit, unit_ms) = match unit {
+        "ms" => ("milliseconds", 1),
+        "seconds" | "secs" => ("seconds", 1_000),
+        "minutes" => ("minutes", 60_000),
+        "hours" => ("hours", 3_600_000),
+        _ => return None,
+    };
+    let has_unit = value.ends_with(char::is_alphabetic);
+    let millis = iso_duration_ms(value)
+        .or_else(|| parse_amount(value, Quantity::Duration(1)).filter(|_| has_unit));
     let is_whole = |millis: &i64| *millis > 0 && millis % unit_ms == 0;
-    let (millis, meaning) = match parse_duration(value).filter(is_whole) {
+    let (millis, meaning) = match millis.filter(is_whole) {
         Some(millis) => (millis, value),
         None => (3_600_000, "one hour"),
     };
@@ -104,17 +99,6 @@ fn number_example(name: &str, separator: char, unit: &str, value: &str) -> Optio
     Some(format!(
         "{name} is a number of {unit}, such as {name}{separator}{number} for {meaning}."
     ))
-}
-
-/// The milliseconds of `3d`, `3 days` or `P3D`.
-fn parse_duration(text: &str) -> Option<i64> {
-    milena_client::duration_ms(text).or_else(|| {
-        let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-        number
-            .parse::<i64>()
-            .ok()?
-            .checked_mul(find_unit(unit.trim())?.1)
-    })
 }
 
 #[cfg(test)]
@@ -152,6 +136,8 @@ mod tests {
                 Some("segment.ms=3600000 for one hour."),
             ),
             ("segment.bytes", "1G", None),
+            ("log.scan.max.bytes.per.second", "1G", None),
+            ("topic.policy.partitions.min", "few", None),
         ] {
             let error =
                 format!("Invalid value {value} for configuration {key}: Not a number of type LONG");

@@ -167,59 +167,6 @@ impl Properties<'_> {
     }
 }
 
-/// Parses a duration such as `P1DT2H3M4.5S` to milliseconds, like Java's `Duration`. Each part is optional and may be
-/// signed.
-pub fn duration_ms(text: &str) -> Option<i64> {
-    let (is_negative, text) = sign(text);
-    let text = text.strip_prefix(['P', 'p'])?;
-    let (days, time) = text.split_once(['T', 't']).unwrap_or((text, "0S"));
-    if text.is_empty() || time.is_empty() {
-        return None;
-    }
-    let parts: [(&str, &[(char, i64)]); 2] = [
-        (days, &[('D', 86_400_000)]),
-        (time, &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)]),
-    ];
-    let mut sum = 0_i64;
-    for (mut part, units) in parts {
-        for (unit, ms) in units {
-            if let Some((number, rest)) = part.split_once([*unit, unit.to_ascii_lowercase()]) {
-                sum = sum.checked_add(part_ms(number, *ms)?)?;
-                part = rest;
-            }
-        }
-        if !part.is_empty() {
-            return None;
-        }
-    }
-    Some(if is_negative { -sum } else { sum })
-}
-
-/// Milliseconds of one part. Only seconds may have a fraction.
-fn part_ms(number: &str, unit_ms: i64) -> Option<i64> {
-    let (is_negative, number) = sign(number);
-    let (whole, fraction) = match number.split_once(['.', ',']) {
-        Some((whole, fraction)) if unit_ms == 1000 && fraction.len() <= 9 => (whole, fraction),
-        Some(_) => return None,
-        None => (number, ""),
-    };
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !digits(whole) || !digits(fraction) {
-        return None;
-    }
-    let thousandths: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    let ms = whole.parse::<i64>().ok()?.checked_mul(unit_ms)?;
-    let ms = ms.checked_add(thousandths)?;
-    Some(if is_negative { -ms } else { ms })
-}
-
-fn sign(text: &str) -> (bool, &str) {
-    match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    }
-}
-
 pub(crate) fn invalid(key: &str, value: &str, reason: &str) -> Error {
     Error::Config(format!(
         "Invalid value {value} for configuration {key}: {reason}"

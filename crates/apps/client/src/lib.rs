@@ -43,7 +43,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use address::Address;
 pub use client::{Client, Leader, Node, Target, Topic, metadata_request};
-pub use config::{ClientConfig, Forwarding, duration_ms};
+pub use config::{ClientConfig, Forwarding};
 pub use connect::connect;
 pub use connection::{Connection, Pending};
 pub use consumer::Consumer;

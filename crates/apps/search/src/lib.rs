@@ -24,7 +24,6 @@ mod schemas;
 mod search;
 mod text;
 pub mod times;
-pub mod units;
 mod window;
 
 pub use filter::Filter;

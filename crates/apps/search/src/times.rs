@@ -1,12 +1,11 @@
 //! Parses the times that users enter into milliseconds since 1970, and prints them. The default zone is UTC.
 
 use milena_base::{Timestamp, UtcTime};
+use milena_config::units::{Quantity, parse_amount};
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::parsing::Parsed;
 use time::{Date, OffsetDateTime, Time, UtcOffset};
-
-use crate::units::{Quantity, parse_amount};
 
 type Description = &'static [BorrowedFormatItem<'static>];
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::endpoint::{is_bootstrap_server, parse_voters};
 use crate::java;
+use crate::offset_reset::OffsetReset;
 use crate::value::{Invalid, Value};
 
 /// The allowed values of a key, with their text in the table.
@@ -251,8 +252,7 @@ fn check_throttled(name: &str, items: &[String]) -> Result<(), Invalid> {
 }
 
 fn check_offset_reset(name: &str, text: &str) -> Result<(), Invalid> {
-    let duration = text.strip_prefix("by_duration:");
-    if text == "latest" || text == "earliest" || duration.is_some_and(is_duration) {
+    if text == "latest" || text == "earliest" || OffsetReset::by_duration(text).is_some() {
         return Ok(());
     }
     let reason = format!(
@@ -262,48 +262,8 @@ fn check_offset_reset(name: &str, text: &str) -> Result<(), Invalid> {
     Err(Invalid::value(name, text, &reason))
 }
 
-/// Whether the text is an ISO 8601 duration that is not negative and has no unit longer than days.
-fn is_duration(text: &str) -> bool {
-    let Some(text) = text.strip_prefix(['P', 'p']) else {
-        return false;
-    };
-    let upper = text.to_ascii_uppercase();
-    let (days, time) = match upper.split_once('T') {
-        Some((_, "")) => return false,
-        Some((days, time)) => (days, time),
-        None => (upper.as_str(), ""),
-    };
-    !(days.is_empty() && time.is_empty()) && has_units(days, "D") && has_units(time, "HMS")
-}
-
-/// Whether the text is a sequence of numbers and units, with the units in the given order. Only seconds can have a
-/// fraction.
-fn has_units(mut text: &str, mut units: &str) -> bool {
-    while !text.is_empty() {
-        let length = text
-            .bytes()
-            .take_while(|b| b.is_ascii_digit() || *b == b'.')
-            .count();
-        let (number, rest) = text.split_at(length);
-        let Some(unit) = rest.chars().next() else {
-            return false;
-        };
-        let Some(at) = units.find(unit) else {
-            return false;
-        };
-        let fraction_ok = !number.contains('.') || unit == 'S';
-        if number.is_empty() || !fraction_ok || number.parse::<f64>().is_err() {
-            return false;
-        }
-        units = &units[at + 1..];
-        text = &rest[1..];
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::key::{Scope, keys};
 
     fn message(scope: Scope, name: &str, text: &str) -> String {
@@ -374,18 +334,6 @@ mod tests {
             (Scope::Broker, "log.dirs", "/a,/b", "ok /a,/b"),
         ] {
             assert_eq!(message(scope, name, text), expected);
-        }
-    }
-
-    #[test]
-    fn durations() {
-        for text in ["P1D", "PT1H", "P1DT2H3M4.5S", "pt5s", "PT0S"] {
-            assert!(is_duration(text), "{text}");
-        }
-        for text in [
-            "", "P", "PT", "1D", "P1H", "PT1D", "PT1M1H", "P-1D", "PT.S", "PT1.5H",
-        ] {
-            assert!(!is_duration(text), "{text}");
         }
     }
 }

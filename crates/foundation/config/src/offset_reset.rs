@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::duration::iso_duration_nanos;
+
 /// Where a share group begins a partition that it has not read yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
@@ -14,36 +16,20 @@ pub enum OffsetReset {
 impl OffsetReset {
     /// Parses a validated value. An invalid value gives `Latest`.
     pub fn parse(text: &str) -> OffsetReset {
-        match (text, text.strip_prefix("by_duration:").and_then(duration)) {
+        match (text, OffsetReset::by_duration(text)) {
             (_, Some(duration)) => OffsetReset::Ago(duration),
             ("earliest", None) => OffsetReset::Earliest,
             _ => OffsetReset::Latest,
         }
     }
-}
 
-/// An ISO 8601 duration of days, hours, minutes and seconds.
-fn duration(text: &str) -> Option<Duration> {
-    let text = text.to_ascii_uppercase();
-    let mut seconds = 0.0;
-    let mut number = String::new();
-    for letter in text.strip_prefix('P')?.chars() {
-        let unit = match letter {
-            '0'..='9' | '.' => {
-                number.push(letter);
-                continue;
-            }
-            'T' => continue,
-            'D' => 86_400.0,
-            'H' => 3_600.0,
-            'M' => 60.0,
-            'S' => 1.0,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * unit;
-        number.clear();
+    /// The duration in `by_duration:PT1H`. `None` if it is invalid or negative.
+    pub fn by_duration(text: &str) -> Option<Duration> {
+        let nanos = u128::try_from(iso_duration_nanos(text.strip_prefix("by_duration:")?)?).ok()?;
+        Some(Duration::from_nanos_u128(
+            nanos.min(Duration::MAX.as_nanos()),
+        ))
     }
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 #[cfg(test)]
@@ -56,11 +42,30 @@ mod tests {
             ("PT0S", 0),
             ("P1DT2H3M4.5S", 93_784_500),
             ("pt90m", 5_400_000),
+            ("+P1DT-1H0,5S", 82_800_500),
         ] {
             let reset = OffsetReset::parse(&format!("by_duration:{text}"));
             assert_eq!(reset, OffsetReset::Ago(Duration::from_millis(ms)));
         }
         assert_eq!(OffsetReset::parse("earliest"), OffsetReset::Earliest);
         assert_eq!(OffsetReset::parse("latest"), OffsetReset::Latest);
+    }
+
+    #[test]
+    fn stored_durations_that_java_rejects_keep_their_meaning() {
+        for (text, duration) in [
+            ("PT.5S", Duration::from_millis(500)),
+            ("PT1.0000000001S", Duration::from_secs(1)),
+            (&format!("P{}D", "9".repeat(50)), Duration::MAX),
+        ] {
+            assert_eq!(
+                OffsetReset::by_duration(&format!("by_duration:{text}")),
+                Some(duration)
+            );
+        }
+        assert_eq!(
+            OffsetReset::by_duration("by_duration:-PT0.000000001S"),
+            None
+        );
     }
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_config::OffsetReset;
 use milena_protocol::Str;
 
 use super::assignor::Assignor;
-use crate::config::{Properties, duration_ms, invalid};
+use crate::config::{Properties, invalid};
 use crate::{Error, now_millis};
 
 /// `auto.offset.reset`: where to begin if the group has committed no offset.
@@ -135,8 +136,8 @@ fn protocol(read: &Properties) -> Result<Protocol, Error> {
 fn reset(read: &Properties) -> Result<Reset, Error> {
     let text = read.text("auto.offset.reset").unwrap_or("latest");
     let since = |text: &str| {
-        let ms = duration_ms(text.strip_prefix("by_duration:")?)?;
-        (ms >= 0).then_some(Reset::Since(ms))
+        let ms = OffsetReset::by_duration(text)?.as_millis();
+        Some(Reset::Since(ms.try_into().unwrap_or(i64::MAX)))
     };
     match text.to_ascii_lowercase().as_str() {
         "earliest" => Ok(Reset::Earliest),

@@ -31,7 +31,7 @@ pub use form::{
 };
 pub use frame::{Layout, error_banner};
 pub use json::{colored_json, foldable_json};
-pub use milena_search::units::{Quantity, parse_amount, plain_number};
+pub use milena_config::units::{Quantity, parse_amount, plain_number};
 pub use table::{Column, Table, number_column, table, text_column};
 pub use tabs::tabs;
 pub use tiles::tiles;

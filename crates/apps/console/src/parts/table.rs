@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 
 use maud::{Html, html};
-use milena_search::units::leading_amount;
+use milena_config::units::leading_amount;
 use milena_web::Pairs;
 
 use super::{format_count, pluralize};

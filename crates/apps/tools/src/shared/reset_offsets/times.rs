@@ -42,5 +42,5 @@ fn parse_datetime(text: &str) -> Option<i64> {
 
 /// Parses an ISO 8601 duration to milliseconds. Error messages match Kafka's.
 pub fn duration(text: &str) -> Result<i64, String> {
-    milena_client::duration_ms(text).ok_or_else(|| "Text cannot be parsed to a Duration".into())
+    milena_config::iso_duration_ms(text).ok_or_else(|| "Text cannot be parsed to a Duration".into())
 }

@@ -24,7 +24,7 @@ const SIZE_UNITS: [(&[&str], f64); 11] = [
 ];
 const DURATION_UNITS: [(&[&str], f64); 6] = [
     (&["ms", "millisecond", "milliseconds"], 1.0),
-    (&["s", "sec", "second", "seconds"], 1e3),
+    (&["s", "sec", "secs", "second", "seconds"], 1e3),
     (&["m", "min", "minute", "minutes"], 6e4),
     (&["h", "hour", "hours"], 3.6e6),
     (&["d", "day", "days"], 8.64e7),
