@@ -1,26 +1,9 @@
 //! Parses the times that users enter into milliseconds since 1970, and prints them. The default zone is UTC.
 
-use milena_base::{Timestamp, UtcTime};
+use milena_base::{DateTimeParts, Timestamp, UtcTime};
 use milena_config::units::{Quantity, parse_amount};
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
-use time::parsing::Parsed;
-use time::{Date, OffsetDateTime, Time, UtcOffset};
+use time::{OffsetDateTime, Time, UtcOffset};
 
-type Description = &'static [BorrowedFormatItem<'static>];
-
-const DATE: Description = format_description!(
-    version = 2,
-    "[year]-[month padding:none]-[day padding:none][optional [[first [ ][T]]]]"
-);
-const CLOCK: Description = format_description!(
-    version = 2,
-    "[hour padding:none]:[minute padding:none][optional [:[second][optional [.[subsecond]]]]][optional [ ]]"
-);
-const ZONE: Description = format_description!(
-    version = 2,
-    "[offset_hour sign:mandatory][optional [[optional [:]][offset_minute]]]"
-);
 /// As milliseconds, a smaller number would be before 1974. As seconds, a larger one would be after the year 5000.
 const EPOCH_SECONDS_END: i64 = 100_000_000_000;
 /// A smaller number would be before 1973. It is an age without its unit, or a date or time without its separators.
@@ -74,43 +57,29 @@ fn age_millis(text: &str) -> Option<i64> {
 
 /// Whether a date or a time of day names its zone. `None` for an age or a number, which needs none.
 pub fn names_zone(text: &str) -> Option<bool> {
-    let ([date, clock, zone], rest) = calendar_parts(text);
-    date.or(clock).map(|_| zone.is_some() || !rest.is_empty())
-}
-
-/// The date, the time of day and the numeric zone, and the text after them.
-fn calendar_parts(text: &str) -> ([Option<Parsed>; 3], &[u8]) {
-    let mut rest = text.as_bytes();
-    let parts = [DATE, CLOCK, ZONE].map(|description| {
-        let mut parsed = Parsed::new();
-        rest = parsed.parse_items(rest, description).ok()?;
-        Some(parsed)
-    });
-    (parts, rest)
+    DateTimeParts::parse(text).map(|parts| parts.offset.is_some())
 }
 
 fn calendar_time(text: &str, day: Option<OffsetDateTime>) -> Option<OffsetDateTime> {
-    let ([date, clock, zone], rest) = calendar_parts(text);
-    let zone = match (zone, rest) {
-        (Some(zone), b"") => UtcOffset::try_from(zone)
-            .ok()
-            .filter(|it| it.whole_hours().abs() < 24)?,
-        (None, b"Z" | b"UTC") => UtcOffset::UTC,
-        (None, b"") => day.map_or(UtcOffset::UTC, OffsetDateTime::offset),
-        _ => return None,
+    let parts = DateTimeParts::parse(text)?;
+    let zone = parts
+        .offset
+        .or(day.map(OffsetDateTime::offset))
+        .unwrap_or(UtcOffset::UTC);
+    let date = match parts.date {
+        Some(date) => date,
+        None => day?.checked_to_offset(zone)?.date(),
     };
-    let date = match date {
-        Some(date) => Date::try_from(date).ok()?,
-        None => clock.and(day)?.checked_to_offset(zone)?.date(),
-    };
-    let clock = clock.map_or(Ok(Time::MIDNIGHT), Time::try_from).ok()?;
-    Some(OffsetDateTime::new_in_offset(date, clock, zone))
+    Some(OffsetDateTime::new_in_offset(
+        date,
+        parts.time.unwrap_or(Time::MIDNIGHT),
+        zone,
+    ))
 }
 
 /// `2026-12-20T23:48:28.123Z`, which [`parse`] accepts.
 pub fn format_utc(millis: i64) -> String {
-    let time = UtcTime::from_timestamp(Timestamp(millis));
-    format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
+    UtcTime::from_timestamp(Timestamp(millis)).rfc3339()
 }
 
 fn from_millis(millis: i64) -> Option<OffsetDateTime> {

@@ -1,6 +1,11 @@
-//! Reproduces two Java behaviors. The first is the iteration order of `HashMap` and `HashSet`, which determines the
-//! results of Kafka's assignors. (Treeified bins, from eight collisions on, are not modeled.) The second is regex
-//! replacement, which principal mapping rules rely on.
+//! Reproduces Java behaviors. One is the iteration order of `HashMap` and `HashSet`, which determines the results of
+//! Kafka's assignors. (Treeified bins, from eight collisions on, are not modeled.) The others are regex replacement,
+//! which principal mapping rules rely on, and the text forms of some values.
+
+use ::time::UtcDateTime;
+use ::time::macros::format_description;
+
+use crate::Timestamp;
 
 /// The default initial capacity of a map.
 pub const DEFAULT_CAPACITY: usize = 16;
@@ -10,6 +15,16 @@ pub fn string_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))
     })
+}
+
+/// `Date.toString()`, such as `Mon Nov 23 13:20:41 UTC 2026`. A time outside the years 1970 to 9999 is printed as 1970.
+pub fn date_text(time: Timestamp) -> String {
+    let format = format_description!(
+        "[weekday repr:short] [month repr:short] [day] [hour]:[minute]:[second] UTC [year]"
+    );
+    let time =
+        UtcDateTime::from_unix_timestamp(time.0.max(0) / 1000).unwrap_or(UtcDateTime::UNIX_EPOCH);
+    time.format(format).expect("a time has all these parts")
 }
 
 /// The table size after inserting this many entries into a map with the initial `capacity`.

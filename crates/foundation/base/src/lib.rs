@@ -7,6 +7,7 @@ pub mod acl;
 pub mod address;
 mod api_error;
 mod byte_pool;
+mod date_time;
 pub mod demotion_keys;
 mod digest;
 mod error;
@@ -31,6 +32,7 @@ pub mod varint;
 
 pub use api_error::ApiError;
 pub use byte_pool::{BytePool, HeldBytes, Standing};
+pub use date_time::DateTimeParts;
 pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TOPIC_NAME_LENGTH_MAX, TopicIdPartition, TopicPartition};

@@ -3,9 +3,8 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use milena_base::Timestamp;
+use milena_base::{Timestamp, UtcTime};
 use milena_protocol::{Json, Str};
-use time::OffsetDateTime;
 
 /// Members may be added without a new version.
 const SCHEMA_VERSION: i64 = 1;
@@ -116,21 +115,8 @@ fn escape_separators(json: &str) -> String {
 
 /// A whole line, for `count` occurrences of an event.
 pub(crate) fn line(node: i32, time: Timestamp, members: &str, count: u64) -> String {
-    let time = format_time(time);
+    let time = UtcTime::from_timestamp(time).rfc3339();
     format!(
         "{{\"version\":{SCHEMA_VERSION},\"time\":\"{time}\",\"node\":{node},{members},\"count\":{count}}}\n"
-    )
-}
-
-/// RFC 3339 in UTC, with milliseconds.
-fn format_time(time: Timestamp) -> String {
-    let utc = OffsetDateTime::from_unix_timestamp(time.0.div_euclid(1000));
-    let utc = utc.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (year, month, day) = utc.to_calendar_date();
-    let (hour, minute, second) = utc.to_hms();
-    let millis = time.0.rem_euclid(1000);
-    format!(
-        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z",
-        u8::from(month)
     )
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use milena_base::{BrokerId, Timestamp, UtcTime, Uuid};
+use milena_base::{BrokerId, Timestamp, Uuid, java};
 
 use crate::error::Malformed;
 
@@ -22,7 +22,7 @@ pub struct MetaProperties {
 impl MetaProperties {
     /// The file as Java writes properties: first a comment with the time.
     pub fn format(&self, now: Timestamp) -> String {
-        let mut text = format!("#\n#{}\n", java_date(now));
+        let mut text = format!("#\n#{}\n", java::date_text(now));
         let entries = [
             ("node.id", self.node_id.map(|id| id.to_string())),
             ("directory.id", self.directory_id.map(|id| id.to_string())),
@@ -64,23 +64,6 @@ impl MetaProperties {
             directory_id: directory_id.transpose()?,
         })
     }
-}
-
-/// A time as `java.util.Date` prints it, for example `Mon Nov 23 13:20:41 UTC 2026`.
-fn java_date(now: Timestamp) -> String {
-    const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let time = UtcTime::from_timestamp(Timestamp(now.0.max(0)));
-    let weekday = DAYS[usize::from(time.weekday)];
-    let month = MONTHS[usize::from(time.month - 1)];
-    format!(
-        "{weekday} {month} {:02} {} UTC {}",
-        time.day,
-        time.clock(),
-        time.year
-    )
 }
 
 fn escape(value: &str) -> String {

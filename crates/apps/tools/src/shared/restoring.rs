@@ -4,27 +4,17 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use milena_backup::restore::{Progress, Step, StepProgress};
-use milena_base::Timestamp;
+use milena_base::{DateTimeParts, Timestamp};
 use milena_cli::output;
-use regex_lite::Regex;
-
-use super::reset_offsets::times::datetime;
 
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Accepts ISO 8601 with or without milliseconds, and the times that this command prints.
 pub fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let iso = text.trim().replacen(' ', "T", 1).replace(',', ".");
-    let pattern = r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d(?::\d\d)?)?$";
-    let found = Regex::new(pattern)
-        .expect("it is well formed")
-        .captures(&iso);
-    let millis = found.and_then(|found| {
-        let part = |index| found.get(index).map_or("", |it| it.as_str());
-        datetime(&format!("{}.{:0<3.3}{}", part(1), part(2), part(3))).ok()
-    });
+    let parts =
+        DateTimeParts::parse(text.trim()).filter(|it| it.date.is_some() && it.time.is_some());
     let invalid = || format!("--as-of must be a time such as 2026-01-31T12:00:00Z, not {text}.");
-    millis.map(Timestamp).ok_or_else(invalid)
+    parts.map(DateTimeParts::timestamp).ok_or_else(invalid)
 }
 
 /// Prints a line to standard error every few seconds.
@@ -61,7 +51,10 @@ mod tests {
             ("1970-01-01T00:01:00.5Z", Some(60_500)),
             ("1970-01-01T00:01:00.123456Z", Some(60_123)),
             (&output::timestamp(61_007), Some(61_007)),
-            ("1970-01-01T00:01:00+0100", None),
+            ("1970-01-01T01:31+0130", Some(60_000)),
+            ("1970-01-01T00:00:00-00:30", Some(1_800_000)),
+            ("1970-01-01", None),
+            ("12:00:00", None),
             ("1970-13-01T00:01:00Z", None),
             ("yesterday", None),
         ] {
