@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use milena_config::SystemProperties;
 use milena_zk_migration::ADD_SCRAM;
 
+use crate::defaults::set;
 use crate::jaas::{BITNAMI_NAME, option};
 use crate::listeners::{self, Listener, list};
-use crate::secrets::{read, set, set_from_file};
+use crate::secrets::{read, set_from_file};
 use crate::variables::{Environment, Keys, get};
 use crate::warn;
 

@@ -19,7 +19,7 @@ const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Sets a key unless the user has set it.
-pub fn set(keys: &mut Keys, key: &str, value: &str) {
+pub fn set(keys: &mut Keys, key: impl Into<String>, value: &str) {
     keys.entry(key.into()).or_insert_with(|| value.into());
 }
 

@@ -5,9 +5,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use milena_config::Properties;
 use milena_tools::settings;
 
-use crate::variables::{Environment, Image, Keys, get, literal, properties_text};
+use crate::variables::{Environment, Image, Keys, get};
 use crate::{hidden_volumes, samples};
 
 pub const DIR: &str = "/opt/kafka/config";
@@ -122,11 +123,7 @@ pub fn check_mounted_dir(environment: &Environment) -> Result<(), String> {
 
 /// Reads a properties file, without resolving config providers.
 pub fn read(path: &Path) -> Result<Keys, String> {
-    let properties = settings::read(path)?;
-    let keys = properties.iter();
-    Ok(keys
-        .map(|(key, value)| (key.to_owned(), literal(value)))
-        .collect())
+    Ok(settings::read(path)?.as_map().clone())
 }
 
 /// Returns the keys of the file that the user has mounted or copied into the image.
@@ -173,7 +170,7 @@ pub fn write(keys: &Keys) -> Result<PathBuf, String> {
 
 /// Writes to the first path that is free or holds our own earlier file.
 pub fn write_to_first(paths: &[PathBuf], keys: &Keys) -> Result<PathBuf, String> {
-    let text = FIRST_LINE.to_owned() + &properties_text(keys);
+    let text = FIRST_LINE.to_owned() + &Properties::from_iter(keys).to_text();
     let mut errors = Vec::new();
     for path in paths {
         if is_ours(path) {

@@ -10,7 +10,7 @@ use milena_config::SystemProperties;
 
 use crate::bitnami::{self, Bitnami};
 use crate::data_dir::Owner;
-use crate::variables::{Environment, Image, get, literal};
+use crate::variables::{Environment, Image, get};
 use crate::{file, warn};
 
 const OPTIONS: &str = "KAFKA_OPTS";
@@ -19,7 +19,10 @@ pub const BITNAMI_NAME: &str = "kafka_jaas.conf";
 
 /// Formats an option of a login module, with a leading space.
 pub fn option(name: &str, value: &str) -> String {
-    format!(" {name}=\"{}\"", literal(value).replace('"', "\\\""))
+    format!(
+        " {name}=\"{}\"",
+        value.replace('\\', "\\\\").replace('"', "\\\"")
+    )
 }
 
 /// `owner` is the server's user, if it differs from the current one.

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use crate::defaults::set;
 use crate::listeners::{self, Listener};
-use crate::variables::{Keys, literal};
+use crate::variables::Keys;
 
 pub const DIR: &str = "/etc/kafka/secrets";
 
@@ -14,11 +15,6 @@ pub fn read(path: &Path) -> Result<String, String> {
         .and_then(milena_config::file_text)
         .map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
-}
-
-/// Sets a key to exactly this text, unless the user has set it.
-pub fn set(keys: &mut Keys, key: impl Into<String>, value: &str) {
-    keys.entry(key.into()).or_insert_with(|| literal(value));
 }
 
 /// Refers to a file through a config provider instead of copying its text, so that the node reloads it when it changes.
@@ -91,7 +87,7 @@ mod tests {
         assert_eq!(
             keys,
             pairs(&format!(
-                r"listeners=SSL://:1 ssl.keystore.location={dir}/k.jks ssl.key.password=a\\b"
+                r"listeners=SSL://:1 ssl.keystore.location={dir}/k.jks ssl.key.password=a\b"
             ))
         );
     }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use milena_config::Properties;
+
 use crate::replication;
 
 /// Variables by name.
 pub type Environment = BTreeMap<String, String>;
-/// The server's keys, with values escaped as in a properties file.
+/// The server's keys with their values.
 pub type Keys = BTreeMap<String, String>;
 
 /// The image that a compose file was written for. Confluent's image has the same rules as Apache's.
@@ -144,7 +146,7 @@ impl Image {
     pub fn keys(self, environment: &Environment) -> Keys {
         let variables = kafka_variables(environment);
         variables
-            .filter_map(|(_, name, value)| Some((self.key(name)?, value.to_owned())))
+            .filter_map(|(_, name, value)| Some((self.key(name)?, property_value(value))))
             .collect()
     }
 
@@ -203,7 +205,7 @@ pub fn apply_arguments<'a>(args: &[&'a str], environment: &mut Environment) -> V
 pub fn overrides(environment: &Environment) -> Keys {
     let variables = environment.iter();
     variables
-        .filter_map(|(name, value)| Some((name.strip_prefix(OVERRIDE)?.to_owned(), literal(value))))
+        .filter_map(|(name, value)| Some((name.strip_prefix(OVERRIDE)?.to_owned(), value.clone())))
         .collect()
 }
 
@@ -259,48 +261,21 @@ pub fn dotted(name: &str) -> String {
         .replace('\u{0}', "_")
 }
 
-/// Returns the text of a properties file. Line breaks in a value are escaped, unless a backslash precedes them: then
-/// the lines are joined.
-pub fn properties_text(keys: &BTreeMap<String, String>) -> String {
-    let mut text = String::new();
-    for (key, value) in keys {
-        for c in key.chars() {
-            if matches!(c, ' ' | ':' | '=' | '#' | '!' | '\\') {
-                text.push('\\');
-            }
-            text.push(c);
-        }
-        text.push('=');
-        push_value(&mut text, value);
-        text.push('\n');
-    }
-    text
-}
-
-/// Escapes a text, so that it is read from the properties file unchanged.
-pub fn literal(text: &str) -> String {
-    text.replace('\\', "\\\\")
-}
-
-fn push_value(text: &mut String, value: &str) {
-    let mut rest = value.trim_end_matches(['\r', '\n']).chars().peekable();
-    while let Some(c) = rest.next() {
-        match c {
-            '\r' if rest.peek() == Some(&'\n') => {}
-            '\n' => text.push_str("\\n"),
-            '\r' => text.push_str("\\r"),
-            '\\' => match rest.peek() {
-                None => text.push_str("\\\\"),
-                Some('\r' | '\n') => while rest.next_if(|c| c.is_whitespace()).is_some() {},
-                // An existing escape sequence is kept.
-                Some(_) => {
-                    text.push('\\');
-                    text.extend(rest.next());
-                }
-            },
-            c => text.push(c),
-        }
-    }
+/// Reads a variable as a value in a properties file, which is where the other images write it. Here, a line break is part
+/// of the value unless a backslash precedes it, so it cannot begin another key. Invalid escapes are left as they are.
+fn property_value(variable: &str) -> String {
+    let text = variable
+        .trim_end_matches(['\r', '\n'])
+        .replace("\r\n", "\n");
+    // After this, every backslash begins an escape sequence or joins two lines.
+    let text = text.replace(r"\\", r"\u005c");
+    let text = text
+        .replace('\r', r"\r")
+        .replace('\n', r"\n")
+        .replace(r"\\n", "\\\n");
+    let end = if text.ends_with('\\') { "\\" } else { "" };
+    let properties = Properties::parse(format!("key={text}{end}").as_bytes()).unwrap_or_default();
+    properties.get("key").unwrap_or(variable).to_owned()
 }
 
 /// Parses the variables or keys of a test, which are separated by spaces.
@@ -314,8 +289,6 @@ pub fn pairs(text: &str) -> Environment {
 
 #[cfg(test)]
 mod tests {
-    use milena_config::Properties;
-
     use super::*;
 
     fn keys(text: &str) -> String {
@@ -394,19 +367,16 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cannot_inject_a_key() {
+    fn a_variable_has_the_escapes_of_a_properties_file_and_cannot_inject_a_key() {
         let value = "first\nsuper.users=User:eve\\";
         let jaas = "Login required \\\n   username=\"a\" password=\"b\\\"c\";\n";
-        let pairs = [("a", value), ("b", jaas), ("c", "1")];
-        let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let text = properties_text(&BTreeMap::from(pairs));
-        let read = Properties::parse(text.as_bytes()).unwrap();
-        assert_eq!(read.as_map().len(), 3);
-        assert_eq!(read.get("a"), Some(value));
+        assert_eq!(property_value(value), value);
         assert_eq!(
-            read.get("b"),
-            Some("Login required username=\"a\" password=\"b\"c\";")
+            property_value(jaas),
+            "Login required username=\"a\" password=\"b\"c\";"
         );
+        assert_eq!(property_value("a\\\\n\\\\\r\nb\\nc"), "a\\n\\\nb\nc");
+        assert_eq!(property_value(r"domain\user"), r"domain\user");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Parses Java properties files as `java.util.Properties` does: Latin-1 text, `\uXXXX`, and lines that continue. In
-//! addition, a file can begin with a mark that says that it is in UTF-8 or UTF-16.
+//! Reads and writes Java properties files. They are parsed as `java.util.Properties` does: Latin-1 text, `\uXXXX`, and
+//! lines that continue. In addition, a file can begin with the byte-order mark of UTF-8 or UTF-16.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,7 @@ impl Properties {
     }
 
     /// Parses text that is decoded already.
-    pub(crate) fn parse_text(text: &str) -> Result<Properties, PropertiesError> {
+    pub fn parse_text(text: &str) -> Result<Properties, PropertiesError> {
         let mut properties = Properties::default();
         let mut lines = natural_lines(text).into_iter().enumerate();
         while let Some((at, first)) = lines.next() {
@@ -68,6 +68,24 @@ impl Properties {
             properties.set(key, value);
         }
         Ok(properties)
+    }
+
+    /// The text of a file, ordered by key.
+    pub fn to_text(&self) -> String {
+        self.iter()
+            .map(|(key, value)| Properties::line(key, value))
+            .collect()
+    }
+
+    /// One line of a file, with its line end.
+    pub fn line(key: &str, value: &str) -> String {
+        format!("{}={}\n", escape(key, " =:#!"), Properties::escape(value))
+    }
+
+    /// A value as it is written after `key=`. Unlike Java, this leaves `:` and `=` readable, which a value allows.
+    pub fn escape(value: &str) -> String {
+        let prefix = if value.starts_with(' ') { "\\" } else { "" };
+        prefix.to_owned() + &escape(value, "")
     }
 
     /// Applies one `--override key=value`.
@@ -159,6 +177,17 @@ fn natural_lines(text: &str) -> Vec<&str> {
     lines
 }
 
+/// The result is printable ASCII, so it means the same in Latin-1 and in UTF-8.
+fn escape(text: &str, separators: &str) -> String {
+    let escape_unit = |unit: u16| match u8::try_from(unit).map(char::from) {
+        Ok('\n') => "\\n".to_owned(),
+        Ok(c) if c == '\\' || separators.contains(c) => format!("\\{c}"),
+        Ok(c @ ' '..='~') => c.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(escape_unit).collect()
+}
+
 /// Replaces `\t`, `\n`, `\r`, `\f` and `\uXXXX`. Any other escaped character stands for itself.
 fn unescape(text: &str) -> Option<String> {
     if !text.contains('\\') {
@@ -191,7 +220,7 @@ fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Option<u16> {
     let digits: String = chars.take(4).collect();
     u16::from_str_radix(&digits, 16)
         .ok()
-        .filter(|_| digits.len() == 4)
+        .filter(|_| digits.len() == 4 && !digits.starts_with('+'))
 }
 
 #[cfg(test)]
@@ -255,6 +284,19 @@ mod tests {
         let utf_16 = "\u{feff}a=é".encode_utf16().flat_map(u16::to_le_bytes);
         let properties = Properties::parse(&utf_16.collect::<Vec<u8>>()).unwrap();
         assert_eq!(properties.get("a"), Some("é"));
+    }
+
+    #[test]
+    fn any_key_and_value_is_read_back() {
+        let parts = [
+            "", " ", "\t", "\u{c}", "\r", "\n", "\\", "=", ":", "#", "!", "u", "é", "😀",
+            "\u{feff}",
+        ];
+        for text in parts.iter().flat_map(|a| parts.map(|b| format!("{a}{b}"))) {
+            let written = Properties::from_iter([(&*text, &*text), ("z", "1")]);
+            let read = Properties::parse(written.to_text().as_bytes()).unwrap();
+            assert_eq!(read.as_map(), written.as_map());
+        }
     }
 
     #[test]

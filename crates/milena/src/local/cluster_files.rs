@@ -304,22 +304,10 @@ fn set_replication(properties: &mut Properties, replicas: u16) {
     }
 }
 
-/// The text of a properties file. Such files are Latin-1, so everything but printable ASCII is escaped.
 fn render(properties: &Properties) -> String {
-    let mut text = String::from(
-        "# `milena --nodes` rewrites this file at every start. Use --override to change a key.\n",
-    );
-    for (key, value) in properties.iter() {
-        for unit in format!("{key}={value}").encode_utf16() {
-            match u8::try_from(unit) {
-                Ok(b'\\') => text.push_str("\\\\"),
-                Ok(byte @ b' '..=b'~') => text.push(byte.into()),
-                _ => _ = write!(text, "\\u{unit:04x}"),
-            }
-        }
-        text.push('\n');
-    }
-    text
+    let first_line =
+        "# `milena --nodes` rewrites this file at every start. Use --override to change a key.\n";
+    first_line.to_owned() + &properties.to_text()
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! The file `meta.properties`: the cluster and the node that a log directory belongs to.
 
-use std::collections::BTreeMap;
-use std::fmt::Write;
-
 use milena_base::{BrokerId, Timestamp, Uuid, java};
+use milena_config::Properties;
 
 use crate::error::Malformed;
 
@@ -31,16 +29,15 @@ impl MetaProperties {
         ];
         for (key, value) in entries {
             if let Some(value) = value {
-                let value = escape(&value);
-                writeln!(text, "{key}={value}").expect("a String takes every write");
+                text += &Properties::line(key, &value);
             }
         }
         text
     }
 
     pub fn parse(text: &str) -> Result<MetaProperties, Malformed> {
-        let entries = properties(text);
-        let get = |key: &str| entries.get(key).map(String::as_str);
+        let entries = Properties::parse_text(text).map_err(|error| Malformed(error.to_string()))?;
+        let get = |key: &str| entries.get(key);
         let version =
             get("version").ok_or_else(|| Malformed("no version in meta.properties".into()))?;
         let node_key = match version {
@@ -66,45 +63,6 @@ impl MetaProperties {
     }
 }
 
-fn escape(value: &str) -> String {
-    let mut escaped = String::with_capacity(value.len());
-    for (index, c) in value.chars().enumerate() {
-        if matches!(c, '\\' | '=' | ':' | '#' | '!') || (c == ' ' && index == 0) {
-            escaped.push('\\');
-        }
-        escaped.push(c);
-    }
-    escaped
-}
-
-/// Parses the part of Java's properties format that this file needs: comments, `key=value` and backslashes.
-fn properties(text: &str) -> BTreeMap<String, String> {
-    let mut entries = BTreeMap::new();
-    for line in text.lines() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        let Some((key, value)) = line.split_once(['=', ':']) else {
-            continue;
-        };
-        entries.insert(key.trim_end().to_string(), unescape(value.trim_start()));
-    }
-    entries
-}
-
-fn unescape(value: &str) -> String {
-    let mut plain = String::with_capacity(value.len());
-    let mut chars = value.chars();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => plain.extend(chars.next()),
-            c => plain.push(c),
-        }
-    }
-    plain
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,6 +81,13 @@ mod tests {
             "{text}"
         );
         assert_eq!(MetaProperties::parse(&text), Ok(properties));
+    }
+
+    #[test]
+    fn a_stored_cluster_id_can_be_in_utf_8_and_have_escaped_separators() {
+        let parsed =
+            MetaProperties::parse("#\nversion=1\ncluster.id=\\ é\\:\\=\\#\\\\u\n").unwrap();
+        assert_eq!(parsed.cluster_id.as_deref(), Some(" é:=#\\u"));
     }
 
     #[test]

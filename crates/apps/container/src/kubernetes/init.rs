@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, Uuid};
 use milena_client::Address;
+use milena_config::Properties;
 use milena_tools::settings;
 use serde_json::Value;
 
@@ -16,7 +17,7 @@ use super::{
     CONTROLLER_PORT, DATA_DIR, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, SHARED_DIR, log,
     min_isr, quorum, retry, role,
 };
-use crate::variables::{Keys, get, properties_text};
+use crate::variables::{Keys, get};
 use crate::{format, warn};
 
 const SIZE_LIMIT_KEY: &str = "log.dir.max.bytes";
@@ -140,11 +141,14 @@ fn write_properties(release: &Release, api: &Api, node: BrokerId) -> Result<(), 
     let is_controller = release.voters.contains(&node);
     let mut keys = node_keys(node, &release.host(node), is_controller, external);
     keys.extend(rack.map(|rack| ("broker.rack".to_owned(), rack)));
-    let shared = format!("{SHARED_DIR}/{}.properties", role(node));
-    let shared = fs::read_to_string(&shared).map_err(|error| format!("{shared}: {error}"))?;
+    let path = format!("{SHARED_DIR}/{}.properties", role(node));
+    // A ConfigMap holds UTF-8, unlike a properties file.
+    let shared = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
+    let shared = Properties::parse_text(&shared).map_err(|error| format!("{path}: {error}"))?;
     // It comes first, so that the value `config` can override it.
-    let limit = size_limit(release)?.map(|bytes| format!("{SIZE_LIMIT_KEY}={bytes}\n"));
-    let text = limit.unwrap_or_default() + &ascii(&shared) + "\n" + &properties_text(&keys);
+    let limit = size_limit(release)?.map(|bytes| (SIZE_LIMIT_KEY.to_owned(), bytes.to_string()));
+    let text = Properties::from_iter(limit.into_iter().chain(shared.as_map().clone()).chain(keys))
+        .to_text();
     fs::write(SERVER_FILE, text).map_err(|error| format!("{SERVER_FILE}: {error}"))
 }
 
@@ -164,15 +168,6 @@ fn parse_size(size: &str) -> Option<u64> {
     let (number, power) =
         units.find_map(|(unit, power)| Some((size.strip_suffix(unit)?, power)))?;
     Some((number.parse::<f64>().ok()? * base.powi(power)) as u64)
-}
-
-/// A ConfigMap holds UTF-8, but a properties file is read as ISO 8859-1.
-fn ascii(text: &str) -> String {
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    text.encode_utf16().map(escape).collect()
 }
 
 /// The keys that differ between nodes.
@@ -283,12 +278,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn a_value_keeps_its_characters() {
-        let properties = milena_config::Properties::parse(ascii("a=é€😀").as_bytes()).unwrap();
-        assert_eq!(properties.get("a"), Some("é€😀"));
-    }
 
     #[test]
     fn sizes_are_decimal_or_binary() {

@@ -2,7 +2,6 @@
 //!
 //! In each step, nodes with the new file work together with nodes that still have the previous one.
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use milena_base::address::is_loopback;
@@ -11,7 +10,7 @@ use milena_client::Address;
 use milena_config::{NodeConfig, Properties};
 
 use super::certificates::{Authority, NODE};
-use super::files::{self, Admin, NewFile, Node, escape};
+use super::files::{self, Admin, NewFile, Node};
 use super::{CA, CA_KEY, PORTS, check_host, client_file, quoted, with_localhost};
 use crate::shared::hints::command;
 
@@ -236,14 +235,6 @@ fn advertised_host(config: &NodeConfig) -> Result<String, String> {
     check_host(&endpoint.host).map(str::to_owned)
 }
 
-fn text(properties: &Properties) -> String {
-    let mut text = String::new();
-    for (key, value) in properties.iter() {
-        let _ = writeln!(text, "{key}={}", escape(value));
-    }
-    text
-}
-
 fn step_file(folder: &Path, step: Step) -> PathBuf {
     folder.join(format!("step-{}.properties", step as u8))
 }
@@ -279,7 +270,7 @@ pub fn new_files(
         for step in STEPS {
             let path = step_file(&folder, step);
             let mut properties = member.properties(step, members, admin, &folder);
-            let text = text(&properties);
+            let text = properties.to_text();
             settings::resolve(&mut properties)?;
             let checked = NodeConfig::from_properties(&properties);
             checked.map_err(|error| format!("{} would be invalid: {error}", path.display()))?;

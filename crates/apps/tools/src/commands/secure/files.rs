@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use milena_base::address::is_loopback;
 use milena_client::Address;
+use milena_config::Properties;
 
 use super::certificates::NODE;
 
@@ -84,7 +85,7 @@ pub fn server(node: &Node, nodes: &[Node], admin: &Admin, folder: &Path) -> Stri
     let bound = |port| Address::new(host, port);
     let quorum: Vec<String> = nodes.iter().map(|n| n.controllers().to_string()).collect();
     let quorum = quorum.join(",");
-    let path = |name: &str| escape(&folder.join(name).display().to_string());
+    let path = |name: &str| Properties::escape(&folder.join(name).display().to_string());
     let Admin { name, password } = admin;
     let mut text = format!(
         "\
@@ -163,7 +164,7 @@ pub fn client(nodes: &[Node], admin: &Admin, authority: &str) -> String {
          ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",
         servers.join(","),
         admin.jaas(),
-        escape(authority.trim_end()),
+        Properties::escape(authority.trim_end()),
     )
 }
 
@@ -172,23 +173,4 @@ pub fn client(nodes: &[Node], admin: &Admin, authority: &str) -> String {
 pub fn quorum_client(folder: &Path, server: &str) -> NewFile {
     let text = format!("{server}security.protocol=SSL\n");
     NewFile::secret(folder.join("quorum.properties"), text)
-}
-
-/// Escapes a value for a properties file.
-pub fn escape(value: &str) -> String {
-    let mut text = String::new();
-    for c in value.chars() {
-        match c {
-            '\\' => text.push_str("\\\\"),
-            '\n' => text.push_str("\\n"),
-            '\r' => {}
-            ' '..='~' => text.push(c),
-            _ => {
-                for unit in c.encode_utf16(&mut [0; 2]) {
-                    let _ = write!(text, "\\u{unit:04x}");
-                }
-            }
-        }
-    }
-    text
 }

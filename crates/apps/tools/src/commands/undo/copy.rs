@@ -309,10 +309,7 @@ impl NodeFiles {
                 &self.login,
             );
         }
-        let lines = properties
-            .iter()
-            .map(|(key, value)| format!("{key}={}\n", escape(value)));
-        lines.collect::<String>() + SETTINGS
+        properties.to_text() + SETTINGS
     }
 }
 
@@ -321,13 +318,4 @@ fn parse_config(text: &str) -> Result<NodeConfig, String> {
     settings::resolve(&mut properties)?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|it| it.to_string())?;
     Ok(config)
-}
-
-/// Writes a value as a properties file needs it.
-fn escape(value: &str) -> String {
-    let escaped = value.encode_utf16().map(|unit| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii_graphic() && byte != b'\\' => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    });
-    escaped.collect()
 }
