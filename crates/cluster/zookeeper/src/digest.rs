@@ -58,8 +58,7 @@ pub fn prove(challenge: &[u8], user: &str, password: &str, nonce: &str) -> Optio
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let digits = Md5::digest(bytes);
-    digits.iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{:032x}", u128::from_be_bytes(Md5::digest(bytes).into()))
 }
 
 /// Text that is representable in ISO 8859-1 is hashed in that encoding.

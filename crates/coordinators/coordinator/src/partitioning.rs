@@ -25,9 +25,7 @@ pub fn owner_of(partition: i32, count: usize) -> usize {
 
 /// Java's `String.hashCode` of a group or transactional id, without its sign, modulo the number of partitions.
 pub fn partition_for(id: &str, partitions: i32) -> i32 {
-    let hash = id.encode_utf16().fold(0i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
-    });
+    let hash = milena_base::java::string_hash(id);
     // As in Kafka, `i32::MIN`, which has no absolute value, maps to 0.
     hash.checked_abs().unwrap_or(0) % partitions.max(1)
 }

@@ -2,10 +2,18 @@
 //! Kafka's assignors. (Treeified bins, from eight collisions on, are not modeled.) The others are regex replacement,
 //! which principal mapping rules rely on, and the text forms of some values.
 
+use std::fmt::{Debug, LowerExp};
+
 use ::time::UtcDateTime;
 use ::time::macros::format_description;
+use base64::engine::GeneralPurposeConfig;
+use base64::engine::general_purpose::NO_PAD_INDIFFERENT;
 
 use crate::Timestamp;
+
+/// As in `java.util.Base64`, decoding requires no padding, and ignores the unused bits of the last character.
+pub const LENIENT_BASE64: GeneralPurposeConfig =
+    NO_PAD_INDIFFERENT.with_decode_allow_trailing_bits(true);
 
 /// The default initial capacity of a map.
 pub const DEFAULT_CAPACITY: usize = 16;
@@ -25,6 +33,29 @@ pub fn date_text(time: Timestamp) -> String {
     let time =
         UtcDateTime::from_unix_timestamp(time.0.max(0) / 1000).unwrap_or(UtcDateTime::UNIX_EPOCH);
     time.format(format).expect("a time has all these parts")
+}
+
+/// `Double.toString` or `Float.toString`.
+pub fn double_text(number: impl Copy + Debug + LowerExp + Into<f64>) -> String {
+    let value: f64 = number.into();
+    if value.is_nan() {
+        return "NaN".into();
+    }
+    if value.is_infinite() {
+        return if value > 0.0 {
+            "Infinity".into()
+        } else {
+            "-Infinity".into()
+        };
+    }
+    let size = value.abs();
+    if size == 0.0 || (1e-3..1e7).contains(&size) {
+        return format!("{number:?}");
+    }
+    let scientific = format!("{number:e}");
+    let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
+    let point = if digits.contains('.') { "" } else { ".0" };
+    format!("{digits}{point}E{exponent}")
 }
 
 /// The table size after inserting this many entries into a map with the initial `capacity`.
@@ -87,6 +118,24 @@ pub fn replacement<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn doubles_print_as_java_prints_them() {
+        for (value, text) in [
+            (0.0, "0.0"),
+            (0.5, "0.5"),
+            (100.0, "100.0"),
+            (9_999_999.0, "9999999.0"),
+            (1e7, "1.0E7"),
+            (1e-3, "0.001"),
+            (1e-4, "1.0E-4"),
+            (f64::MAX, "1.7976931348623157E308"),
+            (2_147_483_647.0, "2.147483647E9"),
+            (-1.5, "-1.5"),
+        ] {
+            assert_eq!(double_text(value), text);
+        }
+    }
 
     /// Expected values are those of a JVM.
     #[test]

@@ -4,9 +4,13 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::Prng;
+use base64::engine::GeneralPurpose;
+use base64::{DecodeError, Engine, alphabet};
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+use crate::Prng;
+use crate::java::LENIENT_BASE64;
+
+static BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT_BASE64);
 
 /// Topic ids, directory ids, incarnation ids. Ordered by its bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -42,12 +46,7 @@ impl Uuid {
     pub const DIRECTORY_LOST: Uuid = Uuid::from_parts(0, 2);
 
     pub const fn from_parts(high: u64, low: u64) -> Uuid {
-        let h = high.to_be_bytes();
-        let l = low.to_be_bytes();
-        Uuid([
-            h[0], h[1], h[2], h[3], h[4], h[5], h[6], h[7], l[0], l[1], l[2], l[3], l[4], l[5],
-            l[6], l[7],
-        ])
+        Uuid((((high as u128) << 64) | low as u128).to_be_bytes())
     }
 
     pub fn is_zero(self) -> bool {
@@ -57,6 +56,21 @@ impl Uuid {
     /// Whether the id is reserved and does not identify a directory (`DirectoryId.reserved`).
     pub fn is_reserved_directory(self) -> bool {
         self < Uuid::from_parts(0, 100)
+    }
+
+    /// The form of RFC 9562, such as `123e4567-e89b-12d3-a456-426614174000`.
+    pub fn hyphenated(self) -> String {
+        let mut text = format!("{:032x}", u128::from_be_bytes(self.0));
+        for at in [20, 16, 12, 8] {
+            text.insert(at, '-');
+        }
+        text
+    }
+
+    /// The reverse of [`Uuid::hyphenated`]. Capital letters are accepted too.
+    pub fn from_hyphenated(text: &str) -> Option<Uuid> {
+        let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
+        Some(Uuid(number.to_be_bytes())).filter(|id| id.hyphenated().eq_ignore_ascii_case(text))
     }
 
     /// A random (version 4) id that is not reserved and whose text does not begin with `-`, as Kafka draws them.
@@ -76,17 +90,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [0u8; 22];
-        let bits = u128::from_be_bytes(self.0);
-        for (i, slot) in text.iter_mut().enumerate() {
-            let index = if i < 21 {
-                bits >> (122 - 6 * i)
-            } else {
-                bits << 4
-            };
-            *slot = ALPHABET[(index & 63) as usize];
-        }
-        f.write_str(std::str::from_utf8(&text).expect("the alphabet is ASCII"))
+        f.write_str(&BASE64.encode(self.0))
     }
 }
 
@@ -111,9 +115,11 @@ impl fmt::Display for UuidError {
             );
         }
         let digits = text.trim_end_matches('=').as_bytes();
-        match digits.iter().find(|digit| !ALPHABET.contains(digit)) {
-            Some(digit) => write!(f, "Illegal base64 character {digit:x}"),
-            None => write!(
+        match BASE64.decode(digits) {
+            Err(DecodeError::InvalidByte(_, digit)) => {
+                write!(f, "Illegal base64 character {digit:x}")
+            }
+            _ => write!(
                 f,
                 "Input string `{text}` decoded as {} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID",
                 digits.len() * 3 / 4
@@ -128,24 +134,11 @@ impl FromStr for Uuid {
     type Err = UuidError;
 
     fn from_str(text: &str) -> Result<Uuid, UuidError> {
-        let invalid = || UuidError(text.chars().take(40).collect());
-        let digits = text.trim_end_matches('=').as_bytes();
-        if digits.len() != 22 {
-            return Err(invalid());
+        let mut bytes = [0; 16];
+        match BASE64.decode_slice(text.trim_end_matches('='), &mut bytes) {
+            Ok(16) => Ok(Uuid(bytes)),
+            _ => Err(UuidError(text.chars().take(40).collect())),
         }
-        let mut bits: u128 = 0;
-        for (i, &digit) in digits.iter().enumerate() {
-            let value = ALPHABET
-                .iter()
-                .position(|&a| a == digit)
-                .ok_or_else(invalid)? as u128;
-            if i < 21 {
-                bits = (bits << 6) | value;
-            } else {
-                bits = (bits << 2) | (value >> 4);
-            }
-        }
-        Ok(Uuid(bits.to_be_bytes()))
     }
 }
 
@@ -165,6 +158,8 @@ mod tests {
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::ONE.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ".parse(), Ok(Uuid::ONE));
+        assert_eq!("AAAAAAAAAAAAAAAAAAAAAR==".parse(), Ok(Uuid::ONE));
+        assert!("A".repeat(23).parse::<Uuid>().is_err());
         let error_of = |text: &str| text.parse::<Uuid>().expect_err("it is no id").to_string();
         assert!(error_of("notauuid").starts_with("Input string `notauuid` decoded as 6 bytes"));
         assert_eq!(
@@ -180,6 +175,7 @@ mod tests {
         for _ in 0..1000 {
             let id = Uuid::random(&mut prng);
             assert_eq!(id.to_string().parse(), Ok(id));
+            assert_eq!(Uuid::from_hyphenated(&id.hyphenated()), Some(id));
             assert_eq!(id.0[6] >> 4, 4);
         }
     }

@@ -60,28 +60,6 @@ pub(crate) fn parse_double(text: &str) -> Option<f64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// `Double.toString`.
-pub fn double_text(value: f64) -> String {
-    if value.is_nan() {
-        return "NaN".into();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 {
-            "Infinity".into()
-        } else {
-            "-Infinity".into()
-        };
-    }
-    let size = value.abs();
-    if size == 0.0 || (1e-3..1e7).contains(&size) {
-        return format!("{value:?}");
-    }
-    let scientific = format!("{value:e}");
-    let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let point = if digits.contains('.') { "" } else { ".0" };
-    format!("{digits}{point}E{exponent}")
-}
-
 /// A list as Java prints it.
 pub(crate) fn list_text<T: AsRef<str>>(items: &[T]) -> String {
     let items: Vec<&str> = items.iter().map(AsRef::as_ref).collect();
@@ -91,24 +69,6 @@ pub(crate) fn list_text<T: AsRef<str>>(items: &[T]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn doubles_print_as_java_prints_them() {
-        for (value, text) in [
-            (0.0, "0.0"),
-            (0.5, "0.5"),
-            (100.0, "100.0"),
-            (9_999_999.0, "9999999.0"),
-            (1e7, "1.0E7"),
-            (1e-3, "0.001"),
-            (1e-4, "1.0E-4"),
-            (f64::MAX, "1.7976931348623157E308"),
-            (2_147_483_647.0, "2.147483647E9"),
-            (-1.5, "-1.5"),
-        ] {
-            assert_eq!(double_text(value), text);
-        }
-    }
 
     #[test]
     fn doubles_parse_as_java_parses_them() {

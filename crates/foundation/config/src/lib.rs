@@ -65,8 +65,9 @@ pub use dynamic_values::IgnoredValue;
 pub use endpoint::{CONTAINERS, Endpoint, Listener, SecurityProtocol, Voter};
 pub use extension_keys::{ExtensionKey, Owner, REGISTRY_OWNED, RETENTION_ON_FULL, switch};
 pub use group::GroupSettings;
-pub use java::{double_text as java_double, trim};
+pub use java::trim;
 pub use key::{Importance, Key, Keys, Scope, Support, Synonym, Type, Update, keys};
+pub use milena_base::java::double_text as java_double;
 pub use mirror::{
     MIRROR_CONFIGS, MIRROR_GAPS, MIRROR_PROMOTED, MIRROR_SETTINGS, MIRROR_SOURCE, MIRROR_STARTED,
     MirrorMark, MirrorSource, PartitionSet,

@@ -56,7 +56,7 @@ impl Value {
             Value::Int(value) => value.to_string(),
             Value::Short(value) => value.to_string(),
             Value::Long(value) => value.to_string(),
-            Value::Double(value) => java::double_text(*value),
+            Value::Double(value) => milena_base::java::double_text(*value),
             Value::List(items) => items.join(","),
             Value::Password(secret) => secret.to_string(),
         }

@@ -1,9 +1,9 @@
 //! Parses certificates and formats their fields as Kafka does.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 use std::net::IpAddr;
 
+use data_encoding::HEXLOWER;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{
     AttributeTypeAndValue, FromDer, GeneralName, ParsedExtension, X509Certificate, X509Name,
@@ -157,15 +157,12 @@ fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> String {
         Some(value) if !keyword.is_empty() => format!("{keyword}={}", escape(&value)),
         _ => {
             let value = attribute.attr_value();
-            let mut text = format!(
-                "{oid}=#{:02x}{}",
+            let length = length_text(value.data.len());
+            format!(
+                "{oid}=#{:02x}{length}{}",
                 value.tag().0,
-                length_text(value.data.len())
-            );
-            for byte in value.data {
-                let _ = write!(text, "{byte:02x}");
-            }
-            text
+                HEXLOWER.encode(value.data)
+            )
         }
     }
 }
@@ -241,8 +238,7 @@ mod tests {
             ),
         ] {
             let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-            let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
-            let der: Vec<u8> = digits.chunks(2).map(byte).collect();
+            let der = HEXLOWER.decode(&digits).unwrap();
             let (_, name) = X509Name::from_der(&der).expect("a name");
             let written = name_text(&name);
             assert!(written.starts_with(text), "{written}\n{text}");

@@ -1,18 +1,13 @@
 //! Percent-encodes path segments, so that names can contain slashes.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+use milena_base::percent;
+use percent_encoding::percent_decode_str;
 
 /// The address of a page on the same listener: `path(&["topics", "a/b"])` is `/topics/a%2Fb`.
 pub fn path(parts: &[&str]) -> String {
     let encoded = parts
         .iter()
-        .map(|part| format!("/{}", utf8_percent_encode(part, ENCODED)));
+        .map(|part| format!("/{}", percent::encode(part)));
     encoded.collect()
 }
 

@@ -119,8 +119,8 @@ pub fn directory_as(partition: &TopicPartition, kind: DirectoryKind, unique: Uui
         DirectoryKind::Deleted => "delete",
         DirectoryKind::Stray => "stray",
     };
-    let hex: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    let tail = format!("-{}.{hex}-{word}", partition.partition);
+    let unique = u128::from_be_bytes(unique.0);
+    let tail = format!("-{}.{unique:032x}-{word}", partition.partition);
     let topic_bytes_max = match kind {
         DirectoryKind::Future => partition.topic.len(),
         _ => NAME_BYTES_MAX.saturating_sub(tail.len()),

@@ -6,7 +6,9 @@
 
 use std::fmt::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use milena_base::java::double_text;
 
 use crate::dynamic::{self, Value};
 use crate::{DecodeError, EncodeError, Field, Message, Reader, Schema, Str};
@@ -79,7 +81,7 @@ fn typed(ty: crate::Type, value: &Value) -> Json {
         (_, Value::Float(x)) => Json::Float(*x),
         (_, Value::Uuid(id)) => Json::Text(id.to_string().into()),
         (_, Value::Text(text)) => Json::Text(text.clone()),
-        (_, Value::Bytes(bytes)) => Json::Text(base64(bytes).into()),
+        (_, Value::Bytes(bytes)) => Json::Text(BASE64_STANDARD.encode(bytes).into()),
         (_, Value::Records(_)) => Json::Text(Str::EMPTY),
         (crate::Type::Array(element), Value::Array(items)) => {
             Json::Array(items.iter().map(|item| typed(*element, item)).collect())
@@ -89,29 +91,14 @@ fn typed(ty: crate::Type, value: &Value) -> Json {
     }
 }
 
-/// Standard base64, padded.
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let mut three = [0; 3];
-        three[..group.len()].copy_from_slice(group);
-        let bits = u32::from_be_bytes([0, three[0], three[1], three[2]]);
-        for i in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * i)) as usize & 63];
-            text.push(if i <= group.len() { digit.into() } else { '=' });
-        }
-    }
-    text
-}
-
 impl fmt::Display for Json {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Json::Null => f.write_str("null"),
             Json::Bool(b) => write!(f, "{b}"),
             Json::Int(n) => write!(f, "{n}"),
-            Json::Float(x) => float(f, *x),
+            Json::Float(x) if x.is_finite() => f.write_str(&double_text(*x)),
+            Json::Float(x) => quoted(f, &double_text(*x)),
             Json::Text(text) => quoted(f, text),
             Json::Array(items) => list(f, '[', ']', items, |f, item| write!(f, "{item}")),
             Json::Object(members) => list(f, '{', '}', members, |f, (name, value)| {
@@ -156,20 +143,4 @@ fn quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
         }
     }
     f.write_char('"')
-}
-
-/// As `Double.toString` of Java: plain between 10^-3 and 10^7, else with an exponent.
-fn float(f: &mut fmt::Formatter<'_>, x: f64) -> fmt::Result {
-    if !x.is_finite() {
-        let sign = if x < 0.0 { "-" } else { "" };
-        let name = if x.is_nan() { "NaN" } else { "Infinity" };
-        return write!(f, "\"{sign}{name}\"");
-    }
-    if x == 0.0 || (1e-3..1e7).contains(&x.abs()) {
-        return write!(f, "{x:?}");
-    }
-    let text = format!("{x:e}");
-    let (digits, exponent) = text.split_once('e').expect("the form asked for");
-    let point = if digits.contains('.') { "" } else { ".0" };
-    write!(f, "{digits}{point}E{exponent}")
 }

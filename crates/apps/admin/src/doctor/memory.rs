@@ -3,7 +3,7 @@
 
 use milena_base::one_line;
 
-use super::{Report, pluralize};
+use super::Report;
 use crate::Snapshot;
 use crate::snapshot::Broker;
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use md5::{Digest, Md5};
+use milena_base::Uuid;
 use milena_schemas::Format;
 use milena_schemas::json::Json;
 
@@ -34,23 +35,13 @@ pub struct Guid(pub [u8; 16]);
 
 impl Guid {
     pub fn parse(text: &str) -> Option<Guid> {
-        let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
-        Some(Guid(number.to_be_bytes())).filter(|guid| guid.to_string().eq_ignore_ascii_case(text))
+        Uuid::from_hyphenated(text).map(|id| Guid(id.0))
     }
 }
 
 impl fmt::Display for Guid {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
-        write!(
-            out,
-            "{}-{}-{}-{}-{}",
-            &hex[..8],
-            &hex[8..12],
-            &hex[12..16],
-            &hex[16..20],
-            &hex[20..]
-        )
+        out.write_str(&Uuid(self.0).hyphenated())
     }
 }
 

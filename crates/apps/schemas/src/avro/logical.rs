@@ -1,5 +1,7 @@
 //! Avro's logical types. As the specification requires, an invalid or unknown one is treated as its underlying type.
 
+use milena_base::Uuid;
+
 use super::decimal::{DIGITS_MAX, Decimal};
 use super::model::{Body, Named, Primitive, Properties, Type};
 use super::temporal::Temporal;
@@ -95,13 +97,7 @@ impl Binary {
                 let unscaled = take(&mut bytes, size).ok()?;
                 Some(Decimal::from_bytes(unscaled, read_long(&mut bytes).ok()?)?.to_string())
             }
-            Binary::Uuid => {
-                let mut text = format!("{:032x}", u128::from_be_bytes(bytes.try_into().ok()?));
-                [20, 16, 12, 8]
-                    .into_iter()
-                    .for_each(|at| text.insert(at, '-'));
-                Some(text)
-            }
+            Binary::Uuid => Some(Uuid(bytes.try_into().ok()?).hyphenated()),
         }
     }
 
@@ -135,7 +131,7 @@ impl Binary {
                 write_long(&mut out, number.scale);
                 Ok(out)
             }
-            Binary::Uuid => Ok(parse_uuid(value)?.to_be_bytes().into()),
+            Binary::Uuid => Ok(parse_uuid(value)?.0.into()),
         }
     }
 
@@ -172,12 +168,10 @@ impl Binary {
     }
 }
 
-pub fn parse_uuid(value: &Json) -> Result<u128> {
-    let text = value.as_str().unwrap_or_default();
-    let is_valid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && !text.starts_with('+');
-    let number = u128::from_str_radix(&text.replace('-', ""), 16).ok();
+pub fn parse_uuid(value: &Json) -> Result<Uuid> {
     let example = "123e4567-e89b-12d3-a456-426614174000";
-    number
-        .filter(|_| is_valid)
+    value
+        .as_str()
+        .and_then(Uuid::from_hyphenated)
         .ok_or_else(|| bad_data(format!("expected a UUID such as \"{example}\"")))
 }

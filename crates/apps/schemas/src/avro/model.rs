@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::java::double_text;
+
 use crate::json::Json;
 
 pub type Properties = Vec<(String, Json)>;
@@ -145,23 +147,17 @@ pub fn branch_name<'a>(named: &'a [Named], schema: &Type) -> &'a str {
 
 /// A double as Jackson prints it: Java's `Double.toString`, in quotes if it is not finite.
 pub fn java_double(value: f64) -> Json {
-    java_number(value, format!("{value:?}"), format!("{value:E}"))
+    java_number(double_text(value), value.is_finite())
 }
 
 pub fn java_float(value: f32) -> Json {
-    java_number(value.into(), format!("{value:?}"), format!("{value:E}"))
+    java_number(double_text(value), value.is_finite())
 }
 
-fn java_number(value: f64, plain: String, scientific: String) -> Json {
-    if value.is_nan() {
-        "NaN".into()
-    } else if value.is_infinite() {
-        plain.replace("inf", "Infinity").into()
-    } else if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        Json::Number(plain)
-    } else if scientific.contains('.') {
-        Json::Number(scientific)
+fn java_number(text: String, is_finite: bool) -> Json {
+    if is_finite {
+        Json::Number(text)
     } else {
-        Json::Number(scientific.replace('E', ".0E"))
+        text.into()
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use base64::engine::GeneralPurpose;
+use base64::{Engine, alphabet};
 use bytes::Bytes;
+use milena_base::java::LENIENT_BASE64;
 use milena_base::{Prng, ScramMechanism};
 use milena_protocol::UserScramCredentialRecord;
 
@@ -131,33 +134,10 @@ fn random_salt(prng: &mut Prng) -> Vec<u8> {
     (0..SALT_BYTES).map(digit).collect()
 }
 
-/// Standard base64 with padding, as `java.util.Base64` decodes it.
 fn base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=').as_bytes();
-    let padding = text.len() - digits.len();
-    if padding > 2 || (padding > 0 && !text.len().is_multiple_of(4)) || digits.len() % 4 == 1 {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    let mut bits = 0u32;
-    let mut bit_count = 0;
-    for digit in digits {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = (bits << 6) | u32::from(value);
-        bit_count += 6;
-        if bit_count >= 8 {
-            bit_count -= 8;
-            bytes.push((bits >> bit_count) as u8);
-        }
-    }
-    Some(bytes)
+    GeneralPurpose::new(&alphabet::STANDARD, LENIENT_BASE64)
+        .decode(text)
+        .ok()
 }
 
 #[cfg(test)]

@@ -137,13 +137,5 @@ pub(crate) fn generate_member_id(prefix: &str, prng: &mut Prng) -> Str {
     prng.fill(&mut uuid);
     uuid[6] = (uuid[6] & 0x0f) | 0x40;
     uuid[8] = (uuid[8] & 0x3f) | 0x80;
-    let mut text = String::with_capacity(prefix.len() + 37);
-    text.push_str(prefix);
-    for (i, byte) in uuid.iter().enumerate() {
-        if matches!(i, 0 | 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        text.push_str(&format!("{byte:02x}"));
-    }
-    Str::from(text)
+    Str::from(format!("{prefix}-{}", milena_base::Uuid(uuid).hyphenated()))
 }

@@ -2,6 +2,7 @@
 //!
 //! An error response is reduced to its status and code here, because its body can repeat the request's credentials.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use quick_xml::events::Event;
 
 use super::streamed::StreamedBody;
 use crate::settings::{CloudSettings, Provider};
@@ -248,7 +250,8 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failure {
     };
     let header = |name: &str| word(headers.get(name).and_then(|it| it.to_str().ok()));
     let body = String::from_utf8_lossy(body);
-    let code = header("x-ms-error-code").or_else(|| word(elements(&body, "Code").next()));
+    let code =
+        header("x-ms-error-code").or_else(|| word(elements(&body, "Code").next().as_deref()));
     let message = elements(&body, "Message").next().unwrap_or_default();
     let message = message.to_ascii_lowercase();
     let policy = POLICIES.iter().find(|(phrase, _)| message.contains(phrase));
@@ -260,13 +263,20 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failure {
     }
 }
 
-/// The raw contents of the XML elements with this name.
-pub(super) fn elements<'a>(xml: &'a str, name: &str) -> std::vec::IntoIter<&'a str> {
-    let open = format!("<{name}>");
-    let close = format!("</{name}>");
-    let parts = xml.split(open.as_str()).skip(1);
-    let contents = parts.filter_map(|part| Some(part.split_once(close.as_str())?.0));
-    contents.collect::<Vec<_>>().into_iter()
+/// The raw contents of the XML elements with this name, up to the first error.
+pub(super) fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
+    let mut reader = quick_xml::Reader::from_str(xml);
+    std::iter::from_fn(move || {
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(tag) if tag.name().0 == name => {
+                    return Some(reader.read_text(tag.name()).ok()?.into_inner());
+                }
+                Event::Eof => return None,
+                _ => {}
+            }
+        }
+    })
 }
 
 #[async_trait]

@@ -1,9 +1,11 @@
 //! Lists incomplete multipart uploads, which `object_store` cannot do. S3 and GCS have the same request for it.
 
 use hyper::header::{AUTHORIZATION, HeaderValue};
+use milena_base::percent;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::gcp::GcpCredentialProvider;
+use quick_xml::escape::unescape;
 
 use super::http::{Http, elements};
 
@@ -31,7 +33,7 @@ impl IncompleteUploads {
     /// The ids of up to a thousand uploads to exactly this key.
     pub async fn ids(&self, key: &str) -> object_store::Result<Vec<String>> {
         let mut request = HttpRequest::new(HttpRequestBody::empty());
-        let url = format!("{}?prefix={}&uploads=", self.url, encoded(key));
+        let url = format!("{}?prefix={}&uploads=", self.url, percent::encode(key));
         *request.uri_mut() = url.parse::<hyper::Uri>().map_err(generic)?;
         match &self.signer {
             Some(Signer::Aws(credentials, region)) => {
@@ -48,39 +50,13 @@ impl IncompleteUploads {
         let response = self.http.send(request).await.map_err(generic)?;
         let body = response.into_body().bytes().await.map_err(generic)?;
         let body = String::from_utf8_lossy(&body);
-        let text = |upload: &str, name: &str| elements(upload, name).next().map(unescaped);
+        let text = |upload: &str, name: &str| {
+            Some(unescape(&elements(upload, name).next()?).ok()?.into_owned())
+        };
         let uploads =
             elements(&body, "Upload").filter(|upload| text(upload, "Key").as_deref() == Some(key));
         Ok(uploads
-            .filter_map(|upload| text(upload, "UploadId"))
+            .filter_map(|upload| text(&upload, "UploadId"))
             .collect())
     }
-}
-
-fn encoded(text: &str) -> String {
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    text.bytes().map(encode).collect()
-}
-
-fn unescaped(text: &str) -> String {
-    let entities = [
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&quot;", "\""),
-        ("&#34;", "\""),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&amp;", "&"),
-    ];
-    entities
-        .iter()
-        .fold(text.to_owned(), |text, (entity, plain)| {
-            text.replace(entity, plain)
-        })
 }

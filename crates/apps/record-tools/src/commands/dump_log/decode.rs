@@ -1,8 +1,7 @@
 //! Keys and values as text: plain, or as the JSON of an internal topic.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use milena_cli::transactions::with_state_name;
 use milena_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, DecodeError, EncodeError,
@@ -55,10 +54,7 @@ impl Plain {
         match (self, number) {
             (_, Some(number)) => number.to_string(),
             (Plain::Text, _) => String::from_utf8_lossy(bytes).into_owned(),
-            _ => bytes.iter().fold(String::new(), |mut text, byte| {
-                let _ = write!(text, "{byte:02x}");
-                text
-            }),
+            _ => HEXLOWER.encode(bytes),
         }
     }
 }

@@ -2,23 +2,11 @@
 
 use std::fmt::Write as _;
 
+use milena_protocol::{Json, Str};
+
 /// Quotes and escapes a JSON string.
 pub fn text(value: &str) -> String {
-    let mut out = String::from("\"");
-    for c in value.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            c if c < ' ' => {
-                let _ = write!(out, "\\u{:04x}", c as u32);
-            }
-            c => out.push(c),
-        }
-    }
-    out + "\""
+    Json::Text(Str::copy(value)).to_string()
 }
 
 pub fn text_or_null(value: Option<&str>) -> String {

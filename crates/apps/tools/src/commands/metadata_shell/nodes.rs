@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
+use data_encoding::HEXLOWER;
 use milena_cli::output;
 use milena_metadata::{Broker, ConfigResource, ControllerNode, Endpoint, Image, Partition, Topic};
 use milena_metadata::{LeaderRecoveryState, VersionRange};
@@ -297,17 +298,11 @@ fn controller_text(node: &ControllerNode) -> String {
 }
 
 fn scram_text(credential: &UserScramCredentialRecord) -> String {
-    let hex = |bytes: &[u8]| {
-        bytes.iter().fold(String::new(), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-    };
     format!(
         "ScramCredentialData(salt={}, storedKey={}, serverKey={}, iterations={})",
-        hex(&credential.salt),
-        hex(&credential.stored_key),
-        hex(&credential.server_key),
+        HEXLOWER.encode(&credential.salt),
+        HEXLOWER.encode(&credential.stored_key),
+        HEXLOWER.encode(&credential.server_key),
         credential.iterations,
     )
 }
