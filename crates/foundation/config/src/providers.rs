@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use regex_lite::Regex;
+use wildmatch::WildMatch;
 
 use crate::java::split_list;
 use crate::properties::Properties;
@@ -282,10 +283,8 @@ fn secret_values(
     }
     let (namespace, name) = path.split_once('/').unwrap_or(("", path));
     let secret = (sources.secret)(namespace, name).map_err(LookupError::UnreadableSecret)?;
-    let pattern = regex_lite::escape(pattern);
-    let pattern = pattern.replace("\\*", ".*").replace("\\?", ".");
-    let pattern = Regex::new(&format!("^{pattern}$")).map_err(|_| LookupError::MissingSecretKey)?;
-    let matching = secret.into_iter().filter(|(key, _)| pattern.is_match(key));
+    let pattern = WildMatch::new(pattern);
+    let matching = secret.into_iter().filter(|(key, _)| pattern.matches(key));
     let values: Vec<String> = matching.map(|(_, value)| value).collect();
     if values.is_empty() {
         return Err(LookupError::MissingSecretKey);

@@ -1,5 +1,7 @@
 //! Filters metric families by name.
 
+use wildmatch::WildMatch;
+
 use crate::{Family, Label, Sink};
 
 /// Patterns of family names to include and exclude. `*` matches any text.
@@ -21,33 +23,11 @@ impl FamilyFilter {
 
 /// `*` matches any text, and `?` any single character.
 pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
-    let pattern = pattern.as_bytes();
-    let text = text.as_bytes();
-    let mut at = 0;
-    let mut seen = 0;
-    // The position of the last `*`, and how much it has matched so far.
-    let mut star = None;
-    while seen < text.len() {
-        match pattern.get(at) {
-            Some(b'*') => {
-                star = Some((at, seen));
-                at += 1;
-            }
-            Some(c) if *c == b'?' || *c == text[seen] => {
-                at += 1;
-                seen += 1;
-            }
-            _ => {
-                let Some((star_at, consumed)) = star else {
-                    return false;
-                };
-                star = Some((star_at, consumed + 1));
-                at = star_at + 1;
-                seen = consumed + 1;
-            }
-        }
+    // A scrape compares every MBean with every query, and compiling a pattern allocates.
+    if !pattern.contains(['*', '?']) {
+        return pattern == text;
     }
-    pattern[at..].iter().all(|c| *c == b'*')
+    WildMatch::new(pattern).matches(text)
 }
 
 /// Forwards the families that a [`FamilyFilter`] includes. The others need not be computed.

@@ -2,6 +2,7 @@
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, IpAddr, ServerName};
+use wildmatch::WildMatch;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
 use crate::certificate::{alternative_names, ip_address, parse, value_text};
@@ -74,24 +75,12 @@ pub fn matches(pattern: &str, host: &str) -> bool {
     };
     !domain.is_empty()
         && domain.eq_ignore_ascii_case(rest)
-        && label_matches(&first.to_ascii_lowercase(), &label.to_ascii_lowercase())
+        && star_matches(&first.to_ascii_lowercase(), &label.to_ascii_lowercase())
 }
 
-fn label_matches(pattern: &str, label: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let Some(mut rest) = parts.next().and_then(|prefix| label.strip_prefix(prefix)) else {
-        return false;
-    };
-    let Some(suffix) = parts.next_back() else {
-        return rest.is_empty();
-    };
-    for part in parts {
-        let Some((_, after)) = rest.split_once(part) else {
-            return false;
-        };
-        rest = after;
-    }
-    rest.ends_with(suffix)
+/// Whether the text matches a pattern in which only `*` is a wildcard. No host or cipher suite contains a `?`.
+pub(crate) fn star_matches(pattern: &str, text: &str) -> bool {
+    !pattern.contains('?') && WildMatch::new(pattern).matches(text)
 }
 
 #[cfg(test)]
@@ -111,6 +100,7 @@ mod tests {
             ("*.example.com", "a.b.example.com", false),
             ("*.example.com", "example.com", false),
             ("a.*.com", "a.example.com", false),
+            ("kafk?.example.com", "kafka.example.com", false),
             ("*", "kafka", false),
             ("*.", "kafka.", false),
             ("kafka*", "kafka1", false),

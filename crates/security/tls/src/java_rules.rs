@@ -122,7 +122,7 @@ impl Accepted {
             .to_uppercase();
         let matches = |suite: &&String| {
             if name.contains('*') {
-                matches_pattern(&name, suite)
+                crate::host::star_matches(&name, suite)
             } else {
                 format!("_{suite}_").contains(&format!("_{}_", name.replace('-', "_")))
             }
@@ -138,11 +138,6 @@ impl Accepted {
             .map(String::from)
             .or_else(|| self.suites.iter().find(matches).cloned())
     }
-}
-
-fn matches_pattern(pattern: &str, suite: &str) -> bool {
-    let parts = Vec::from_iter(pattern.split('*').map(regex_lite::escape));
-    regex_lite::Regex::new(&format!("^{}$", parts.join(".*"))).is_ok_and(|it| it.is_match(suite))
 }
 
 fn disabled_in_certificate(rule: &str) -> Option<String> {

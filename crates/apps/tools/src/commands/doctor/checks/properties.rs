@@ -87,24 +87,9 @@ fn shadowed(originals: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'s
 fn nearest(key: &str) -> Option<&'static str> {
     let all = keys(Scope::Broker)
         .iter()
-        .map(|known| (distance(key, known.name), known.name));
+        .map(|known| (strsim::levenshtein(key, known.name), known.name));
     let (distance, name) = all.min()?;
     (distance <= 2).then_some(name)
-}
-
-/// The Levenshtein distance.
-fn distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (at, a) in left.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = at + 1;
-        for (to, b) in right.bytes().enumerate() {
-            let substitution = diagonal + usize::from(a != b);
-            diagonal = row[to + 1];
-            row[to + 1] = substitution.min(diagonal + 1).min(row[to] + 1);
-        }
-    }
-    row[right.len()]
 }
 
 /// Reports dynamic configs that brokers read only from their properties files.
